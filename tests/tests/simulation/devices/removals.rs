@@ -305,3 +305,35 @@ fn a_key_with_new_readers_shows_nothing_of_its_removed_record() {
         Ok(())
     });
 }
+
+#[test]
+fn a_late_save_brings_no_earlier_record_back() {
+    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
+        append(node, 1, "secret ").await?;
+        replace(node, card(1, "agenda ")).await?;
+        let read = stored(node, 1).await?;
+        node.update_record::<Card>((TEAM, 1), |card| card.text.set("plot")).await?;
+        node.put_record(read).await.map(drop)
+    };
+    while_apart(calls, 1, &["plot"], 5);
+}
+
+#[test]
+fn under_a_read_rule_an_undo_revives_only_the_record_with_its_plain_fields() {
+    simulate(async |_| {
+        let cluster = Cluster::<Memo>::start(1).client_rules(public_memos()).await?;
+        let node = cluster.node(0);
+        for (id, db) in [(1, node.clone()), (2, cluster.client().await?)] {
+            node.put_record(Memo { id, is_public: false, text: "Untitled secret".into() }).await?;
+            node.remove_record::<Memo>(id).await?;
+            node.put_record(Memo { id, is_public: true, text: "Untitled".into() }).await?;
+
+            let read = db.get_record::<Memo>(id).await?.expect("it is public");
+            node.update_record::<Memo>(id, |memo| memo.text.set("Untitle")).await?;
+            db.remove_record::<Memo>(id).await?;
+            db.put_record(read).await?;
+            assert_eq!(db.get_record::<Memo>(id).await?.expect("it is back").text, "Untitle");
+        }
+        Ok(())
+    });
+}

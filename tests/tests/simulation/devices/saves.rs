@@ -2,7 +2,7 @@
 
 use futures::FutureExt as _;
 use netabase::testing::{Cluster, Device};
-use netabase::{Error, Result};
+use netabase::{Error, Netabase, Result};
 use netabase_tests::boards::{Boards, Card, FORBIDDEN, Grant, rules};
 use netabase_tests::{HandleKind, test_in_simulation};
 use serde_json::json;
@@ -119,26 +119,75 @@ async fn clones_keep_the_changes_of_each_other(kind: HandleKind) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn an_editor_corrects_a_save_that_was_refused() {
+/// A device saves "one two" as `refused`, and dismisses the refusal. `calls` gets the device, the node, and the record of the editor.
+fn after_refusal(
+    refused: &str,
+    calls: impl AsyncFn(&Netabase<Boards>, &Netabase<Boards>, Card) -> Result<()>,
+    expected: &str,
+) {
     simulate(async |_| {
         let cluster = Cluster::<Boards>::start(1).client_rules(rules()).await?;
         let node = cluster.node(0);
         node.put_record(Grant::of("ada", TEAM, true)).await?;
-        node.put_record(card(1, "one")).await?;
+        node.put_record(card(1, "one two")).await?;
         let db = start(&cluster, &Device::default()).await?;
         synced(&db, &node, 30).await?;
 
         let mut shown = stored(&db, 1).await?;
-        shown.text.push_str(" two");
+        shown.text.set(refused);
         db.put_record(Card { title: FORBIDDEN.into(), ..shown.clone() }).await?;
         synced(&db, &node, 30).await?;
         db.dismiss_refused_write(db.refused_writes::<Card>().await?[0].id).await?;
 
-        shown.text.push_str(" three");
-        db.put_record(shown.clone()).await?;
+        calls(&db, &node, shown).await?;
         synced(&db, &node, 30).await?;
-        assert_eq!(stored(&node, 1).await?, shown);
+        assert_eq!(stored(&node, 1).await?, card(1, expected));
+        Ok(())
+    });
+}
+
+async fn exclaim(db: &Netabase<Boards>, mut shown: Card) -> Result<()> {
+    shown.text.push_str("!");
+    db.put_record(shown).await.map(drop)
+}
+
+#[test]
+fn an_editor_corrects_a_save_that_was_refused() {
+    after_refusal("one two three", async |db, _, shown| exclaim(db, shown).await, "one two three!");
+    after_refusal("two", async |db, _, shown| exclaim(db, shown).await, "two!");
+}
+
+#[test]
+fn a_later_read_does_not_publish_a_dismissed_text() {
+    let calls = async |db: &Netabase<Boards>, node: &Netabase<Boards>, _| {
+        let read = stored(db, 1).await?;
+        node.update_record::<Card>((TEAM, 1), |card| card.text.set("two")).await?;
+        synced(db, node, 30).await?;
+        exclaim(db, read).await
+    };
+    after_refusal("x one two", calls, "two!");
+}
+
+#[test]
+fn a_save_is_refused_until_its_record_is_back_after_a_new_subscription() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let node = cluster.node(0);
+        node.put_record(card(1, "one")).await?;
+        let phone = Device::default();
+        let db = start(&cluster, &phone).await?;
+        synced(&db, &node, 30).await?;
+        let shown = stored(&db, 1).await?;
+
+        cluster.take_offline(&phone);
+        db.unsubscribe(TEAM).await?;
+        db.subscribe(TEAM).await?;
+        assert_names(exclaim(&db, shown.clone()).await, "`Synced`");
+
+        cluster.heal();
+        synced(&db, &node, 30).await?;
+        exclaim(&db, shown).await?;
+        assert_eq!(stored(&db, 1).await?, card(1, "one!"));
         Ok(())
     });
 }

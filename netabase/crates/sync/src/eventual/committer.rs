@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
-use super::local_copy::{Batch, LocalCopy, PartialView, PushOutcome, Received, Rights, load_unread};
+use super::local_copy::{Batch, LocalCopy, PartialView, PushOutcome, READ_EARLIER, Received, Rights, load_unread};
 use super::message::Page;
 use super::rollout::{Rollout, Rollouts};
 use super::row::{Row, Vector};
@@ -144,6 +144,11 @@ impl EventualRecords {
 
         let make = move |batch: &mut Batch<'_>| {
             if let Some(error) = batch.scope_error(&write)? {
+                return Ok(Err(error));
+            }
+            if replaced == Some(READ_EARLIER)
+                && let Some(error) = batch.early_save_error(&write)?
+            {
                 return Ok(Err(error));
             }
             let apply = |batch: &mut Batch<'_>| {

@@ -178,6 +178,10 @@ impl<'c> Batch<'c> {
         scope_error(&self.parts.draft, self.parts.writes.scopes().role(), write)
     }
 
+    pub(in crate::eventual) fn early_save_error(&self, put: &Write) -> Result<Option<Error>> {
+        self.subscriber.early_save_error(&self.parts.draft, put)
+    }
+
     pub(in crate::eventual) fn subscribe(&mut self, scope: Bytes, scopes_max: usize) -> Result<bool> {
         self.subscriber.subscribe(&mut self.parts, scope, scopes_max)
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::contributions::Contributions;
 use super::device::subscription::{Subscription, store_unsent};
-use super::fate::{Fate, Removal};
+use super::fate::{Fate, Removal, plain_hash};
 use super::join::Join;
 use super::merged::check_size;
 use super::own_fates::store_fate;
@@ -35,6 +35,7 @@ pub(super) struct Creation<'c> {
     pub(super) key: &'c Bytes,
     pub(super) replaced: Option<&'c CurrentWrite>,
     pub(super) time: HybridTime,
+    pub(super) plain: &'c Bytes,
     /// The merged fields of the write before their changes.
     pub(super) read: Bytes,
     /// Whether they were read under this key. Otherwise only an equal value is an undo.
@@ -81,6 +82,10 @@ impl Creation<'_> {
             beginning.generation.time = beginning.generation.time.next(0);
         }
 
+        self.copy_into(parts, beginning)
+    }
+
+    fn copy_into(&self, parts: &Parts<'_>, mut beginning: Beginning) -> Result<Beginning> {
         if merge::has_read_part(self.fields, &self.read) == Ok(true) {
             beginning.lacks_read_part =
                 !self.has_room_for_base(parts)? || self.add_base(parts, &mut beginning, &self.read).is_none();
@@ -97,10 +102,21 @@ impl Creation<'_> {
         }
 
         let empty = self.empty(parts)?;
-        // Counters alone do not tell one record from another.
-        let is_certain =
-            size > (self.fields)().len() || empty.contributions.counting(empty.generation).next().is_none();
-        Ok(self.best_undo(parts, &empty).filter(|best| is_certain && !best.lacks_most).map(|best| best.undo))
+        let current: Vec<_> = empty.contributions.counting(empty.generation).map(|(author, ..)| author).collect();
+        let undo = self.best_undo(parts, &empty).filter(|best| !best.lacks_most).map(|best| best.undo);
+        // Nobody has written into this record, so the read is that of a removed one.
+        if current.is_empty() {
+            return undo.map_or_else(|| self.copy_into(parts, empty), Ok).map(Some);
+        }
+
+        // The read may also be that of this record, before others have rewritten it. So nothing may return that it lacks. And counters
+        // alone do not tell one record from another.
+        let equals_read = |undo: &Beginning| {
+            let mut revived = undo.join(self.fields).fields;
+            current.iter().for_each(|author| revived.exclude(author.0, u64::MAX));
+            revived.value(&[]).is_ok_and(|value| value == self.read)
+        };
+        Ok(undo.filter(|undo| size > (self.fields)().len() && equals_read(undo)))
     }
 
     fn missing_in(&self, value: &Bytes) -> Option<usize> {
@@ -128,7 +144,13 @@ impl Creation<'_> {
 
         let removals =
             fate.standing_removals().rev().take(UNDOABLE_MAX).filter(|(time, _)| is_recent(&parts.draft, *time));
-        let undos: Vec<_> = removals.filter_map(|(time, removal)| self.undo(empty, time, removal)).collect();
+        // An undo can show more than its writer has sent. Under a read rule, that needs the plain fields of the removed record, and
+        // so its readers.
+        let plain = parts.draft.program().has_read_rule(self.record).then(|| plain_hash(self.plain));
+        let keeps_readers = |removal: &Removal| plain.is_none() || removal.plain == plain;
+        let undos: Vec<_> = removals
+            .filter_map(|(time, removal)| Some((self.undo(empty, time, removal)?, keeps_readers(removal))))
+            .collect();
         // Otherwise the right record may be none of the candidates, or may lack a part.
         let mut ended = fate.standing_removals().flat_map(|(_, removal)| &removal.ended);
         let has_all = undos.len() == fate.standing_removals().count()
@@ -138,14 +160,17 @@ impl Creation<'_> {
         // A member of 0.1.3 stores no fate, and discards the changes that arrive together with a removal.
         let has_fate = empty.fate.opened.is_empty();
 
-        let candidates = undos.into_iter().chain(is_undone.then(|| empty.clone())).filter_map(|undo| {
-            let value = undo.join(self.fields).fields.value(&[]).ok()?;
-            let missing = self.missing_in(&value)?;
-            let may_be_later = self.was_read_here && ((has_fate && has_all) || (missing == 0 && size > 0));
-            let distance = (missing, size > 0 && value != self.read);
-            (may_be_later || value == self.read)
-                .then_some((distance, Candidate { undo, value, lacks_most: 2 * missing > size }))
-        });
+        let candidates = undos.into_iter().chain(is_undone.then(|| (empty.clone(), plain.is_none()))).filter_map(
+            |(undo, keeps_readers)| {
+                let value = undo.join(self.fields).fields.value(&[]).ok()?;
+                let missing = self.missing_in(&value)?;
+                let may_be_later =
+                    self.was_read_here && keeps_readers && ((has_fate && has_all) || (missing == 0 && size > 0));
+                let distance = (missing, size > 0 && value != self.read);
+                (may_be_later || value == self.read)
+                    .then_some((distance, Candidate { undo, value, lacks_most: 2 * missing > size }))
+            },
+        );
         candidates.min_by_key(|(distance, _)| *distance).map(|(_, best)| best)
     }
 

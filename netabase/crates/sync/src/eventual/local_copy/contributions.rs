@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fate::{FATE, Fate, Removal};
+use super::fate::{FATE, Fate, PlainHash, Removal};
 use super::stored::contributions_to;
 use crate::error::Result;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
@@ -79,11 +79,11 @@ impl Contributions {
     }
 
     /// Returns the fate for the removal of a record with the generation `shown`.
-    pub(super) fn removal(&self, shown: Generation, tombstone: HybridTime) -> Fate {
+    pub(super) fn removal(&self, shown: Generation, tombstone: HybridTime, plain: Option<PlainHash>) -> Fate {
         let verdict = self.fate.verdict();
         let time = self.fate.next_time(tombstone);
         let mut fate = Fate { opened: [shown.time, tombstone].into(), ..Fate::default() };
-        fate.removals.insert(time, Removal::default());
+        fate.removals.insert(time, Removal { plain, ..Removal::default() });
 
         for (author, _, &Contribution { generation, .. }) in self.iter() {
             let ended_at = match verdict.counts(shown, generation, author) {
@@ -114,7 +114,7 @@ impl Contributions {
 
     /// Returns the fate that cancels a removal.
     pub(super) fn undo(&self, removed_at: HybridTime, removal: &Removal, now: HybridTime) -> Fate {
-        let undone = Removal { ended: removal.ended.clone(), undone_at: self.fate.next_time(now) };
+        let undone = Removal { undone_at: self.fate.next_time(now), ..removal.clone() };
         Fate { removals: [(removed_at, undone)].into(), ..Fate::default() }
     }
 }

@@ -41,6 +41,14 @@ pub(super) struct Removal {
     pub(super) ended: BTreeSet<Source>,
     /// Zero unless it was undone.
     pub(super) undone_at: HybridTime,
+    /// The plain fields of the removed record, if they decide who may read it.
+    pub(super) plain: Option<PlainHash>,
+}
+
+pub(super) type PlainHash = [u8; 32];
+
+pub(super) fn plain_hash(plain: &[u8]) -> PlainHash {
+    blake3::hash(plain).into()
 }
 
 pub(super) fn is_fate(row: &Row) -> bool {
@@ -59,6 +67,7 @@ impl Fate {
             let ours = self.removals.entry(*time).or_default();
             ours.ended.extend(&theirs.ended);
             ours.undone_at = ours.undone_at.max(theirs.undone_at);
+            ours.plain = ours.plain.max(theirs.plain);
         }
 
         let rank = |(sequence, it): &(u64, Contribution)| (*sequence, it.generation, it.changes.clone());
@@ -159,8 +168,8 @@ mod tests {
     /// The fixture of this format.
     #[test]
     fn stored_fates_stay_valid() {
-        let changes = [&[1, 9][..], &[1, 9, 1, 0, 7, 10], &[1, 8, 3, 0, 0, 1, 42]].concat().into();
-        let removal = Removal { ended: [(HybridTime(0), WriterId(7))].into(), undone_at: HybridTime(10) };
+        let changes = [&[1, 9][..], &[1, 9, 1, 0, 7, 10, 0], &[1, 8, 3, 0, 0, 1, 42]].concat().into();
+        let removal = Removal { ended: [(HybridTime(0), WriterId(7))].into(), undone_at: HybridTime(10), plain: None };
         let lost = Contribution { generation: Generation::default(), changes: vec![42].into() };
         let expected = Fate {
             opened: [HybridTime(9)].into(),

@@ -38,7 +38,7 @@ pub(super) fn undo_earlier_removals(parts: &mut Parts<'_>, row: &Row) -> Result<
     let mut undo = Fate::default();
     for (time, Removal { ended, .. }) in theirs.standing_removals() {
         if time < saved && !stored.fate().removals.contains_key(&time) && !ended.is_disjoint(&counting) {
-            undo.removals.insert(time, Removal { ended: ended.clone(), undone_at: time.next(0) });
+            undo.removals.insert(time, Removal { ended: ended.clone(), undone_at: time.next(0), plain: None });
             // What this copy has never shown stays removed.
             let rest = Removal { ended: ended - &counting, ..Removal::default() };
             undo.removals.extend((!rest.ended.is_empty()).then_some((time.next(0), rest)));

@@ -70,12 +70,10 @@ pub(super) fn write_merged(
     let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
     let time = next_time(draft, parts.writes, record, replaced.as_ref());
 
-    // An undo can show more than its writer has sent. Only a scope guarantees that a user was allowed to read that.
-    let has_same_readers = draft.program().scope_of(record, &key).is_some() && !draft.program().has_read_rule(record);
-    let was_read_here = basis == Basis::EarlierRead && (user.is_trusted() || has_same_readers);
+    let was_read_here = basis == Basis::EarlierRead;
     let creation = || {
         let read = merge::read_part(fields, write.payload()).unwrap_or_default();
-        Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, read, was_read_here }
+        Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, plain: &plain, read, was_read_here }
     };
 
     // Each refusal below drops the join, since it then has a contribution that is not stored.

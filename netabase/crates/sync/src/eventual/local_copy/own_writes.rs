@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::contributions::Contributions;
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::fate::plain_hash;
 use super::fields::times_after;
 use super::merged_write::{Basis, write_merged};
 use super::own_fates::store_fate;
@@ -17,7 +18,7 @@ use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::row::{Content, Row};
-use crate::schema::RecordId;
+use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
 
 /// In the place of the value that a write replaces: its record was read under the same key, at any time. No record has this value.
@@ -101,13 +102,16 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let time = next_time(draft, writes, record, replaced.as_ref());
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?;
     let removed = replaced.as_ref().and_then(|write| write.generation).filter(|_| value.is_none());
+    let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
+    let guarded = before.filter(|_| removed.is_some() && draft.program().has_read_rule(record));
+    let plain = guarded.and_then(|(_, value)| merge::plain(value)).map(|plain| plain_hash(&plain));
     let row = own.next_row(draft, writes, record, key.clone(), time, content)?;
     count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
     own.store(draft, writes, Row { field_times, ..row }, Effect::new(changes, value))?;
 
     // After the tombstone, so that no peer shows the record without its merged fields.
     if let Some(generation) = removed {
-        let fate = Contributions::load(draft.rows(), record, &key)?.removal(generation, time);
+        let fate = Contributions::load(draft.rows(), record, &key)?.removal(generation, time, plain);
         store_fate(parts, record, &key, fate)?;
     }
     Ok(outcome)

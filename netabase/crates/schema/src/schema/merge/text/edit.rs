@@ -83,7 +83,13 @@ pub(super) fn of_words(old: &str, new: &str) -> Vec<Edit> {
 }
 
 pub(super) fn removed_words(old: &str, new: &str) -> String {
-    differences(&words(old), &words(new)).into_iter().map(|(removed, _)| &old[removed]).collect()
+    let removed = |(removed, inserted): (Range<usize>, Range<usize>)| {
+        // The last word of a shortened text has only lost its space.
+        let rest =
+            old[removed.clone()].strip_prefix(&new[inserted]).filter(|rest| rest.starts_with(char::is_whitespace));
+        rest.unwrap_or(&old[removed])
+    };
+    differences(&words(old), &words(new)).into_iter().map(removed).collect()
 }
 
 /// Returns the single insertion or removal that turns the words at this position into the new ones, if there is one. If a

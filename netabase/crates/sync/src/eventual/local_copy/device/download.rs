@@ -69,6 +69,9 @@ pub(in crate::eventual::local_copy) fn receive_scope(
         }
     }
     adopt(&mut parts.draft, parts.writes, parts.own, &page.covered);
+    if page.is_last {
+        subscriber.on_last_page(scope);
+    }
     Ok(Ok(()))
 }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::kept::{Kept, restore, select};
+use super::kept::{Kept, remains, restore, select};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
@@ -16,13 +16,15 @@ use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::join::Join;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::stored::{damaged, stored_value};
+use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::Generation;
 use crate::schema::merge::NewMergedFields;
 use crate::schema::{RecordId, codec, merge};
 use crate::storage::Rows;
 
 const RECORDS_MAX: usize = 16;
+/// How many of them may have the same key.
+const VERSIONS_MAX: usize = 4;
 
 /// The newest one first, each with the number of its row. They stay in memory after [`drop_erased_rows`].
 #[derive(Default)]
@@ -70,7 +72,11 @@ pub(super) fn remember(parts: &mut Parts<'_>, record: RecordId, key: &Bytes) -> 
     let number = all.front().map_or(0, |(last, _)| last + 1);
     parts.draft.set_row(layout::erased_key(number), Some(row.into()));
     all.push_front((number, erased));
-    for (oldest, _) in all.drain(RECORDS_MAX.min(all.len())..) {
+
+    // An editor can save a refused record after each key. That must not displace the other records.
+    let mut versions = all.iter().enumerate().filter(|(_, (_, it))| (it.record, &it.key) == (record, key));
+    let surplus = versions.nth(VERSIONS_MAX).map_or(RECORDS_MAX, |(at, _)| at);
+    if let Some((oldest, _)) = all.remove(surplus) {
         parts.draft.set_row(layout::erased_key(oldest), None);
     }
     Ok(())
@@ -88,17 +94,26 @@ pub(in crate::eventual::local_copy) fn restore_erased(
     let Some(key) = key.as_ref().filter(|_| last.iter().any(is_same)) else { return Ok(()) };
 
     let read = merge::read_part(fields, put.payload()).unwrap_or_default();
-    let missing_in = |value: &Bytes| merge::missing_in(fields, &read, value).unwrap_or(usize::MAX);
-    let missing_now = match stored_value(parts.draft.rows(), put.record(), key)? {
-        Some(stored) => missing_in(&stored),
-        None => missing_in(&LastRecord::load(&parts.draft, put.record(), key)?.value(fields)),
+    let distance = |value: &Bytes| {
+        let missing = [merge::missing_in(fields, &read, value), merge::missing_in(fields, value, &read)];
+        missing.into_iter().sum::<Result<usize, _>>().unwrap_or(usize::MAX)
     };
-    let best =
-        last.iter().enumerate().filter(|(_, it)| is_same(it)).map(|(at, (_, it))| (missing_in(&it.value), at)).min();
+    let stored = LastRecord::load(&parts.draft, put.record(), key)?;
+    let stored_value = stored.value(fields);
+    if stored_value == read {
+        return Ok(());
+    }
+    let missing_in = |value: &Bytes| merge::missing_in(fields, &read, value).unwrap_or(usize::MAX);
+    let missing_now = missing_in(&stored_value);
 
-    if let Some((number, erased)) =
-        best.filter(|(missing, _)| *missing < missing_now).and_then(|(_, at)| last.remove(at))
-    {
+    // A record that was read after the erasure is closer to what has remained, however others have changed it since.
+    let candidates = last.iter().enumerate().filter(|(_, it)| is_same(it)).filter_map(|(at, (_, it))| {
+        let to_erased = distance(&it.value);
+        (missing_in(&it.value) <= missing_now
+            && to_erased < distance(&remains(&it.kept, &stored.contributions, fields)))
+        .then_some((to_erased, at))
+    });
+    if let Some((number, erased)) = candidates.min().and_then(|(_, at)| last.remove(at)) {
         parts.draft.set_row(layout::erased_key(number), None);
         restore(parts, &erased.kept, put.clone())?;
         parts.merges.join_changed(&mut parts.draft, parts.writes)?;

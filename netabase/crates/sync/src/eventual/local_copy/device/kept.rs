@@ -24,6 +24,7 @@ use crate::eventual::local_copy::stored::{damaged, stored_contribution};
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::WriterSecret;
+use crate::schema::merge::{JoinedFields, NewMergedFields};
 use crate::schema::{RecordId, codec, merge};
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,22 @@ pub(super) fn select(
         kept.extend(fate.map(|(sequence, contribution)| Kept { author, sequence, contribution, secret: Some(secret) }));
     }
     Ok(kept)
+}
+
+/// Returns the merged fields that the kept contributions give without the parts that are no longer stored.
+pub(super) fn remains(kept: &[Kept], stored: &Contributions, fields: NewMergedFields) -> Bytes {
+    let mut joined = JoinedFields::new(fields);
+    stored.iter().for_each(|(author, ..)| joined.exclude(author.0, u64::MAX));
+    for it in kept.iter().filter(|it| it.contribution.generation != FATE) {
+        match stored.iter().find(|(author, ..)| *author == it.author) {
+            Some((_, sequence, stored)) => {
+                let earlier = if sequence < it.sequence { stored } else { &it.contribution };
+                joined.receive(it.author.0, &earlier.changes);
+            }
+            None => joined.exclude(it.author.0, u64::MAX),
+        }
+    }
+    joined.value(&[]).unwrap_or_default()
 }
 
 /// Stores the kept contributions of a refused write again, and returns the write of its plain fields. If it has none, or if they can no

@@ -3,6 +3,8 @@
 //! A scope that has ended or is denied is *cleared*: its rows are removed in steps. The first batch resets the vector, and a
 //! restart continues with the rest.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::doubts::{end_doubt, hand_over_uploads};
@@ -10,7 +12,8 @@ use super::erased::drop_erased_rows;
 use super::refused::hand_over;
 use super::subscription::{Subscription, subscriptions};
 use super::unsent::unsent_rows;
-use crate::error::Result;
+use crate::command::Write;
+use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
@@ -26,15 +29,43 @@ use crate::storage::Rows;
 pub(in crate::eventual::local_copy) struct Subscriber {
     /// Whether this device may have rows of a scope that it no longer stores.
     is_clearing: bool,
+    /// The scopes that this start has cleared, and not fetched again.
+    cleared: BTreeSet<ScopeId>,
 }
 
 impl Subscriber {
     pub(in crate::eventual::local_copy) fn load(rows: &dyn Rows) -> Result<Self> {
-        Ok(Subscriber { is_clearing: subscriptions(rows)?.iter().any(Subscription::is_clearing) })
+        Ok(Subscriber {
+            is_clearing: subscriptions(rows)?.iter().any(Subscription::is_clearing),
+            cleared: BTreeSet::new(),
+        })
     }
 
     pub(in crate::eventual::local_copy) fn is_clearing(&self) -> bool {
         self.is_clearing
+    }
+
+    pub(super) fn on_last_page(&mut self, scope: ScopeId) {
+        self.cleared.remove(&scope);
+    }
+
+    /// Refuses to save a record that was read before its scope was cleared, until it is back. The put would store a copy, and the
+    /// record would then have its text twice.
+    pub(in crate::eventual::local_copy) fn early_save_error(
+        &self,
+        draft: &CopyDraft<'_>,
+        put: &Write,
+    ) -> Result<Option<Error>> {
+        let Some(key) = self.cleared.first().and_then(|_| draft.program().key_of(put)) else { return Ok(None) };
+        let is_cleared =
+            draft.program().scope_of(put.record(), &key).is_some_and(|scope| self.cleared.contains(&scope));
+        if !is_cleared || draft.current(put.record(), &key)?.is_some() {
+            return Ok(None);
+        }
+
+        let reason =
+            "this device has not fetched the record again yet: put it when `scopes` reports `Synced`".to_owned();
+        Ok(Some(Error::InvalidCall { call: "write", reason }))
     }
 
     /// Returns `false` if the scope is new, and the device has `scopes_max` others.
@@ -94,6 +125,7 @@ impl Subscriber {
     fn begin_clearing(&mut self, parts: &mut Parts<'_>, subscription: &mut Subscription) {
         for writer in &subscription.writers {
             parts.writes.lower(&mut parts.draft, *writer, 0);
+            self.cleared.insert(subscription.id());
         }
         parts.own.retire(subscription.id());
 
