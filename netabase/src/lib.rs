@@ -182,6 +182,8 @@ mod client_server;
 mod consensus;
 #[cfg(feature = "native")]
 mod node;
+#[cfg(feature = "paxos")]
+mod rights;
 
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -274,10 +276,10 @@ pub use crate::handle::{
 pub use crate::network::Discovery;
 #[cfg(feature = "paxos")]
 pub use crate::{
-    client_server::ScopeLimits,
     eventual::ScopeAccess,
     handle::{AgreedRecords, Backup, ClientRules, StateHash},
     node::Recovery,
+    rights::ScopeLimits,
 };
 #[cfg(feature = "dht")]
 pub use crate::{handle::PublishedRecords, network::PublisherId};

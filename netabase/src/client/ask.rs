@@ -115,7 +115,12 @@ impl Shared {
         silence_max: Duration,
     ) -> Result<Welcome, RequestFailure> {
         let token = self.token.text();
-        let hello = self.hello_with(token.clone());
+        let hello = match self.hello_with(token.clone()) {
+            Request::Hello(hello) if self.has_stored_key && self.network().level_with(peer) >= Some(Level::FOURTH) => {
+                Request::LastingHello(hello)
+            }
+            hello => hello,
+        };
         let welcome = self.ask_until_silent(peer, &hello, silence_max).await?;
         self.token.on_accepted(peer, &token);
         Ok(welcome)

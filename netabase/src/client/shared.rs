@@ -53,6 +53,7 @@ pub(crate) struct Shared {
     link: Mutex<Link>,
     /// Identifies the user, for the rules of the cluster.
     pub(super) token: Token,
+    pub(super) has_stored_key: bool,
     pub(crate) catalog: Catalog,
     pub(crate) submitter: Arc<Submitter>,
     /// How long a call waits for an answer.
@@ -85,10 +86,18 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(link: Link, catalog: Catalog, timeout: Duration, token: String, gets: GetQueues) -> Self {
+    pub(super) fn new(
+        link: Link,
+        catalog: Catalog,
+        timeout: Duration,
+        token: String,
+        has_stored_key: bool,
+        gets: GetQueues,
+    ) -> Self {
         Shared {
             link: Mutex::new(link),
             token: Token::new(token),
+            has_stored_key,
             submitter: Arc::new(Submitter::new(catalog.clone(), timeout)),
             catalog,
             timeout,

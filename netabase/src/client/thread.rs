@@ -27,6 +27,8 @@ use crate::tasks::time::{self, Instant};
 pub(crate) struct ClientParts {
     pub(crate) catalog: Catalog,
     pub(crate) identity: Identity,
+    /// Whether the next start has the same identity.
+    pub(crate) has_stored_key: bool,
     pub(crate) target: ClientTarget,
     pub(crate) network_source: NetworkSource,
     /// How long a call waits for an answer.
@@ -186,7 +188,17 @@ async fn run(
     renewals: mpsc::Receiver<Renewal>,
     stopped: oneshot::Receiver<()>,
 ) {
-    let ClientParts { catalog, identity, target, network_source, request_timeout, token, members_file, .. } = parts;
+    let ClientParts {
+        catalog,
+        identity,
+        has_stored_key,
+        target,
+        network_source,
+        request_timeout,
+        token,
+        members_file,
+        ..
+    } = parts;
     let (link, events) = match Link::open(&identity, target, network_source).await {
         Ok(started) => started,
         Err(error) => {
@@ -197,7 +209,7 @@ async fn run(
     let (local, local_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let (linearizable, linearizable_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let gets = GetQueues { local, linearizable };
-    let shared = Arc::new(Shared::new(link, catalog, request_timeout, token, gets));
+    let shared = Arc::new(Shared::new(link, catalog, request_timeout, token, has_stored_key, gets));
     tasks::spawn_local(CommandSender::new(Arc::clone(&shared)).run());
     for (linearizable, queue) in [(false, local_gets), (true, linearizable_gets)] {
         let reader = MemberReader { shared: Arc::clone(&shared), linearizable };

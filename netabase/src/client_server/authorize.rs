@@ -2,20 +2,89 @@
 
 use std::sync::Arc;
 
-use super::access::{Access, Client};
-use super::serve::ClientRequestHandler;
-use super::unseen_fields::Completion;
+use bytes::Bytes;
+
+use super::client::Client;
+use super::older_clients::complete;
+use super::parts::ClientServerParts;
 use super::vtables::record_vtable;
+use crate::cluster::CommandKey;
 use crate::cluster::client_message::ServerError;
-use crate::command::{Action, Command, NumbersCommand, NumbersStep, Read, Refusal, Transaction, Write};
+use crate::command::{
+    Action, Command, EncodedCommand, NODE_NUMBER_MIN, NumbersCommand, NumbersStep, OwnerId, Read, Refusal,
+    RequestOwner, Transaction, Write, entry_bytes_max, single_command_body_bytes,
+};
 use crate::level::Level;
-use crate::machine::{OpenTransaction, are_unchanged, recorded};
+use crate::rights::{Access, Completion, GuardedTransaction};
 use crate::schema::RecordId;
 use crate::storage::KEPT_NUMBER_MAX;
 
-impl ClientRequestHandler {
+pub(super) struct Authorizer<'a> {
+    pub(super) parts: &'a ClientServerParts,
+    pub(super) client: &'a Client,
+}
+
+impl Authorizer<'_> {
+    /// Returns the name of a command, with the command for the log or its refusal.
+    pub(super) fn check(&self, bytes: Bytes) -> Result<(CommandKey, Result<EncodedCommand, Refusal>), ServerError> {
+        let client = self.client;
+        let (encoded, mut command) =
+            EncodedCommand::open(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
+        let name = self.name(&command).ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
+        let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
+        let is_too_large = |command: &EncodedCommand| single_command_body_bytes(command.as_bytes().len()) > bytes_max;
+        if is_too_large(&encoded) {
+            return Err(ServerError::malformed("a command is too large for a log entry"));
+        }
+
+        let unread = command.writes().iter().find_map(|write| self.parts.unread(&client.access, write));
+        if let Some(refusal) = unread.or_else(|| self.refuse_unsupported(&client.access, &command)) {
+            return Ok((name, Err(refusal)));
+        }
+
+        let has_owner = self.name_owner(&mut command);
+        if client.access.is_unlimited() && !command.writes().iter().any(|write| self.may_change(write)) {
+            return Ok((name, Ok(if has_owner { command.encode() } else { encoded })));
+        }
+
+        let record = command.writes().first().map_or(RecordId(0), Write::record);
+        let authorized = self.authorize(command)?.map(|command| command.encode());
+        if authorized.as_ref().is_ok_and(is_too_large) {
+            return Ok((name, Err(Refusal::TooLarge { record, bytes_max: bytes_max as u64 })));
+        }
+        Ok((name, authorized))
+    }
+
+    /// Returns `None` for a command that no handle sends.
+    fn name(&self, command: &Command) -> Option<CommandKey> {
+        let is_eventual = |write: &Write| self.parts.catalog.record(write.record()).is_some_and(|known| known.eventual);
+        let has_other_write =
+            command.writes().iter().any(|write| is_eventual(write) || matches!(write, Write::Clear { .. }));
+        let is_of_node =
+            matches!(command, Command::Execute { number, floor, .. } if *number.max(floor) >= NODE_NUMBER_MIN);
+        CommandKey::of(command).filter(|_| !has_other_write && !is_of_node)
+    }
+
+    /// Binds a new session or a request id to this client, whatever it has claimed. Returns whether the command has one.
+    fn name_owner(&self, command: &mut Command) -> bool {
+        let access = &self.client.access;
+        let has_owners = || self.parts.replica.versions().level() >= Level::FOURTH;
+        match command {
+            Command::Open { nonce } if has_owners() => {
+                *command = Command::OpenSecret { nonce: *nonce, user: access.user().map(OwnerId::tag) };
+                true
+            }
+            Command::Execute { action: Action::Transact(transaction), .. } => {
+                let Some(name) = &mut Arc::make_mut(transaction).name else { return false };
+                name.owner = if has_owners() { RequestOwner::of(access.login()) } else { RequestOwner::Unknown };
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Refuses a command that a node could not read, or that takes numbers without the right to do so.
-    pub(super) fn refuse_unsupported(&self, access: &Access, command: &Command) -> Option<Refusal> {
+    fn refuse_unsupported(&self, access: &Access, command: &Command) -> Option<Refusal> {
         let Command::Execute { action, .. } = command else { return None };
         let needs_third_level = command.writes().iter().find(|write| !write.is_plain());
         if let Some(write) = needs_third_level.filter(|_| self.parts.replica.versions().level() < Level::THIRD) {
@@ -66,9 +135,9 @@ impl ClientRequestHandler {
     }
 
     /// Returns whether [`authorize`](Self::authorize) may change this write even for a client without rules.
-    pub(super) fn may_change(&self, write: &Write) -> bool {
+    fn may_change(&self, write: &Write) -> bool {
         let Some(version) = write.value().and_then(|value| value.first().copied()) else {
-            return self.write_rules.may_clear(write);
+            return self.parts.write_rules.may_clear(write);
         };
         self.parts.catalog.record(write.record()).is_some_and(|newest| version < newest.version)
             && Some(version) < self.parts.replica.versions().active(write.record())
@@ -80,11 +149,8 @@ impl ClientRequestHandler {
     ///
     /// # Errors
     /// The refusal of the first write that is not allowed.
-    pub(super) fn authorize(
-        &self,
-        client: &Client,
-        mut command: Command,
-    ) -> Result<Result<Command, Refusal>, ServerError> {
+    fn authorize(&self, mut command: Command) -> Result<Result<Command, Refusal>, ServerError> {
+        let client = self.client;
         let access = &client.access;
         if !access.is_unlimited() {
             self.drop_holds(&mut command);
@@ -102,16 +168,16 @@ impl ClientRequestHandler {
             Command::Execute { session: *session, number: *number, floor: *floor, action }
         };
 
-        let view = self.parts.views.view();
-        let mut seen = OpenTransaction::new(view.clone());
+        let view = self.parts.gate.agreed(&client.access);
+        let mut seen = GuardedTransaction::new(view.clone());
         let mut has_refused_write = false;
         let mut keeps_fields = false;
         for write in command.writes() {
             let vtable = record_vtable(&self.parts.catalog, write.record())?;
-            if write.value().is_some() && self.write_rules.key(write).is_none() {
+            if write.value().is_some() && self.parts.write_rules.key(write).is_none() {
                 return Err(ServerError::malformed("the record cannot be decoded"));
             }
-            let (write, unwritable) = match self.complete(client, &mut seen, write)? {
+            let (write, unwritable) = match complete(self.parts, client, &mut seen, write)? {
                 Completion::NotNeeded => (write.clone(), None),
                 Completion::Complete(complete) => {
                     keeps_fields = true;
@@ -121,24 +187,23 @@ impl ClientRequestHandler {
             };
 
             // The rules come first: the other refusal would reveal something about a record that they hide.
-            let forbidden = access.forbidden(&mut seen, &self.write_rules, vtable, &write)?;
+            let forbidden = seen.forbidden(&self.parts.write_rules, vtable, &write)?;
             if let Some(refusal) = forbidden.map(|record| Refusal::NotAllowed { record }).or(unwritable) {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 if self.parts.replica.machine().has_outcome(*session, *number) {
-                    return Ok(Ok(command));
+                    return Ok(Ok(with_transaction(Transaction::default())));
                 }
                 // A repetition must get its first outcome, also if the user has lost the right since.
                 if let Some(name) = &transaction.name
-                    && recorded(&view, name.id)?.is_some()
+                    && view.recorded(name.id)?.is_some()
                 {
                     return Ok(Ok(with_transaction(Transaction { name: transaction.name, ..Transaction::default() })));
                 }
                 // The closure has seen other records than the rules. Its next run may write something else.
-                let is_outdated = has_refused_write
-                    || !are_unchanged(&view, &transaction.reads, |record| self.parts.catalog.record(record))?;
+                let is_outdated = has_refused_write || !view.are_unchanged(&transaction.reads, &self.parts.catalog)?;
                 return Ok(Err(if is_outdated { Refusal::Conflict } else { refusal }));
             }
-            match seen.write(&self.write_rules, &self.parts.catalog, &write)? {
+            match seen.write(&self.parts.write_rules, &self.parts.catalog, &write)? {
                 Ok(()) => transaction.writes.extend(seen.take_writes()),
                 // The log refuses it, too.
                 Err(_) => {

@@ -12,7 +12,8 @@ use libp2p::PeerId;
 use super::transaction_run::TransactionRun;
 use crate::cluster::client_message::{LEASES_MAX, LeaseRef, ServerError};
 use crate::collections::HashMap;
-use crate::storage::View;
+use crate::command::OwnerId;
+use crate::rights::Reader;
 use crate::tasks::time::Instant;
 
 /// The most leases of all clients together.
@@ -25,13 +26,14 @@ const SNAPSHOT_LIFETIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) enum Lease {
-    View(View),
+    View(Reader),
     TransactionRun(Box<TransactionRun>),
 }
 
 #[derive(Debug)]
 struct Entry {
     lease: Lease,
+    user: Option<OwnerId>,
     /// When the lease ends if it is not used again, and when it ends in any case.
     expires_at: Instant,
     expires_at_latest: Instant,
@@ -49,6 +51,7 @@ impl Leases {
         &mut self,
         now: Instant,
         client: PeerId,
+        user: Option<OwnerId>,
         lease_ref: LeaseRef,
         make: impl FnOnce() -> Lease,
     ) -> Result<&mut Lease, ServerError> {
@@ -60,7 +63,7 @@ impl Leases {
         if !known && self.clients.get(&client).map_or(0, HashMap::len) >= LEASES_MAX {
             return Err(ServerError::Overloaded { limit: LEASES_MAX as u64 });
         }
-        if !known && self.clients.values().map(HashMap::len).sum::<usize>() >= ALL_MAX {
+        if !known && !self.has_room(user) {
             return Err(ServerError::Overloaded { limit: ALL_MAX as u64 });
         }
         let leases = self.clients.entry(client).or_default();
@@ -70,10 +73,22 @@ impl Leases {
                 Lease::View(_) => SNAPSHOT_LIFETIME,
                 Lease::TransactionRun(_) => TRANSACTION_LIFETIME,
             };
-            Entry { lease, expires_at: now + SNAPSHOT_IDLE_TIMEOUT.min(lifetime), expires_at_latest: now + lifetime }
+            Entry {
+                lease,
+                user,
+                expires_at: now + SNAPSHOT_IDLE_TIMEOUT.min(lifetime),
+                expires_at_latest: now + lifetime,
+            }
         });
         entry.expires_at = (now + SNAPSHOT_IDLE_TIMEOUT).min(entry.expires_at_latest);
         Ok(&mut entry.lease)
+    }
+
+    /// A user gets no more leases than remain for the others.
+    fn has_room(&self, user: Option<OwnerId>) -> bool {
+        let all = || self.clients.values().flat_map(HashMap::values);
+        let held = user.map_or(0, |_| all().filter(|entry| entry.user == user).count());
+        all().count() + held < ALL_MAX
     }
 
     /// Ends a lease and returns it.
@@ -103,12 +118,15 @@ impl Leases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::OpenTransaction;
+    use crate::rights::{Access, GuardedTransaction};
     use crate::storage::{MemoryEngine, Store};
     use std::sync::Arc;
 
-    fn view() -> View {
-        Store::open(Arc::new(MemoryEngine::default())).expect("it is new").views().view()
+    fn view() -> Reader {
+        Reader::new(
+            Store::open(Arc::new(MemoryEngine::default())).expect("it is new").views().view(),
+            &Access::UNLIMITED,
+        )
     }
 
     fn read_snapshot() -> Lease {
@@ -120,16 +138,26 @@ mod tests {
     }
 
     #[test]
+    fn a_user_with_many_clients_leaves_leases_for_others() {
+        let mut leases = Leases::default();
+        let now = Instant::now();
+        let mut take =
+            |user| leases.find(now, PeerId::random(), Some(OwnerId([user; 16])), new(1), read_snapshot).is_ok();
+        assert_eq!((0..ALL_MAX).filter(|_| take(1)).count(), ALL_MAX / 2);
+        assert!(take(2));
+    }
+
+    #[test]
     fn leases_are_limited_per_client_and_in_total() {
         let (mut leases, now) = (Leases::default(), Instant::now());
         let greedy = PeerId::random();
         for id in 0..10_000 {
-            let made = leases.find(now, greedy, new(id), read_snapshot).map(drop);
+            let made = leases.find(now, greedy, None, new(id), read_snapshot).map(drop);
             assert_eq!(made.is_ok(), id < LEASES_MAX as u64, "{id}: {made:?}");
         }
-        assert!(leases.find(now, greedy, new(0), || panic!("it is there")).is_ok(), "a repeated request");
+        assert!(leases.find(now, greedy, None, new(0), || panic!("it is there")).is_ok(), "a repeated request");
         for _ in 0..ALL_MAX {
-            let _ = leases.find(now, PeerId::random(), new(1), read_snapshot);
+            let _ = leases.find(now, PeerId::random(), None, new(1), read_snapshot);
         }
         assert_eq!(leases.len(), ALL_MAX);
         leases.expire(now + SNAPSHOT_IDLE_TIMEOUT);
@@ -141,24 +169,27 @@ mod tests {
         let (mut leases, start) = (Leases::default(), Instant::now());
         let (client, other) = (PeerId::random(), PeerId::random());
         let known = LeaseRef { id: 1, new: false };
-        assert_eq!(leases.find(start, client, known, read_snapshot).map(drop), Err(ServerError::NoLease));
-        leases.find(start, client, new(1), read_snapshot).expect("there is room");
-        assert_eq!(leases.find(start, other, known, read_snapshot).map(drop), Err(ServerError::NoLease));
+        assert_eq!(leases.find(start, client, None, known, read_snapshot).map(drop), Err(ServerError::NoLease));
+        leases.find(start, client, None, new(1), read_snapshot).expect("there is room");
+        assert_eq!(leases.find(start, other, None, known, read_snapshot).map(drop), Err(ServerError::NoLease));
         // Each use extends a read snapshot, up to its total time.
         let mut now = start;
         while now < start + SNAPSHOT_LIFETIME {
-            assert!(leases.find(now, client, known, read_snapshot).is_ok());
+            assert!(leases.find(now, client, None, known, read_snapshot).is_ok());
             now += SNAPSHOT_IDLE_TIMEOUT - Duration::from_millis(1);
         }
         assert_eq!(
-            leases.find(start + SNAPSHOT_LIFETIME, client, known, read_snapshot).map(drop),
+            leases.find(start + SNAPSHOT_LIFETIME, client, None, known, read_snapshot).map(drop),
             Err(ServerError::NoLease)
         );
         // Uses do not extend a transaction.
-        let run = || Lease::TransactionRun(Box::new(TransactionRun::new(OpenTransaction::new(view()))));
-        leases.find(start, client, new(2), run).expect("there is room");
+        let run = || Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view()))));
+        leases.find(start, client, None, new(2), run).expect("there is room");
         let known = LeaseRef { id: 2, new: false };
-        assert!(leases.find(start + TRANSACTION_LIFETIME / 2, client, known, run).is_ok());
-        assert_eq!(leases.find(start + TRANSACTION_LIFETIME, client, known, run).map(drop), Err(ServerError::NoLease));
+        assert!(leases.find(start + TRANSACTION_LIFETIME / 2, client, None, known, run).is_ok());
+        assert_eq!(
+            leases.find(start + TRANSACTION_LIFETIME, client, None, known, run).map(drop),
+            Err(ServerError::NoLease)
+        );
     }
 }

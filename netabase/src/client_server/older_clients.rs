@@ -15,11 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use libp2p::PeerId;
 
-use super::access::Client;
-use super::serve::ClientRequestHandler;
+use super::client::Client;
+use super::parts::ClientServerParts;
+use super::vtables::record_vtable;
 use crate::cluster::client_message::{Request, ServerError, ValueHash};
 use crate::collections::{HashMap, SortedMap};
+use crate::command::Write;
 use crate::level::Level;
+use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
 use crate::tasks::time::Instant;
 
@@ -114,27 +117,38 @@ impl Client {
     }
 }
 
-impl ClientRequestHandler {
-    /// Adds the client's version to the plan of its request. A plan without an index, in JSON or of a release states none.
-    pub(super) fn with_version(&self, client: &Client, request: Request) -> Request {
-        let plan = request.plan().and_then(|plan| {
-            let version = *client.older_versions.as_ref()?.get(&plan.record)?;
-            let is_eventual = self.parts.catalog.record(plan.record)?.eventual;
-            let is_older = is_eventual || self.converts_for(plan.record, version);
-            is_older.then(|| Plan { version: Some(version), ..plan.clone() })
-        });
-        request.with_plan(plan)
-    }
+/// Adds the client's version to the plan of its request. A plan without an index, in JSON or of a release states none.
+pub(super) fn with_version(parts: &ClientServerParts, client: &Client, request: Request) -> Request {
+    let plan = request.plan().and_then(|plan| {
+        let version = *client.older_versions.as_ref()?.get(&plan.record)?;
+        let is_eventual = parts.catalog.record(plan.record)?.eventual;
+        let is_older = is_eventual || converts_for(parts, plan.record, version);
+        is_older.then(|| Plan { version: Some(version), ..plan.clone() })
+    });
+    request.with_plan(plan)
+}
 
-    /// Returns whether this member converts the records of an agreed type for the client.
-    pub(super) fn converts_for_client(&self, client: &Client, record: RecordId) -> bool {
-        let version = client.older_versions.as_ref().and_then(|versions| versions.get(&record));
-        version.is_some_and(|version| self.converts_for(record, *version))
-    }
+/// Returns whether this member converts the records of an agreed type for the client.
+pub(super) fn converts_for_client(parts: &ClientServerParts, client: &Client, record: RecordId) -> bool {
+    let version = client.older_versions.as_ref().and_then(|versions| versions.get(&record));
+    version.is_some_and(|version| converts_for(parts, record, *version))
+}
 
-    /// Returns whether the cluster has switched an agreed type past this version, and still serves it.
-    fn converts_for(&self, record: RecordId, version: u8) -> bool {
-        let known = self.parts.catalog.record(record).zip(self.parts.replica.versions().active(record));
-        known.is_some_and(|(newest, active)| newest.converts_for(version, active))
-    }
+/// Returns whether the cluster has switched an agreed type past this version, and still serves it.
+fn converts_for(parts: &ClientServerParts, record: RecordId, version: u8) -> bool {
+    let known = parts.catalog.record(record).zip(parts.replica.versions().active(record));
+    known.is_some_and(|(newest, active)| newest.converts_for(version, active))
+}
+
+/// Completes the write of an old client to an agreed record with the fields that it cannot see.
+pub(super) fn complete(
+    parts: &ClientServerParts,
+    client: &Client,
+    transaction: &mut GuardedTransaction,
+    write: &Write,
+) -> Result<Completion, ServerError> {
+    let (&Write::Put { record, .. } | &Write::Insert { record, .. }) = write else { return Ok(Completion::NotNeeded) };
+    let newest = record_vtable(&parts.catalog, record)?;
+    let Some(version) = client.older_version(record, newest)? else { return Ok(Completion::NotNeeded) };
+    Ok(transaction.complete(&parts.write_rules, newest, version, parts.record_bytes_max, write)?)
 }

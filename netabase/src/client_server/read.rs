@@ -1,37 +1,101 @@
 //! Reads for clients, from the newest view or from a leased one.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 
-use super::access::{Access, Client};
-use super::lease::Lease;
-use super::limited::{readable_count, readable_rows, readable_rows_for_watches};
-use super::serve::{ClientRequestHandler, stopping_error};
+use super::client::Client;
+use super::greeting::Clients;
+use super::lease::{Lease, Leases};
+use super::parts::{ClientServerParts, send};
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
+use super::watch::Watches;
 use crate::cluster::Round;
 use crate::cluster::client_message::{
-    Count, Hash, LeaseRef, PAGE_BYTES, Page, PageWithTargets, RecordedCall, ServerError, Values,
+    Count, Hash, LeaseRef, PAGE_BYTES, Page, PageWithTargets, Read, RecordedCall, ServerError, Values,
 };
 use crate::command::RequestId;
 use crate::error::Error;
-use crate::eventual::check_not_stuck;
-use crate::machine::{last_number, recorded};
-use crate::read::{LoadPlan, long};
+use crate::network::Reply;
+use crate::read::LoadPlan;
+use crate::rights::{Reader, Turns, ValueForm};
 use crate::schema::{IndexId, KeyForm, Plan, RecordId, RecordVtable};
-use crate::storage::{Group, PageKeys, Pages, Row, RowsExt, View, as_written, groups};
+use crate::storage::{Group, PageKeys};
 use crate::tasks::time::Instant;
 
-/// How a get returns an eventually consistent record of an earlier version.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ValueForm {
-    Converted,
-    AsWritten,
+/// How many counts and hashes run at a time. Each reads all rows of its kind.
+const LONG_READS_MAX: usize = 2;
+
+pub(super) struct Reads {
+    parts: Rc<ClientServerParts>,
+    clients: Rc<Clients>,
+    leases: Rc<RefCell<Leases>>,
+    watches: Rc<Watches>,
+    pub(super) long_reads: Arc<Turns>,
 }
 
-impl ClientRequestHandler {
+impl Reads {
+    pub(super) fn new(
+        parts: &Rc<ClientServerParts>,
+        clients: &Rc<Clients>,
+        leases: &Rc<RefCell<Leases>>,
+        watches: &Rc<Watches>,
+    ) -> Self {
+        Reads {
+            parts: Rc::clone(parts),
+            clients: Rc::clone(clients),
+            leases: Rc::clone(leases),
+            watches: Rc::clone(watches),
+            long_reads: Turns::new(LONG_READS_MAX),
+        }
+    }
+
+    pub(super) async fn answer(
+        &self,
+        client: &Client,
+        seen: Round,
+        linearizable: bool,
+        view: Option<LeaseRef>,
+        read: Read,
+        reply: Reply,
+    ) {
+        if linearizable && let Err(error) = self.parts.confirm().await {
+            return send::<()>(reply, Err(error));
+        }
+        match read {
+            Read::Get { record, keys } => {
+                send(reply, self.measure(self.get(client, seen, view, record, &keys, ValueForm::Converted)).await);
+            }
+            Read::GetAsWritten { record, keys } => {
+                send(reply, self.measure(self.get(client, seen, view, record, &keys, ValueForm::AsWritten)).await);
+            }
+            Read::Page { plan } => send(reply, self.measure(self.page(client, seen, view, plan)).await),
+            Read::Count { plan } => send(reply, self.measure(self.count(client, seen, plan)).await),
+            Read::Keys { plan } => send(reply, self.measure(self.keys(client, seen, plan)).await),
+            Read::Groups { plan, form } => {
+                send(reply, self.measure(self.groups(client, seen, plan, form)).await);
+            }
+            Read::Removable { plan } => send(reply, self.read_plan(client, seen, plan, Reader::is_removable).await),
+            Read::Load { plan, links } => {
+                send(reply, self.measure(self.page_with_targets(client, seen, plan, &links)).await)
+            }
+            Read::Explain { plan } => send(reply, self.read_plan(client, seen, plan, Reader::explain).await),
+            Read::Version { record } => send(reply, self.newest_version(record)),
+            Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
+            Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
+            Read::Recorded { id } => send(reply, self.measure(self.recorded(client, seen, id)).await),
+        }
+    }
+
+    /// Counts the read in the metrics before the client can have its answer.
+    async fn measure<T>(&self, read: impl Future<Output = T>) -> T {
+        let _timer = self.parts.reads.timings().reads.start();
+        read.await
+    }
+
     /// Returns the view from which to read records of this type.
     async fn view(
         &self,
@@ -39,17 +103,17 @@ impl ClientRequestHandler {
         seen: Round,
         lease_ref: Option<LeaseRef>,
         vtable: &RecordVtable,
-    ) -> Result<View, ServerError> {
-        let Some(lease_ref) = lease_ref else { return self.view_of(vtable, seen).await };
-        let newest = if lease_ref.new { Some(self.view_of(vtable, seen).await?) } else { None };
-        let make = || Lease::View(newest.unwrap_or_else(|| self.parts.views.view()));
-        match self.leases.borrow_mut().find(Instant::now(), client.peer, lease_ref, make)? {
-            Lease::View(view) => Ok(view.clone()),
+    ) -> Result<Reader, ServerError> {
+        let Some(lease_ref) = lease_ref else { return self.parts.reader_of(&client.access, vtable, seen).await };
+        let newest = if lease_ref.new { Some(self.parts.reader_of(&client.access, vtable, seen).await?) } else { None };
+        let make = || Lease::View(newest.unwrap_or_else(|| self.parts.gate.agreed(&client.access)));
+        match self.leases.borrow_mut().find(Instant::now(), client.peer, client.access.user(), lease_ref, make)? {
+            Lease::View(view) => Ok(view.with_access(&client.access)),
             Lease::TransactionRun(_) => Err(ServerError::malformed("the lease belongs to a transaction")),
         }
     }
 
-    pub(super) async fn get(
+    async fn get(
         &self,
         client: &Client,
         seen: Round,
@@ -66,7 +130,7 @@ impl ClientRequestHandler {
     /// Returns the values of as many keys as fit into a page.
     fn get_in(
         &self,
-        view: &View,
+        view: &Reader,
         client: &Client,
         record: RecordId,
         keys: &[Bytes],
@@ -74,24 +138,16 @@ impl ClientRequestHandler {
     ) -> Result<Values, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let older_version = client.older_version(record, vtable)?.filter(|_| vtable.eventual);
-        let needs_written = form == ValueForm::AsWritten || older_version.is_some();
+        let form = older_version.map_or(form, |_| ValueForm::AsWritten);
         let (mut values, mut bytes) = (Vec::new(), 0);
         for key in keys {
-            let value = view.record(record, vtable, key)?.map(|(_, value)| value);
-            // No read rule can be asked about a stuck record, so its existence stays hidden from users.
-            if value.is_none() && client.access.is_unlimited() {
-                match check_not_stuck(view, record, vtable, key) {
-                    // The keys may belong to different callers, so only the first one of a request fails.
-                    Err(_) if !values.is_empty() => break,
-                    checked => checked?,
-                }
-            }
-            let mut value = value.filter(|value| client.access.may_read(record, value));
-            if needs_written {
-                value = value.map(|stored| as_written(view, record, vtable, key, stored)).transpose()?;
-            }
+            let mut value = match view.get(record, vtable, key, form) {
+                // The keys may belong to different callers, so only the first one of a request fails.
+                Err(_) if !values.is_empty() => break,
+                value => value?,
+            };
             if let Some(version) = older_version {
-                value = value.and_then(|written| self.older_clients.borrow_mut().convert(vtable, &written, version));
+                value = value.and_then(|written| self.clients.older.borrow_mut().convert(vtable, &written, version));
             }
             bytes += value.as_ref().map_or(1, |value| value.len());
             values.push(value);
@@ -99,13 +155,13 @@ impl ClientRequestHandler {
                 break;
             }
         }
-        if !needs_written {
-            convert_answer(view, client, (record, vtable), values.iter_mut().flatten())?;
+        if form == ValueForm::Converted {
+            convert_answer(view.versions(), client, (record, vtable), values.iter_mut().flatten())?;
         }
         Ok(Values { applied: applied(view, vtable), values })
     }
 
-    pub(super) async fn page(
+    async fn page(
         &self,
         client: &Client,
         seen: Round,
@@ -117,34 +173,24 @@ impl ClientRequestHandler {
         self.page_in(view, client, plan).await
     }
 
-    async fn page_in(&self, mut view: View, client: &Client, plan: Plan) -> Result<Page, ServerError> {
-        let vtable = vtable(&self.parts.catalog, &view, &plan, client)?;
-        let watches = if vtable.scope.is_some() { self.watches.borrow().of_client(client.peer) } else { Vec::new() };
+    async fn page_in(&self, mut view: Reader, client: &Client, plan: Plan) -> Result<Page, ServerError> {
+        let vtable = vtable(&self.parts.catalog, view.versions(), &plan, client)?;
+        let watches = if vtable.scope.is_some() { self.watches.of_client(client) } else { Vec::new() };
         let reader = client.clone();
-        let read = move |view: &View| {
-            let (mut values, next) = if reader.access.is_unlimited() {
-                let mut pages = Pages::of(plan.clone());
-                let values = pages.read(view, vtable).into_iter().map(|row| Ok(row?.value));
-                (values.collect::<Result<Vec<_>, Error>>()?, pages.next().cloned())
-            } else {
-                let (rows, has_more) = readable_rows_for_watches(view, &plan, vtable, &reader.access, &watches)?;
-                let next = rows.last().filter(|_| has_more).map(Row::place);
-                (rows.into_iter().map(|row| row.value).collect(), next)
-            };
-            let converted = convert_selected(view, &reader, (&plan, vtable), &mut values);
+        let read = move |view: &Reader| {
+            let (rows, next) = view.page(&plan, vtable, &watches)?;
+            let mut values: Vec<Bytes> = rows.into_iter().map(|row| row.value).collect();
+            let converted = convert_selected(view.versions(), &reader, (&plan, vtable), &mut values);
             Ok(converted.map(|()| Page { applied: applied(view, vtable), values, next }))
         };
 
-        // The rules of the application may take any time.
-        if client.access.is_unlimited()
-            && let Some(page) = long::briefly(&mut view, &read)
-        {
-            return page?;
+        match view.briefly(&read) {
+            Some(page) => page?,
+            None => view.patiently(self.long_reads.take(&client.access).await, read).await?,
         }
-        read_long(self.long_read_permit().await?, view, read).await?
     }
 
-    pub(super) async fn page_with_targets(
+    async fn page_with_targets(
         &self,
         client: &Client,
         seen: Round,
@@ -155,7 +201,7 @@ impl ClientRequestHandler {
         if newest.eventual || links.len() > newest.indexes.len() {
             return Err(ServerError::malformed("the record type lacks these references"));
         }
-        let view = self.view_of(newest, seen).await?;
+        let view = self.parts.reader_of(&client.access, newest, seen).await?;
         let page = self.page_in(view.clone(), client, plan.clone()).await?;
 
         // The client gets the others itself, also those of an index that has another name here.
@@ -176,51 +222,45 @@ impl ClientRequestHandler {
         Ok(PageWithTargets { page, targets })
     }
 
-    pub(super) async fn recorded(&self, seen: Round, id: RequestId) -> Result<RecordedCall, ServerError> {
-        let view = self.view_since(seen).await?;
-        Ok(RecordedCall { applied: view.applied(), recorded: recorded(&view, id)? })
+    async fn recorded(&self, client: &Client, seen: Round, id: RequestId) -> Result<RecordedCall, ServerError> {
+        let view = self.parts.reader_since(&client.access, seen).await?;
+        let mut recorded = view.recorded(id)?;
+        if let Some(Err(refusal)) = recorded.as_mut().map(|recorded| &mut recorded.outcome) {
+            *refusal = refusal.clone().for_level(client.level, &self.parts.catalog);
+        }
+        Ok(RecordedCall { applied: view.applied(), recorded })
     }
 
-    /// The number could be the key of a hidden record, so a user of the rules gets 0.
-    pub(super) async fn last_number(&self, client: &Client, seen: Round, record: RecordId) -> Result<u64, ServerError> {
-        let view = self.view_since(seen).await?;
-        Ok(if client.access.is_unlimited() { last_number(&view, record)? } else { 0 })
+    async fn last_number(&self, client: &Client, seen: Round, record: RecordId) -> Result<u64, ServerError> {
+        let view = self.parts.reader_since(&client.access, seen).await?;
+        Ok(view.last_number(record)?)
     }
 
-    pub(super) fn newest_version(&self, record: RecordId) -> Result<u8, ServerError> {
+    fn newest_version(&self, record: RecordId) -> Result<u8, ServerError> {
         Ok(record_vtable(&self.parts.catalog, record)?.version)
     }
 
-    pub(super) async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
-        let (applied, count) = self.read_plan(client, seen, plan, readable_count).await?;
+    async fn count(&self, client: &Client, seen: Round, plan: Plan) -> Result<Count, ServerError> {
+        let (applied, count) = self.read_plan(client, seen, plan, Reader::count).await?;
         Ok(Count { applied, count })
     }
 
-    pub(super) async fn keys(
-        &self,
-        client: &Client,
-        seen: Round,
-        plan: Plan,
-    ) -> Result<(Round, PageKeys), ServerError> {
-        self.read_plan(client, seen, plan, |view, plan, vtable, access| {
-            let (rows, has_more) = readable_rows(view, plan, vtable, access)?;
-            let next = rows.last().filter(|_| has_more).map(Row::place);
+    async fn keys(&self, client: &Client, seen: Round, plan: Plan) -> Result<(Round, PageKeys), ServerError> {
+        self.read_plan(client, seen, plan, |view, plan, vtable| {
+            let (rows, next) = view.rows(plan, vtable, &[])?;
             Ok((rows.iter().map(|row| (row.place(), row.round)).collect(), next))
         })
         .await
     }
 
-    pub(super) async fn groups(
+    async fn groups(
         &self,
         client: &Client,
         seen: Round,
         plan: Plan,
         form: KeyForm,
     ) -> Result<(Round, Vec<Group>), ServerError> {
-        self.read_plan(client, seen, plan, move |view, plan, vtable, access| {
-            groups(view, (plan, vtable), &form, |group| readable_count(view, group, vtable, access))
-        })
-        .await
+        self.read_plan(client, seen, plan, move |view, plan, vtable| view.groups(plan, vtable, &form)).await
     }
 
     /// Reads on another thread, and few at a time, since this may read every selected row.
@@ -229,47 +269,27 @@ impl ClientRequestHandler {
         client: &Client,
         seen: Round,
         plan: Plan,
-        read: impl FnOnce(&View, &Plan, &RecordVtable, &Access) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&Reader, &Plan, &RecordVtable) -> Result<T, Error> + Send + 'static,
     ) -> Result<(Round, T), ServerError> {
-        let permit = self.long_read_permit().await?;
-        let view = self.view_of(record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
-        let (vtable, access) = (vtable(&self.parts.catalog, &view, &plan, client)?, client.access.clone());
-        Ok((applied(&view, vtable), read_long(permit, view, move |view| read(view, &plan, vtable, &access)).await?))
+        let turn = self.long_reads.take(&client.access).await;
+        let view = self.parts.reader_of(&client.access, record_vtable(&self.parts.catalog, plan.record)?, seen).await?;
+        let vtable = vtable(&self.parts.catalog, view.versions(), &plan, client)?;
+        Ok((applied(&view, vtable), view.patiently(turn, move |view| read(view, &plan, vtable)).await?))
     }
 
-    pub(super) async fn hash(&self, client: &Client, seen: Round) -> Result<Hash, ServerError> {
-        if !client.access.is_unlimited() {
-            return Err(ServerError::NotAuthorized {
-                reason: "the hash covers all records, and the rules limit what this client may read".into(),
-            });
-        }
-        let permit = self.long_read_permit().await?;
-        let view = self.view_since(seen).await?;
-        let state = Arc::clone(&self.parts.replica).machine().state();
+    async fn hash(&self, client: &Client, seen: Round) -> Result<Hash, ServerError> {
+        let turn = self.long_reads.take(&client.access).await;
+        let view = self.parts.reader_since(&client.access, seen).await?;
+        view.clone().into_unlimited()?;
+
+        let state = self.parts.replica.machine().state();
         let applied = state.applied();
-        Ok(Hash { applied, hash: read_long(permit, view, move |_| state.hash()).await?.into() })
+        Ok(Hash { applied, hash: view.patiently(turn, move |_| state.hash()).await?.into() })
     }
-
-    async fn long_read_permit(&self) -> Result<OwnedSemaphorePermit, ServerError> {
-        Arc::clone(&self.long_reads).acquire_owned().await.map_err(|_| stopping_error())
-    }
-}
-
-/// Reads on another thread, which holds the permit until it is done.
-async fn read_long<T: Send + 'static>(
-    permit: OwnedSemaphorePermit,
-    view: View,
-    read: impl FnOnce(&View) -> Result<T, Error> + Send + 'static,
-) -> Result<T, ServerError> {
-    let read = long::patiently(view, move |view| {
-        let _permit = permit;
-        Ok(read(view))
-    });
-    Ok(read.await.map_err(|_| stopping_error())??)
 }
 
 /// Returns the round of the view, for the client to remember. Eventually consistent records have none: each member numbers
 /// its own batches.
-fn applied(view: &View, vtable: &RecordVtable) -> Round {
+fn applied(view: &Reader, vtable: &RecordVtable) -> Round {
     if vtable.eventual { 0 } else { view.applied() }
 }

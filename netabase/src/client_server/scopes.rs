@@ -1,39 +1,70 @@
 //! Passes the requests of devices to the eventually consistent records, with the rights and the limits of their users.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
 
-use super::access::Client;
-use super::serve::ClientRequestHandler;
+use super::client::Client;
+use super::greeting::Clients;
+use super::parts::ClientServerParts;
+use super::quota::Quota;
 use super::write::write_error;
 use crate::cluster::client_message::ServerError;
-use crate::eventual::{DeviceUser, Rights, ScopeAccess, ScopeId, UploadRules, serve_device};
+use crate::eventual::{DeviceUser, Rights, ScopeAccess, ScopeId, UploadRules};
+use crate::rights::ScopeUsage;
 use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
 
 /// How long a request waits for a majority that confirms the rights of its user.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+/// How many requests about scopes a client may have in progress. A device has two, and those whose end it has not awaited. Each can make
+/// the member call the rule for thousands of scopes, every second.
+const REQUESTS_MAX: usize = 8;
 
-impl ClientRequestHandler {
+pub(super) struct Devices {
+    parts: Rc<ClientServerParts>,
+    clients: Rc<Clients>,
+    scope_usage: RefCell<ScopeUsage>,
+    requests: Quota<PeerId>,
+}
+
+impl Devices {
+    pub(super) fn new(parts: &Rc<ClientServerParts>, clients: &Rc<Clients>) -> Self {
+        Devices {
+            parts: Rc::clone(parts),
+            clients: Rc::clone(clients),
+            scope_usage: RefCell::new(ScopeUsage::new(parts.gate.scope_limits())),
+            requests: Quota::new(REQUESTS_MAX),
+        }
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        self.scope_usage.borrow_mut().expire(now);
+    }
+
     pub(super) async fn scopes(&self, client: &Client, request: &[u8]) -> Result<Bytes, ServerError> {
-        let records = self.parts.eventual.as_ref().filter(|records| records.catalog().scope().is_some());
-        let records = records.ok_or_else(|| ServerError::SchemaMismatch {
+        let catalog = self.parts.gate.eventual_catalog().filter(|catalog| catalog.scope().is_some());
+        let catalog = catalog.ok_or_else(|| ServerError::SchemaMismatch {
             member: "no record with `scope`".to_owned(),
             client: "with `scope`".to_owned(),
         })?;
         // An upload of an older device must not be taken for a complete record.
-        records.catalog().records().try_for_each(|(record, vtable)| client.older_version(record, vtable).map(drop))?;
-        let _in_progress = self.begin_scope_request(client.peer)?;
-        let answer = serve_device(records, &User { handler: self, client }, request).await.map_err(write_error)?;
-        self.check_still_admitted(client)?;
+        catalog.records().try_for_each(|(record, vtable)| client.older_version(record, vtable).map(drop))?;
+        let _in_progress = self.requests.take(client.peer, 1)?;
+        // A device of 0.1.3 does not say that it has stored its key.
+        self.clients.in_use.note(client.peer, &client.access, true);
+        let answer =
+            self.parts.gate.serve_device(&User { devices: self, client }, request).await.map_err(write_error)?;
+        self.parts.check_still_admitted(client)?;
         answer.ok_or_else(|| ServerError::malformed("not a request about scopes"))
     }
 }
 
 struct User<'u> {
-    handler: &'u ClientRequestHandler,
+    devices: &'u Devices,
     client: &'u Client,
 }
 
@@ -45,22 +76,22 @@ impl DeviceUser for User<'_> {
     fn access(&self, scope: &[u8]) -> Result<ScopeAccess, String> {
         let (&Client { peer, permission, .. }, now) = (self.client, Instant::now());
         // The token may have changed while the request waited.
-        let access = self.handler.logins.borrow().access(now, peer, permission);
+        let access = self.devices.clients.logins.borrow().access(now, peer, permission);
         let access =
             access.map_err(|_| "this client is not logged in: renew its token with `set_token`")?.in_scope(scope)?;
-        if let Some(token) = self.handler.logins.borrow().token(peer).filter(|_| access != ScopeAccess::None) {
-            self.handler.scope_usage.borrow_mut().count_scope(now, token, ScopeId::of(scope))?;
+        if let Some(token) = self.devices.clients.logins.borrow().token(peer).filter(|_| access != ScopeAccess::None) {
+            self.devices.scope_usage.borrow_mut().count_scope(now, token, ScopeId::of(scope))?;
         }
         Ok(if permission.check_write().is_ok() { access } else { access.min(ScopeAccess::Read) })
     }
 
     async fn confirm(&self) -> bool {
-        matches!(time::timeout(CONFIRM_TIMEOUT, self.handler.confirm()).await, Ok(Ok(_)))
+        matches!(time::timeout(CONFIRM_TIMEOUT, self.devices.parts.confirm()).await, Ok(Ok(_)))
     }
 
     fn count_upload(&self, bytes: usize) -> Result<(), (Duration, String)> {
-        let token = self.handler.logins.borrow().token(self.client.peer);
-        token.map_or(Ok(()), |token| self.handler.scope_usage.borrow_mut().count_upload(Instant::now(), token, bytes))
+        let token = self.devices.clients.logins.borrow().token(self.client.peer);
+        token.map_or(Ok(()), |token| self.devices.scope_usage.borrow_mut().count_upload(Instant::now(), token, bytes))
     }
 
     fn write_rule_reads(&self, record: RecordId) -> bool {
@@ -76,9 +107,8 @@ impl DeviceUser for User<'_> {
     }
 
     fn upload_rules(&self, in_scope: ScopeAccess) -> UploadRules {
-        let parts = &self.handler.parts;
-        let limits =
-            parts.rules.as_ref().filter(|_| !self.client.access.is_unlimited()).map(|rules| rules.scope_limits);
+        let parts = &self.devices.parts;
+        let limits = self.client.access.scope_limits();
         let accepted_versions = if parts.is_trial {
             parts.replica.versions().all_active()
         } else {

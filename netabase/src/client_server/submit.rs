@@ -5,20 +5,25 @@
 //! - Only commands that a handle can send are accepted, each within the limit of an entry.
 //! - The answer is sent after [`SETTLE_TIMEOUT`] at the latest. It says which outcomes are unknown by then.
 
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use libp2p::PeerId;
 use tokio::time::{Instant, timeout_at};
 
-use super::access::{Access, Client};
-use super::removal::LargeRemovals;
-use super::serve::ClientRequestHandler;
+use super::authorize::Authorizer;
+use super::client::Client;
+use super::older_clients::converts_for_client;
+use super::parts::ClientServerParts;
+use super::quota::Quota;
 use super::vtables::vtable;
-use crate::cluster::client_message::{CommandStatus, Confirmed, ServerError, Submitted};
-use crate::cluster::{CommandKey, MarkedRemoval, Roots, Round};
-use crate::command::{EncodedCommand, Refusal, Write, entry_bytes_max, single_command_body_bytes};
+use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, ServerError, Submitted};
+use crate::cluster::{MarkedRemoval, Roots, Round};
+use crate::command::{OwnerId, Refusal, SessionId};
 use crate::level::Level;
 use crate::storage::Ticket;
 
@@ -29,49 +34,55 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how many sessions a member keeps the client that has opened them.
 const SESSIONS_MAX: usize = 4_096;
+/// The commands that one user may have in progress: half of the bytes of the relay. With the size for which a small one counts, that
+/// is also half of its commands.
+const USER_BYTES_MAX: usize = 32 << 20;
+const COMMAND_BYTES_MIN: usize = 4 << 10;
+/// How long after its start a member waits for a higher protocol level than the first.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl ClientRequestHandler {
+pub(super) struct Commands {
+    parts: Rc<ClientServerParts>,
+    /// The sessions that clients have opened through this member, oldest first.
+    sessions: RefCell<VecDeque<(PeerId, SessionId)>>,
+    of_client: Quota<PeerId>,
+    of_user: Quota<OwnerId>,
+    started: Instant,
+}
+
+impl Commands {
+    pub(super) fn new(parts: &Rc<ClientServerParts>) -> Self {
+        Commands {
+            parts: Rc::clone(parts),
+            sessions: RefCell::default(),
+            of_client: Quota::new(COMMANDS_IN_PROGRESS_MAX),
+            of_user: Quota::new(USER_BYTES_MAX),
+            started: Instant::now(),
+        }
+    }
+
     pub(super) async fn submit(&self, client: &Client, commands: Vec<Bytes>) -> Result<Submitted, ServerError> {
         client.permission.check_write()?;
         if let Some(refusal) = self.parts.submitter.refusal() {
             return Err(ServerError::Elsewhere { reason: refusal.to_string() });
         }
-        let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
-        let open = |bytes: Bytes| {
-            let (encoded, command) =
-                EncodedCommand::open(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
-            let is_eventual =
-                |write: &Write| self.parts.catalog.record(write.record()).is_some_and(|known| known.eventual);
-            let name = CommandKey::of(&command).filter(|_| !command.writes().iter().any(is_eventual));
-            let name = name.filter(|_| !command.writes().iter().any(|write| matches!(write, Write::Clear { .. })));
-            let name = name.ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
-            let unread = command.writes().iter().find_map(|write| self.unread(&client.access, write));
-            let may_change = command.writes().iter().any(|write| self.may_change(write));
-            let is_too_large =
-                |command: &EncodedCommand| single_command_body_bytes(command.as_bytes().len()) > bytes_max;
-            if is_too_large(&encoded) {
-                return Err(ServerError::malformed("a command is too large for a log entry"));
-            }
-
-            let first_record = command.writes().first().map(Write::record);
-            let authorized =
-                match (unread.or_else(|| self.refuse_unsupported(&client.access, &command)), &client.access) {
-                    (Some(refusal), _) => Err(refusal),
-                    (None, Access::Unlimited) if !may_change => Ok(encoded),
-                    (None, _) => self.authorize(client, command)?.map(|command| command.encode()),
-                };
-            let authorized = authorized.and_then(|command| match first_record.filter(|_| is_too_large(&command)) {
-                Some(record) => Err(Refusal::TooLarge { record, bytes_max: bytes_max as u64 }),
-                None => Ok(command),
-            });
-            Ok((name, authorized))
-        };
+        self.await_level().await;
+        let open = |bytes| Authorizer { parts: &self.parts, client }.check(bytes);
         let open_all = || commands.iter().cloned().map(open).collect::<Result<Vec<_>, _>>();
         let checked_round = self.parts.replica.applied();
         let mut commands = open_all()?;
-        let _under_way = self.begin_commands(client.peer, commands.len())?;
+        let _under_way = self.of_client.take(client.peer, commands.len())?;
+        let sizes = commands
+            .iter()
+            .flat_map(|(_, command)| command)
+            .map(|command| command.as_bytes().len().max(COMMAND_BYTES_MIN));
+        let _of_user = client
+            .access
+            .user()
+            .map(|user| self.of_user.take(user, sizes.sum::<usize>().min(USER_BYTES_MAX)))
+            .transpose()?;
         let is_forbidden = commands.iter().any(|(_, command)| matches!(command, Err(Refusal::NotAllowed { .. })));
-        if is_forbidden && self.catches_up_from(checked_round).await {
+        if is_forbidden && self.parts.catches_up_from(checked_round).await {
             commands = open_all()?;
         }
         // Queue all commands before waiting for the first one.
@@ -110,7 +121,9 @@ impl ClientRequestHandler {
             if let CommandStatus::Done(Err(refusal)) = status {
                 *refusal = match *refusal {
                     // The switch has overtaken the command. This member converts its repetition.
-                    Refusal::Outdated { record, .. } if self.converts_for_client(client, record) => Refusal::Conflict,
+                    Refusal::Outdated { record, .. } if converts_for_client(&self.parts, client, record) => {
+                        Refusal::Conflict
+                    }
                     _ => refusal.clone().for_level(client.level, &self.parts.catalog),
                 };
             }
@@ -145,32 +158,36 @@ impl ClientRequestHandler {
         roots: Roots,
     ) -> Result<(Round, MarkedRemoval), ServerError> {
         client.permission.check_write()?;
-        self.confirm().await?;
+        self.parts.confirm().await?;
         if let Roots::Query(plan) = &roots {
-            vtable(&self.parts.catalog, &self.parts.views.view(), plan, client)?;
+            vtable(&self.parts.catalog, self.parts.gate.agreed(&client.access).versions(), plan, client)?;
         }
         if self.parts.replica.versions().level() < Level::THIRD {
             return Err(ServerError::malformed("a large removal needs protocol level 3"));
         }
 
-        let marked = self.large_removals().mark(roots, client.access.clone()).await?;
-        Ok((self.parts.views.view().applied(), marked))
+        let marked = self.parts.removals.mark(roots, client.access.clone()).await?;
+        Ok((self.parts.gate.applied(), marked))
     }
 
-    pub(super) async fn end_removal(&self, seen: Round, ticket: Ticket) -> Result<Confirmed, ServerError> {
-        drop(self.view_since(seen).await?);
-        self.large_removals().end(ticket).await?;
-        Ok(Confirmed { applied: self.parts.views.view().applied() })
+    pub(super) async fn end_removal(
+        &self,
+        client: &Client,
+        seen: Round,
+        ticket: Ticket,
+    ) -> Result<Confirmed, ServerError> {
+        drop(self.parts.reader_since(&client.access, seen).await?);
+        self.parts.removals.end(ticket).await?;
+        Ok(Confirmed { applied: self.parts.gate.applied() })
     }
 
-    fn large_removals(&self) -> LargeRemovals {
-        let views = self.parts.views.clone();
-        LargeRemovals {
-            catalog: self.parts.catalog.clone(),
-            record_bytes_max: self.parts.record_bytes_max,
-            view: Arc::new(move || Ok(views.view())),
-            submitter: Arc::clone(&self.parts.submitter),
-            reads: self.parts.reads.clone(),
+    /// A new cluster activates its protocol level just after its start. A session from before that would have no secret id.
+    async fn await_level(&self) {
+        if self.parts.gate.has_rules() {
+            let mut applied = self.parts.replica.follow();
+            while self.parts.replica.versions().level() == Level::FIRST
+                && matches!(timeout_at(self.started + LEVEL_TIMEOUT, applied.changed()).await, Ok(Ok(())))
+            {}
         }
     }
 }

@@ -4,16 +4,17 @@
 //! - A client that the rules limit gets only records that it may read, and nothing about the schema or the nodes.
 //! - Only an admin changes the members, takes a backup, or makes this node check its store.
 
+use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use libp2p::PeerId;
 
-use super::access::Client;
-use super::limited::readable_rows;
+use super::backup::BackupSender;
+use super::client::Client;
 use super::managed_node::ManagedNode;
-use super::serve::{ClientRequestHandler, ClientServerParts, send, stopping_error};
+use super::parts::{ClientServerParts, send, stopping_error};
+use super::read::Reads;
 use super::upgrading::{convert_changes, convert_selected};
 use super::vtables::record_vtable;
 use crate::cluster::Round;
@@ -25,7 +26,17 @@ use crate::network::{PeerConnection, Reply};
 use crate::schema::{Plan, Question, RecordId};
 use crate::tasks;
 
-impl ClientRequestHandler {
+pub(super) struct Tools {
+    parts: Rc<ClientServerParts>,
+    reads: Rc<Reads>,
+    pub(super) backup: BackupSender,
+}
+
+impl Tools {
+    pub(super) fn new(parts: &Rc<ClientServerParts>, reads: &Rc<Reads>) -> Self {
+        Tools { parts: Rc::clone(parts), reads: Rc::clone(reads), backup: BackupSender::default() }
+    }
+
     pub(super) async fn answer_tool(&self, client: &Client, request: ToolRequest, reply: Reply) {
         match request {
             ToolRequest::Entries { seen, plan } => send(reply, self.entries(client, seen, plan).await),
@@ -48,13 +59,14 @@ impl ClientRequestHandler {
             ToolRequest::Stuck => send(reply, self.stuck()),
             ToolRequest::Connections => send(reply, self.connections()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
-                Ok(node) => self.answer_admin(client.peer, &*node, request, reply).await,
+                Ok(node) => self.answer_admin(client, &*node, request, reply).await,
                 Err(error) => send::<()>(reply, Err(error)),
             },
         }
     }
 
-    async fn answer_admin(&self, admin: PeerId, node: &dyn ManagedNode, request: AdminRequest, reply: Reply) {
+    async fn answer_admin(&self, client: &Client, node: &dyn ManagedNode, request: AdminRequest, reply: Reply) {
+        let admin = client.peer;
         match request {
             AdminRequest::Invite { role, shared_for_s } => {
                 tracing::info!(%admin, %role, "an admin creates an invite");
@@ -69,7 +81,7 @@ impl ClientRequestHandler {
             AdminRequest::Verify => match node.damaged_rows() {
                 // The cache may still have the intact rows.
                 Some(damage) => send(reply, Ok(Some(damage))),
-                None => send(reply, self.verify().await),
+                None => send(reply, self.verify(client).await),
             },
             AdminRequest::BeginBackup => {
                 let begun = node.begin_backup().await.map_err(admin_error);
@@ -103,7 +115,7 @@ impl ClientRequestHandler {
 
     fn describe(&self) -> Description {
         // A retired type keeps its records until all members have retired it.
-        let ClientServerParts { catalog, replica, .. } = &self.parts;
+        let ClientServerParts { catalog, replica, .. } = &*self.parts;
         let is_in_use =
             |id| replica.versions().active(id).is_some() || catalog.record(id).is_some_and(|known| !known.retired);
         Description {
@@ -135,14 +147,19 @@ impl ClientRequestHandler {
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, plan.record)?;
-        let (applied, (mut rows, has_more)) = self.read_plan(client, seen, plan.clone(), readable_rows).await?;
+        let (applied, (mut rows, next)) =
+            self.reads.read_plan(client, seen, plan.clone(), |view, plan, vtable| view.rows(plan, vtable, &[])).await?;
         convert_selected(
-            &self.view_of(vtable, 0).await?,
+            self.parts.reader_of(&client.access, vtable, 0).await?.versions(),
             client,
             (&plan, vtable),
             rows.iter_mut().map(|row| &mut row.value),
         )?;
-        Ok(Entries { applied, rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(), has_more })
+        Ok(Entries {
+            applied,
+            rows: rows.into_iter().map(|row| (row.place(), row.value)).collect(),
+            has_more: next.is_some(),
+        })
     }
 
     async fn history(
@@ -153,9 +170,9 @@ impl ClientRequestHandler {
         key: Option<Bytes>,
         limit: u32,
     ) -> Result<Vec<WatchedChange>, ServerError> {
-        let _permit = self.long_reads.acquire().await;
+        let _turn = self.reads.long_reads.take(&client.access).await;
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        let view = self.view_of(vtable, seen).await?;
+        let view = self.parts.reader_of(&client.access, vtable, seen).await?.into_unlimited()?;
         let changes = tasks::spawn_blocking(move || view.history(record, key.as_deref(), limit as usize)).await??;
         let changes = changes.into_iter().map(|(place, change)| WatchedChange {
             place,
@@ -165,14 +182,21 @@ impl ClientRequestHandler {
             after: change.after,
         });
         let mut changes = changes.collect();
-        convert_changes(&self.view_of(vtable, 0).await?, client, (&Plan::all(record), vtable), &mut changes)?;
+        convert_changes(
+            self.parts.reader_of(&client.access, vtable, 0).await?.versions(),
+            client,
+            (&Plan::all(record), vtable),
+            &mut changes,
+        )?;
         Ok(changes)
     }
 
-    async fn verify(&self) -> Result<Option<String>, ServerError> {
-        let _permit = self.long_reads.acquire().await;
-        let mut stores = vec![(self.parts.views.view(), self.parts.catalog.clone())];
-        stores.extend(self.parts.eventual.as_ref().map(|records| (records.view(), records.catalog().clone())));
+    async fn verify(&self, client: &Client) -> Result<Option<String>, ServerError> {
+        let _turn = self.reads.long_reads.take(&client.access).await;
+        let mut stores = vec![(self.parts.gate.agreed(&client.access).into_unlimited()?, self.parts.catalog.clone())];
+        if let Some(catalog) = self.parts.gate.eventual_catalog() {
+            stores.push((self.parts.gate.eventual(&client.access)?.into_unlimited()?, catalog.clone()));
+        }
         // A shutdown drops this task, and then waits for the stores.
         let (_caller, is_awaited) = tasks::caller();
         let damage = move || stores.iter().find_map(|(view, catalog)| verify_while(view, catalog, &is_awaited).err());

@@ -1,46 +1,57 @@
 //! Runs the reads and writes of clients' transactions. At the end, the client gets the notes of everything that was
 //! read.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
 use bytes::Bytes;
 
-use super::access::Client;
-use super::lease::Lease;
-use super::limited::ReadingRules;
-use super::serve::ClientRequestHandler;
+use super::client::Client;
+use super::lease::{Lease, Leases};
+use super::older_clients::complete;
+use super::parts::ClientServerParts;
 use super::transaction_run::{TransactionRun, Writes};
-use super::unseen_fields::Completion;
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
-use crate::batch_size::batch_size;
-use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
+use crate::cluster::client_message::{Page, ServerError, StepResult};
 use crate::command::{Refusal, Transaction, Write, entry_bytes_max};
-use crate::machine::{Extent, OpenTransaction};
+use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::{Plan, RecordId};
-use crate::storage::PAGE_ROWS;
 use crate::tasks::time::Instant;
 
 /// How much a read takes in an entry, in addition to its key.
 const READ_BYTES: usize = 24;
 
-impl ClientRequestHandler {
+pub(super) struct Transactions {
+    parts: Rc<ClientServerParts>,
+    leases: Rc<RefCell<Leases>>,
+}
+
+impl Transactions {
+    pub(super) fn new(parts: &Rc<ClientServerParts>, leases: &Rc<RefCell<Leases>>) -> Self {
+        Transactions { parts: Rc::clone(parts), leases: Rc::clone(leases) }
+    }
+
     /// Applies the writes to the transaction, then takes the step.
     async fn step<T>(
         &self,
         client: &Client,
         writes: Writes,
-        step: impl FnOnce(&ClientRequestHandler, &mut TransactionRun) -> Result<T, ServerError>,
+        step: impl FnOnce(&mut TransactionRun) -> Result<T, ServerError>,
     ) -> Result<StepResult<T>, ServerError> {
         let Writes { seen, lease, first, bytes } = writes;
         let transaction = Transaction::decode(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
-        let newest = if lease.new { Some(self.view_since(seen).await?) } else { None };
+        let newest = if lease.new { Some(self.parts.reader_since(&client.access, seen).await?) } else { None };
         let mut leases = self.leases.borrow_mut();
         let make = || {
-            let view = newest.unwrap_or_else(|| self.parts.views.view());
-            Lease::TransactionRun(Box::new(TransactionRun::new(OpenTransaction::new(view))))
+            let view = newest.unwrap_or_else(|| self.parts.gate.agreed(&client.access));
+            Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view))))
         };
-        let Lease::TransactionRun(run) = leases.find(Instant::now(), client.peer, lease, make)? else {
+        let Lease::TransactionRun(run) = leases.find(Instant::now(), client.peer, client.access.user(), lease, make)?
+        else {
             return Err(ServerError::malformed("the lease belongs to a read snapshot"));
         };
+        run.open_transaction.set_access(&client.access);
         let first = first as usize;
         // If the answer to a step was lost, the client sends the same writes again.
         let Some(known) = run.refusals.len().checked_sub(first) else {
@@ -51,21 +62,15 @@ impl ClientRequestHandler {
                 return Err(ServerError::malformed("clients may not send this write"));
             }
             run.add_bytes(write.payload_bytes(), entry_bytes_max(self.parts.record_bytes_max))?;
-            // The notes of the transaction would reveal the keys of those records. They would also reveal what a write rule
-            // reads, so such a rule runs only when the transaction is submitted.
-            let forbidden = client.access.forbidden_in_cascade(
-                &mut run.open_transaction,
-                &self.write_rules,
-                write,
-                ReadingRules::Skip,
-            )?;
-            if let Some(refusal) =
-                forbidden.map(|record| Refusal::NotAllowed { record }).or_else(|| self.unread(&client.access, write))
+            let forbidden = run.open_transaction.forbidden_in_cascade(&self.parts.write_rules, write)?;
+            if let Some(refusal) = forbidden
+                .map(|record| Refusal::NotAllowed { record })
+                .or_else(|| self.parts.unread(&client.access, write))
             {
                 run.refusals.push(Some(refusal));
                 continue;
             }
-            let write = match self.complete(client, &mut run.open_transaction, write)? {
+            let write = match complete(&self.parts, client, &mut run.open_transaction, write)? {
                 Completion::NotNeeded => write.clone(),
                 Completion::Complete(complete) => complete,
                 Completion::Refused(refusal) => {
@@ -73,7 +78,7 @@ impl ClientRequestHandler {
                     continue;
                 }
             };
-            let written = run.open_transaction.write(&self.write_rules, &self.parts.catalog, &write)?;
+            let written = run.open_transaction.write(&self.parts.write_rules, &self.parts.catalog, &write)?;
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));
         }
@@ -81,7 +86,7 @@ impl ClientRequestHandler {
         let refusals =
             refusals.map(|refusal| refusal.clone().map(|it| it.for_level(client.level, &self.parts.catalog))).collect();
         let blocked_by_expired = run.blocked_by_expired;
-        Ok(StepResult { refusals, blocked_by_expired, result: step(self, run)? })
+        Ok(StepResult { refusals, blocked_by_expired, result: step(run)? })
     }
 
     pub(super) async fn transact_get(
@@ -92,11 +97,10 @@ impl ClientRequestHandler {
         key: Bytes,
     ) -> Result<StepResult<Option<Bytes>>, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        self.step(client, writes, |handler, run| {
-            run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(handler.parts.record_bytes_max))?;
+        self.step(client, writes, |run| {
+            run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(self.parts.record_bytes_max))?;
             let mut value = run.open_transaction.get(record, vtable, &key)?;
-            value.take_if(|value| !client.access.may_read(record, value));
-            convert_answer(run.open_transaction.rows(), client, (record, vtable), &mut value)?;
+            convert_answer(run.open_transaction.versions(), client, (record, vtable), &mut value)?;
             Ok(value)
         })
         .await
@@ -108,17 +112,12 @@ impl ClientRequestHandler {
         writes: Writes,
         plan: Plan,
     ) -> Result<StepResult<Page>, ServerError> {
-        self.step(client, writes, |handler, run| {
-            let vtable = vtable(&handler.parts.catalog, run.open_transaction.rows(), &plan, client)?;
-            let may_read = |record, _: &[u8], value: &[u8]| client.access.may_read(record, value);
-            let extent =
-                Extent { may_read: Some(&may_read), records_max: batch_size(PAGE_ROWS), bytes_max: PAGE_BYTES };
-            // Each page notes the range from the last row of the previous page to its own last row. The last page also
-            // notes the range after it.
-            let (mut values, next) = run.open_transaction.page(&plan, vtable, extent)?;
-            convert_selected(run.open_transaction.rows(), client, (&plan, vtable), &mut values)?;
+        self.step(client, writes, |run| {
+            let vtable = vtable(&self.parts.catalog, run.open_transaction.versions(), &plan, client)?;
+            let (mut values, next) = run.open_transaction.page(&plan, vtable)?;
+            convert_selected(run.open_transaction.versions(), client, (&plan, vtable), &mut values)?;
             let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
-            run.add_bytes(range_bytes, entry_bytes_max(handler.parts.record_bytes_max))?;
+            run.add_bytes(range_bytes, entry_bytes_max(self.parts.record_bytes_max))?;
             Ok(Page { applied: 0, values, next })
         })
         .await
@@ -131,12 +130,12 @@ impl ClientRequestHandler {
         record: RecordId,
     ) -> Result<StepResult<()>, ServerError> {
         record_vtable(&self.parts.catalog, record)?;
-        self.step(client, writes, |_, run| Ok(run.open_transaction.depend_on_whole_type(record)?)).await
+        self.step(client, writes, |run| Ok(run.open_transaction.depend_on_whole_type(record)?)).await
     }
 
     pub(super) async fn conclude(&self, client: &Client, writes: Writes) -> Result<StepResult<Bytes>, ServerError> {
         let id = writes.lease.id;
-        let StepResult { refusals, blocked_by_expired, result: () } = self.step(client, writes, |_, _| Ok(())).await?;
+        let StepResult { refusals, blocked_by_expired, result: () } = self.step(client, writes, |_| Ok(())).await?;
         match self.leases.borrow_mut().take(client.peer, id) {
             Some(Lease::TransactionRun(run)) => {
                 let notes = Transaction { reads: run.open_transaction.into_visible_reads(), ..Transaction::default() };

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use crate::cluster::Round;
 use crate::cluster::client_message::{LeaseRef, ServerError};
 use crate::command::Refusal;
-use crate::machine::OpenTransaction;
+use crate::rights::GuardedTransaction;
 
 /// One run of a closure that executes at the client.
 #[derive(Debug)]
 pub(super) struct TransactionRun {
-    pub(super) open_transaction: OpenTransaction,
+    pub(super) open_transaction: GuardedTransaction,
     /// Why each write so far was refused; `None` if it was not.
     pub(super) refusals: Vec<Option<Refusal>>,
     /// Whether any write was refused because of an expired record that is not removed yet.
@@ -20,7 +20,7 @@ pub(super) struct TransactionRun {
 }
 
 impl TransactionRun {
-    pub(super) fn new(open_transaction: OpenTransaction) -> Self {
+    pub(super) fn new(open_transaction: GuardedTransaction) -> Self {
         TransactionRun { open_transaction, refusals: Vec::new(), blocked_by_expired: false, bytes: 0 }
     }
 

@@ -2,18 +2,19 @@
 
 use bytes::Bytes;
 
-use super::access::Client;
+use super::client::Client;
 use crate::cluster::client_message::{ServerError, WatchedChange};
 use crate::level::Level;
+use crate::rights::RowVersions;
 use crate::schema::{Plan, RecordId, RecordVtable};
-use crate::storage::{EarlierReader, PAGE_BYTES, Rows, RowsExt};
+use crate::storage::{EarlierReader, PAGE_BYTES};
 
 /// Converts the values of an answer to the version in which records are written. A tool cannot, and would write an old value back
 /// with its new meaning. A value stays as it is if its `From` fails, or if the answer would outgrow its frame.
 ///
 /// An older client gets no later version than its own, unless a value has no form in it. It then reports that value.
 pub(super) fn convert_answer<'v>(
-    rows: &dyn Rows,
+    rows: RowVersions<'_>,
     client: &Client,
     (record, newest): (RecordId, &RecordVtable),
     values: impl IntoIterator<Item = &'v mut Bytes>,
@@ -46,7 +47,7 @@ pub(super) fn convert_answer<'v>(
 
 /// Does the same for the values that a plan has selected, unless its program keeps their retired fields.
 pub(super) fn convert_selected<'v>(
-    rows: &dyn Rows,
+    rows: RowVersions<'_>,
     client: &Client,
     (plan, newest): (&Plan, &RecordVtable),
     values: impl IntoIterator<Item = &'v mut Bytes>,
@@ -60,7 +61,7 @@ pub(super) fn convert_selected<'v>(
 /// Does the same for changes. Those of eventually consistent records have the values as they were written, and one without a form
 /// in the client's version counts as missing.
 pub(super) fn convert_changes(
-    rows: &dyn Rows,
+    rows: RowVersions<'_>,
     client: &Client,
     (plan, newest): (&Plan, &RecordVtable),
     changes: &mut Vec<WatchedChange>,

@@ -1,10 +1,11 @@
 //! Finds the vtable for the request of a client, and refuses unknown record types and indexes.
 
-use super::access::Client;
+use super::client::Client;
 use crate::cluster::client_message::ServerError;
 use crate::level::Level;
+use crate::rights::RowVersions;
 use crate::schema::{Catalog, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::{MixedIndex, Rows, RowsExt, not_ready};
+use crate::storage::not_ready;
 
 /// Returns the vtable of this record type.
 pub(super) fn record_vtable(catalog: &Catalog, record: RecordId) -> Result<&'static RecordVtable, ServerError> {
@@ -14,7 +15,7 @@ pub(super) fn record_vtable(catalog: &Catalog, record: RecordId) -> Result<&'sta
 /// Returns the vtable for a client's plan. The client's program may have another version of the schema.
 pub(super) fn vtable(
     catalog: &Catalog,
-    rows: &dyn Rows,
+    rows: RowVersions<'_>,
     plan: &Plan,
     client: &Client,
 ) -> Result<&'static RecordVtable, ServerError> {
@@ -26,12 +27,12 @@ pub(super) fn vtable(
     if is_inner || plan.index.is_some_and(|index| newest.newest_with_index(index).is_none()) {
         return Err(ServerError::malformed("a plan over an unknown index"));
     }
-    client.access.check_plan(rows, plan, newest)?;
+    rows.check_plan(plan, newest)?;
     Ok(newest)
 }
 
 /// Refuses a plan whose keys this member could misread.
-fn check_version(rows: &dyn Rows, plan: &Plan, newest: &RecordVtable, level: Level) -> Result<(), ServerError> {
+fn check_version(rows: RowVersions<'_>, plan: &Plan, newest: &RecordVtable, level: Level) -> Result<(), ServerError> {
     match (plan.version, plan.index) {
         (Some(version), _) if version != newest.version => {
             let active = rows.versions_of(plan.record)?.map_or(version, |(_, active)| active);
@@ -44,10 +45,7 @@ fn check_version(rows: &dyn Rows, plan: &Plan, newest: &RecordVtable, level: Lev
             Err(ServerError::SchemaMismatch { member, client })
         }
         // Such a client does not state its version. Just after the switch, it may still have the old one.
-        (None, Some(index))
-            if level < Level::THIRD
-                && matches!(MixedIndex::of(rows, plan, newest), Ok(Some(mixed)) if mixed.has_other_keys()) =>
-        {
+        (None, Some(index)) if level < Level::THIRD && rows.has_other_keys(plan, newest) => {
             Err(not_ready(newest, index).into())
         }
         _ => Ok(()),

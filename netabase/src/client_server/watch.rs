@@ -8,25 +8,26 @@
 //! - Each change is filtered by the rights that the user has when it is read, not by those at the start of the request.
 //! - An answer that reports a change of the rights has no events. The next request reads them with the new rights.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
-
-use super::access::{Access, Client};
-use super::serve::{ClientRequestHandler, stopping_error};
+use super::client::Client;
+use super::greeting::Clients;
+use super::parts::{ClientServerParts, stopping_error};
 use super::upgrading::convert_changes;
 use super::vtables::{record_vtable, vtable};
-use super::watch_rights::{Selection, WatchRights};
-use super::watch_table::Earlier;
+use super::watch_table::{Earlier, WatchTable};
 use crate::cluster::client_message::{
     Follower, PAGE_BYTES, ServerError, TokenHash, WatchRequest, Watched, WatchedChange,
 };
 use crate::error::Error;
-use crate::event::{Event, Start, Watcher};
-use crate::storage::ChangePosition;
+use crate::event::{Event, Start};
+use crate::rights::{Access, Filtered, GuardedWatcher, Selection, WatchRights};
+use crate::storage::{Change, ChangePosition};
 use crate::tasks::time::Instant;
 
 /// How long a request may wait for a change.
@@ -42,7 +43,25 @@ struct Followed {
     token: Option<TokenHash>,
 }
 
-impl ClientRequestHandler {
+pub(super) struct Watches {
+    parts: Rc<ClientServerParts>,
+    clients: Rc<Clients>,
+    watches: RefCell<WatchTable>,
+}
+
+impl Watches {
+    pub(super) fn new(parts: &Rc<ClientServerParts>, clients: &Rc<Clients>) -> Self {
+        Watches { parts: Rc::clone(parts), clients: Rc::clone(clients), watches: RefCell::default() }
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        self.watches.borrow_mut().expire(now);
+    }
+
+    pub(super) fn of_client(&self, client: &Client) -> Vec<WatchRights> {
+        self.watches.borrow().of_client(client.peer)
+    }
+
     pub(super) async fn watch(
         &self,
         client: &Client,
@@ -50,7 +69,7 @@ impl ClientRequestHandler {
         follower: Option<Follower>,
     ) -> Result<Watched, ServerError> {
         let watched = self.next_changes(client, request, follower).await;
-        self.check_still_admitted(client).and(watched)
+        self.parts.check_still_admitted(client).and(watched)
     }
 
     async fn next_changes(
@@ -63,12 +82,11 @@ impl ClientRequestHandler {
         let wait = Duration::from_millis(wait_ms.into());
         let base = if let Start::Rest { base, .. } = &start { *base } else { 0 };
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
-        let (hub, log, view) = match &self.parts.eventual {
-            // Like the hub, without the rows that a power cut could undo.
-            Some(records) if newest.eventual => (records.hub(), records.copy(), records.durable_view()),
-            _ => (&self.parts.hub, self.parts.cluster, self.view_since(seen.max(base)).await?),
+        let (log, view) = match newest.eventual {
+            true => self.parts.gate.durable_eventual(&client.access)?,
+            false => (self.parts.cluster, self.parts.reader_since(&client.access, seen.max(base)).await?),
         };
-        let (applied, vtable) = (view.applied(), vtable(&self.parts.catalog, &view, &plan, client)?);
+        let (applied, vtable) = (view.applied(), vtable(&self.parts.catalog, view.versions(), &plan, client)?);
         drop(view);
         let is_same_log = client_log.is_none_or(|client_log| client_log == log) && base <= applied;
         let start = match start {
@@ -80,7 +98,7 @@ impl ClientRequestHandler {
         };
         // The client must learn at once that it has missed changes.
         let wait = if is_same_log { wait.min(WAIT_MAX) } else { Duration::ZERO };
-        let watcher = Watcher::start(Arc::clone(hub), &plan, *vtable, start.clone())?;
+        let watcher = self.parts.gate.watch(&plan, vtable, start.clone())?;
         let empty = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
         let mut watched = match follower.filter(|_| !client.access.is_unlimited()) {
             Some(follower) => {
@@ -90,7 +108,12 @@ impl ClientRequestHandler {
             }
             None => self.collect_changes(client, None, watcher, empty, wait).await?,
         };
-        convert_changes(&self.view_of(vtable, 0).await?, client, (&plan, vtable), &mut watched.events)?;
+        convert_changes(
+            self.parts.reader_of(&client.access, vtable, 0).await?.versions(),
+            client,
+            (&plan, vtable),
+            &mut watched.events,
+        )?;
         Ok(Watched { applied: self.parts.replica.applied(), ..watched })
     }
 
@@ -100,11 +123,11 @@ impl ClientRequestHandler {
         client: &Client,
         mut follower: Follower,
         selection: Selection,
-        watcher: Watcher,
+        watcher: GuardedWatcher,
         empty: Watched,
         wait: Duration,
     ) -> Result<Watched, ServerError> {
-        let token = self.logins.borrow().token(client.peer);
+        let token = self.clients.logins.borrow().token(client.peer);
         let earlier = follower.token.map(|_| self.watches.borrow().find(&follower));
         let may_differ = match earlier {
             None | Some(Earlier::Rights(_)) => false,
@@ -136,26 +159,26 @@ impl ClientRequestHandler {
     }
 
     fn current_access(&self, client: &Client) -> Result<Access, ServerError> {
-        self.logins.borrow().access(Instant::now(), client.peer, client.permission)
+        self.clients.logins.borrow().access(Instant::now(), client.peer, client.permission)
     }
 
     async fn current_rights(&self, client: &Client, selection: &Selection) -> Result<WatchRights, ServerError> {
-        let view = self.view_of(selection.vtable, 0).await?;
-        Ok(WatchRights::new(&self.current_access(client)?, selection, view).await)
+        let view = self.parts.reader_of(&self.current_access(client)?, selection.vtable, 0).await?;
+        Ok(WatchRights::new(view, selection).await)
     }
 
     async fn have_rights_changed(&self, client: &Client, followed: &mut Followed) -> Result<bool, ServerError> {
-        let view = self.view_of(followed.selection.vtable, 0).await?;
-        let token = self.logins.borrow().token(client.peer);
+        let view = self.parts.reader_of(&self.current_access(client)?, followed.selection.vtable, 0).await?;
+        let token = self.clients.logins.borrow().token(client.peer);
         let has_new_token = std::mem::replace(&mut followed.token, token) != token;
-        Ok(followed.rights.have_changed(&self.current_access(client)?, &followed.selection, view, has_new_token).await)
+        Ok(followed.rights.have_changed(view, &followed.selection, has_new_token).await)
     }
 
     async fn collect_changes(
         &self,
         client: &Client,
         mut followed: Option<&mut Followed>,
-        mut watcher: Watcher,
+        mut watcher: GuardedWatcher,
         empty: Watched,
         wait: Duration,
     ) -> Result<Watched, ServerError> {
@@ -164,26 +187,21 @@ impl ClientRequestHandler {
         let reads_current = matches!(empty.next, Start::Rest { .. });
         let mut watched = empty.clone();
         let (mut bytes, mut ends) = (0, false);
-        // While the watcher reads current records, its position contains the key of the last one.
-        let may_know = |start: &Start| client.access.is_unlimited() || !matches!(start, Start::Rest { .. });
-        let start_of_unread = |watcher: &Watcher| watcher.start_of_unread().filter(may_know);
         loop {
             // Read the frontier first: then everything before it is delivered below.
             let frontier = watcher.frontier();
-            match poll_fn(|cx| Poll::Ready(watcher.poll_next(cx))).await {
-                Poll::Ready(Some(Ok(event))) => {
-                    let access = &self.current_access(client)?;
-                    if followed.as_mut().is_some_and(|followed| followed.rights.differ_for(access, &event.change)) {
-                        return Ok(notice(empty));
-                    }
-                    let Some(change) = watched_change(&event, access) else {
-                        // Thousands of such changes must not stop the other requests.
-                        tokio::task::yield_now().await;
-                        continue;
-                    };
+            let access = &self.current_access(client)?;
+            let poll = |cx: &mut Context<'_>| {
+                Poll::Ready(watcher.poll_next(cx, access, followed.as_mut().map(|followed| &mut followed.rights)))
+            };
+            match poll_fn(poll).await {
+                Poll::Ready(Some(Ok(Filtered::RightsChanged))) => return Ok(notice(empty)),
+                // Thousands of such changes must not stop the other requests.
+                Poll::Ready(Some(Ok(Filtered::Hidden))) => tokio::task::yield_now().await,
+                Poll::Ready(Some(Ok(Filtered::Shown(event)))) => {
                     watched.next = watcher.start_after(&event);
                     bytes += event.change.encoded_bytes();
-                    watched.events.push(change);
+                    watched.events.push(watched_change(event));
                     if bytes >= ANSWER_BYTES {
                         break;
                     }
@@ -192,14 +210,15 @@ impl ClientRequestHandler {
                 Poll::Ready(_) if !watched.events.is_empty() => break,
                 Poll::Ready(Some(Err(Error::Lagged { missed }))) => {
                     watched.lagged = Some(missed);
-                    watched.next = start_of_unread(&watcher).unwrap_or(watched.next);
+                    watched.next = watcher.start_of_unread(access).unwrap_or(watched.next);
                     break;
                 }
                 Poll::Ready(Some(Err(error))) => return Err(error.into()),
                 Poll::Ready(None) => return Err(stopping_error()),
                 Poll::Pending => {
-                    if let Some(next) =
-                        start_of_unread(&watcher).or_else(|| frontier.map(|place| next_start(&watched.next, place)))
+                    if let Some(next) = watcher
+                        .start_of_unread(access)
+                        .or_else(|| frontier.map(|place| next_start(&watched.next, place)))
                     {
                         watched.next = next;
                     }
@@ -216,7 +235,7 @@ impl ClientRequestHandler {
                     }
                     if let Some(followed) = &mut followed {
                         // The client asks again with its new token.
-                        if followed.token != self.logins.borrow().token(client.peer) {
+                        if followed.token != self.clients.logins.borrow().token(client.peer) {
                             break;
                         }
                         if self.have_rights_changed(client, followed).await? {
@@ -248,18 +267,7 @@ async fn polled_again() {
     futures::pending!();
 }
 
-/// Returns the change as the client may see it. `None` if it may read neither value.
-fn watched_change(event: &Event, access: &Access) -> Option<WatchedChange> {
-    let change = &event.change;
-    let may_read = |value: &Bytes| access.may_read(change.record, value);
-    let before = change.before.clone().filter(|(_, value)| may_read(value));
-    let after = change.after.clone().filter(may_read);
-    let is_readable = access.is_unlimited() || before.is_some() || after.is_some();
-    is_readable.then(|| WatchedChange {
-        place: event.place,
-        round: event.round,
-        key: change.key.clone(),
-        before,
-        after,
-    })
+fn watched_change(event: Event) -> WatchedChange {
+    let Change { key, before, after, .. } = Arc::unwrap_or_clone(event.change);
+    WatchedChange { place: event.place, round: event.round, key, before, after }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::watch_rights::WatchRights;
 use crate::cluster::client_message::Follower;
+use crate::rights::WatchRights;
 use crate::tasks::time::Instant;
 
 /// How long an entry outlasts its last request: the reader may be slow, or the user may have to log in again.

@@ -85,6 +85,8 @@ pub(crate) enum Request {
     EndRemoval { seen: Round, ticket: Ticket },
     /// Like `Write`, but this member makes it once for each `request`, from whichever client it comes. From protocol level 3 on.
     WriteOnce { id: WriteId, request: RequestId, replaces: Option<ValueHash>, write: Write },
+    /// Like `Hello`, from a client that has stored its key. The cluster keeps it while it is offline. From protocol level 4 on.
+    LastingHello(Hello),
 }
 
 impl Request {

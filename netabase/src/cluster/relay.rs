@@ -59,6 +59,7 @@ impl CommandKey {
                     | Action::Expire { .. },
                 ..
             }
+            | Command::OpenSecret { .. }
             | Command::Close { .. }
             | Command::Seal(_) => None,
         }

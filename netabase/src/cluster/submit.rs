@@ -53,8 +53,6 @@ pub(crate) struct Submitter {
     pub(crate) next_numbers: NextNumbers,
     /// When a call first waited for a new cluster to activate its protocol level.
     pub(crate) level_awaited_at: OnceLock<Instant>,
-    /// A member checks one large removal at a time, since each holds all of its keys in memory.
-    pub(crate) large_removal: Arc<tokio::sync::Mutex<()>>,
     /// The durations of the commands of this node and of its clients.
     pub(crate) writes: Histogram,
     /// The commands among them that were refused or got no outcome.
@@ -119,11 +117,17 @@ impl Submitter {
             wake,
             turns: Turns::default(),
             next_numbers: NextNumbers::default(),
-            large_removal: Arc::default(),
             level_awaited_at: OnceLock::new(),
             writes: Histogram::default(),
             failed_writes: AtomicU64::new(0),
         }
+    }
+
+    /// Makes this the submitter of a node, in whose session no client can write.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn of_node(self) -> Self {
+        lock(&self.state).session.skip_to(crate::command::NODE_NUMBER_MIN);
+        self
     }
 
     /// Submits a write or a transaction, and returns its outcome once it is applied on this node.

@@ -21,7 +21,7 @@ pub(crate) struct Addresses {
     /// The addresses at which others reach this node. If empty, its listen addresses.
     pub(crate) announced: Vec<Multiaddr>,
     /// The identity with which members call this node back (see `node::recall`).
-    pub(crate) recaller: Option<PeerId>,
+    pub(crate) recallers: Vec<PeerId>,
     /// The members that the last recall named.
     pub(crate) recalled_by: Vec<(PeerId, Vec<Multiaddr>)>,
 }
@@ -86,7 +86,7 @@ impl Addresses {
     /// Returns every peer that may connect. Only those that this node dials have addresses.
     pub(crate) fn members(&self, roster: &Roster) -> Vec<(PeerId, Vec<Multiaddr>)> {
         let mut peers = self.told.clone();
-        peers.extend(self.recaller.map(|recaller| (recaller, Vec::new())));
+        peers.extend(self.recallers.iter().map(|&recaller| (recaller, Vec::new())));
         for (peer, addresses) in &self.recalled_by {
             add_missing(peers.entry(*peer).or_default(), addresses.iter().cloned());
         }
@@ -116,7 +116,7 @@ impl Addresses {
             Some((invite_holder(invite)?, access))
         });
         let gone = roster.departed().filter_map(peer_of).map(|peer| (peer, Access::Former));
-        let recaller = self.recaller.map(|peer| (peer, Access::Only(JOIN_CHANNELS)));
+        let recaller = self.recallers.iter().map(|&peer| (peer, Access::Only(JOIN_CHANNELS)));
         // A former member could have sent the recall, so the limits hold until the log names these peers.
         let recalled_by = self.recalled_by.iter().filter(|(peer, _)| roster.member(&member_id(peer)).is_none());
         let recalled_by = recalled_by.map(|(peer, _)| (*peer, Access::Former));

@@ -129,7 +129,9 @@ fn request(bytes: &[u8]) {
             let Some(vtable) = catalog().record(record) else { return };
             keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
         }
-        Request::Read { read: Read::Recorded { id }, .. } => drop(recorded(&view, id).expect("reads cannot fail")),
+        Request::Read { read: Read::Recorded { id }, .. } => {
+            drop(recorded(&view, id, crate::command::RequestOwner::Trusted).expect("reads cannot fail"))
+        }
         Request::Read { read: Read::LastNumber { record } | Read::Version { record }, .. } => {
             crate::machine::last_number(&view, record).expect("reads cannot fail");
         }
@@ -153,6 +155,7 @@ fn request(bytes: &[u8]) {
         Request::Cancellable { request, .. } => drop(crate::schema::codec::decode::<Request>(&request)),
         Request::Write { write, .. } | Request::WriteOnce { write, .. } => apply_any(&eventual_catalog(), &write),
         Request::Hello(_)
+        | Request::LastingHello(_)
         | Request::Confirm
         | Request::MarkRemoval { .. }
         | Request::EndRemoval { .. }

@@ -6,12 +6,13 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::Start;
-use crate::client_server::{RuleRecords, Rules, ScopeLimits, ScopeRule, User, WriteRule};
 use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::ScopeAccess;
+use crate::rights::{RuleRecords, Rules, ScopeLimits, ScopeRule, User, WriteRule};
 use crate::schema::{
-    Agreed, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, ScopeVtable, decode_all,
+    Agreed, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, ScopeVtable, bytes_of_plain_key,
+    decode_all,
 };
 use crate::storage::View;
 
@@ -88,12 +89,24 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
         let log_in = move |token: &str| log_in(token).map(|user| Arc::new(user) as User);
         let rules = Rules {
             log_in: Box::new(log_in),
+            name: Box::new(|user| bytes_of_plain_key(&**user)),
             reads: HashMap::default(),
             writes: HashMap::default(),
             scopes: None,
             scope_limits: ScopeLimits::default(),
         };
         ClientRules { rules, types: PhantomData }
+    }
+
+    /// Sets the name that stays the same for all tokens of a user, such as `|user| user.id`. Request ids, idempotency keys and the
+    /// shares of a node's limits belong to that name.
+    ///
+    /// A `String`, an integer or a `Uuid` as `U` is its own name. Without a name, a request id is refused if another client has used it
+    /// with another token. That includes a retry over HTTP after the token was renewed.
+    #[must_use]
+    pub fn name_users<K: Key>(mut self, name: impl Fn(&U) -> K + Send + Sync + 'static) -> Self {
+        self.rules.name = Box::new(move |user| Some(name(user_of(user)?).to_bytes()));
+        self
     }
 
     /// Allows users to read the records of this type for which `rule` returns `true`. Replaces an earlier rule for them.
@@ -132,6 +145,8 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     ///
     /// - A write to an agreed record is applied only if everything that the rule has read is unchanged. Otherwise the rule runs
     ///   again. It sees the earlier writes of the same transaction, and its reads count towards the limits of a transaction.
+    /// - A removal of several records is allowed only if the rule would allow them one by one, in some order. If the removal is too
+    ///   large for a transaction, a query of the removed type must also be satisfied by the removed records alone.
     /// - For a record with `consistency = "eventual"`, the rule reads what the member has when it stores the write. A device
     ///   uploads such records only while its member reaches a majority.
     ///

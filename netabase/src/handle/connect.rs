@@ -331,6 +331,9 @@ impl<S: Schema> Connect<S> {
         // A client that has a key may have used its invite already. It then stays a member when the invite expires.
         let may_be_member = self.identity.is_some() || self.key_file().is_some_and(Path::exists);
         let identity = self.load_identity(files.as_ref())?;
+        // A web page passes an identity that lasts only until its next load.
+        let is_given = self.identity.is_some() && cfg!(not(target_family = "wasm"));
+        let has_stored_key = is_given || self.key_file().is_some() || files.is_some();
         let catalog = Catalog::of::<S>()?;
         #[cfg(feature = "discovery")]
         let sockets = self.discovery.sockets(identity.peer_id(), None)?;
@@ -358,8 +361,17 @@ impl<S: Schema> Connect<S> {
             }
         };
         let network_source = NetworkSource::dialling(sockets);
-        let parts =
-            ClientParts { catalog, identity, target, network_source, request_timeout, token, files, members_file };
+        let parts = ClientParts {
+            catalog,
+            identity,
+            has_stored_key,
+            target,
+            network_source,
+            request_timeout,
+            token,
+            files,
+            members_file,
+        };
         Client::connect(parts).await.map(Netabase::of)
     }
 }

@@ -14,7 +14,7 @@ use super::origin::Origin;
 use super::stored_result::{decode_result, encode_result};
 use super::transaction::{OwnError, Run, TransactOptions, transact};
 use super::{Answer, Netabase, Receipt, Tx};
-use crate::command::{Action, RecordKey, RequestId, Transaction, Write};
+use crate::command::{Action, IdempotentRequest, Login, RecordKey, RequestId, RequestOwner, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::machine::Recorded;
 use crate::schema::{Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, with_key};
@@ -31,9 +31,11 @@ impl<S: Schema> Netabase<S> {
     /// Names the next write, so that you can repeat it after an error that leaves its outcome open. The write happens
     /// once, and every repetition returns the outcome of the first call. You can also repeat it from another program.
     ///
-    /// Use each id for one write only, in the whole cluster: a different write under a known id is ignored, and returns
+    /// Use each id for one write only: a different write under a known id is ignored, and returns
     /// the outcome of the first one. The cluster keeps the outcomes of the last 65,536 such writes. After that, a
     /// repetition counts as a new write.
+    ///
+    /// Each user of `ClientRules` has ids of its own. All other handles of the cluster share theirs.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -122,7 +124,9 @@ impl<S: Schema> Idempotent<S> {
             let run =
                 |run| async move { Ok(Tx::<S>::of(run).update_record::<R>(key.clone(), change).await?.is_some()) };
             let updated = (RecordId::of_member::<S, R>(), key.to_bytes().into());
-            transact_once(&origin, request, Some(&updated), run).await.map(|(receipt, found)| found.then_some(receipt))
+            transact_once(&origin, request, None, Some(&updated), run)
+                .await
+                .map(|(receipt, found)| found.then_some(receipt))
         })
     }
 
@@ -175,7 +179,7 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        transact_once(&self.origin, self.request, None, move |untyped| run(Tx::of(untyped))).await
+        transact_once(&self.origin, self.request, None, None, move |untyped| run(Tx::of(untyped))).await
     }
 
     /// Like [`transaction`](Self::transaction), for a closure with your own error type.
@@ -206,7 +210,7 @@ impl<S: Schema> Idempotent<S> {
 
 /// Submits a write with a request id.
 pub(super) async fn submit(origin: Origin, request: RequestId, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
-    let name = request.returning(Bytes::new());
+    let name = IdempotentRequest { id: request, owner: origin.request_owner(None).await?, value: Bytes::new() };
     if may_meet_expired(&origin, vtable, &write)? {
         match write_in_transaction(&origin, Some(request), write.clone()).await {
             // The first call may have succeeded, and its record now refuses this one. The log has its outcome.
@@ -231,6 +235,7 @@ pub(super) async fn submit(origin: Origin, request: RequestId, vtable: &RecordVt
 pub(super) async fn transact_once<T, F, Fut>(
     origin: &Origin,
     request: RequestId,
+    login: Option<Login>,
     updated: Option<&RecordKey>,
     closure: F,
 ) -> Result<(Receipt, T)>
@@ -239,12 +244,12 @@ where
     Fut: Future<Output = Result<T>> + Send,
     T: Serialize + DeserializeOwned + Send,
 {
-    if let Some(stored_outcome) = stored_outcome(origin, request).await? {
+    if let Some(stored_outcome) = stored_outcome(origin, request, login).await? {
         return stored_outcome;
     }
     // The first call may have been applied a moment ago elsewhere, but not here yet.
     origin.confirm_reads().await?;
-    if let Some(stored_outcome) = stored_outcome(origin, request).await? {
+    if let Some(stored_outcome) = stored_outcome(origin, request, login).await? {
         return stored_outcome;
     }
 
@@ -258,7 +263,7 @@ where
     };
     match transact(
         origin,
-        TransactOptions { request: Some(request), updated, is_confirmed: true, runs_max: None },
+        TransactOptions { request: Some(request), login, updated, is_confirmed: true, runs_max: None },
         storing,
     )
     .await
@@ -266,7 +271,7 @@ where
         Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
         // Another call under this id may have been faster. Then this closure has read its writes, or its return value
         // was not stored. In both cases the stored outcome is the right one.
-        done => match stored_outcome(origin, request).await {
+        done => match stored_outcome(origin, request, login).await {
             // The error of a read would say that nothing was written.
             Err(_) if done.is_ok() => Err(Error::ConnectionLost),
             stored => stored?.unwrap_or(done),
@@ -278,8 +283,11 @@ where
 async fn stored_outcome<T: Serialize + DeserializeOwned>(
     origin: &Origin,
     request: RequestId,
+    login: Option<Login>,
 ) -> Result<Option<Result<(Receipt, T)>>> {
-    let Some(Recorded { outcome, value, .. }) = origin.in_cluster("request_id")?.recorded(request).await? else {
+    let Some(Recorded { outcome, value, .. }) =
+        origin.in_cluster("request_id")?.recorded(request, RequestOwner::of(login)).await?
+    else {
         return Ok(None);
     };
     let receipt = match outcome {

@@ -16,7 +16,7 @@ pub(super) async fn document(
     base: Result<NestedPath, NestedPathRejection>,
 ) -> Result<Json<Value>, Problem> {
     let (mut components, mut paths) = (Components::new(own_schemas()), Map::new());
-    let types = call.caller.records.types()?;
+    let types = call.caller.types()?;
     for record_type in &types {
         let schemas = components.add(call.caller.version(&record_type.name)?);
         paths.extend(routes_of(record_type, &schemas));

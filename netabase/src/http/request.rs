@@ -84,7 +84,7 @@ impl Call {
     }
 
     pub(super) fn key(&self) -> Result<Value, Problem> {
-        Ok(self.caller.records.parse_key(&self.record_type, None, &self.key)?)
+        Ok(self.caller.parse_key(&self.record_type, &self.key)?)
     }
 
     /// Parses a record or a patch, with all digits of its numbers.
@@ -127,7 +127,7 @@ impl Call {
     /// Returns the query of all remaining parameters.
     pub(super) fn query(&self) -> Result<JsonQuery, Problem> {
         let options: Vec<(&str, &str)> = self.parameters.iter().map(|(name, text)| (&**name, &**text)).collect();
-        Ok(self.caller.records.parse_query(&self.record_type, &options)?)
+        Ok(self.caller.parse_query(&self.record_type, &options)?)
     }
 
     /// Refuses the remaining parameters.

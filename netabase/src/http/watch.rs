@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::problem::Problem;
 use super::request::{Call, WatchCall};
+use crate::command::OwnerId;
 use crate::error::Error;
 use crate::handle::{CallerChanges, Cursor};
 use crate::sync::lock;
@@ -33,22 +34,23 @@ const LOGIN_INTERVAL: Duration = Duration::from_secs(1);
 /// A quiet watch sends its cursor after this time. That keeps proxies from closing it, and the cursor among the kept changes.
 const QUIET_MAX: Duration = Duration::from_secs(15);
 
-/// The hash of the token of each watch, which that watch keeps alive.
+/// The user of each watch, which that watch keeps alive.
 #[derive(Default)]
-pub(super) struct OpenWatches(Mutex<Vec<Weak<blake3::Hash>>>);
+pub(super) struct OpenWatches(Mutex<Vec<Weak<Option<OwnerId>>>>);
 
 impl OpenWatches {
-    fn open(&self, call: &Call) -> Result<Arc<blake3::Hash>, Problem> {
-        let (mut open, token) = (lock(&self.0), Arc::new(blake3::hash(call.token.as_bytes())));
+    fn open(&self, call: &Call) -> Result<Arc<Option<OwnerId>>, Problem> {
+        let user = Arc::new(call.caller.user());
+        let mut open = lock(&self.0);
         open.retain(|watch| watch.strong_count() > 0);
-        let of_user = open.iter().filter_map(Weak::upgrade).filter(|other| *other == token).count();
-        if open.len() >= WATCHES_MAX || (of_user >= WATCHES_OF_USER_MAX && call.api.token != Some(*token)) {
+        let of_user = open.iter().filter_map(Weak::upgrade).filter(|other| *other == user).count();
+        if open.len() >= WATCHES_MAX || (of_user >= WATCHES_OF_USER_MAX && user.is_some()) {
             let detail =
                 format!("a server has at most {WATCHES_MAX} watches, and a user {WATCHES_OF_USER_MAX}: close some");
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail));
         }
-        open.push(Arc::downgrade(&token));
-        Ok(token)
+        open.push(Arc::downgrade(&user));
+        Ok(user)
     }
 }
 
@@ -57,7 +59,7 @@ struct Watch {
     changes: CallerChanges,
     is_ready: bool,
     next_login: Instant,
-    _permit: Arc<blake3::Hash>,
+    _permit: Arc<Option<OwnerId>>,
 }
 
 pub(super) async fn watch(WatchCall(mut call): WatchCall) -> Result<Response, Problem> {

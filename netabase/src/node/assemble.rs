@@ -18,7 +18,6 @@ use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
 use super::volume::Volume;
 use super::{consistency, format_5, snapshot_files};
-use crate::client_server::Rules;
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
 };
@@ -32,6 +31,7 @@ use crate::directory::{FULL_BYTES, JOURNAL, check_store};
 use crate::error::{Error, Result, damaged_directory, lost_log_advice};
 use crate::machine::{Machine, Roster};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
+use crate::rights::{Rules, Turns};
 use crate::schema::Catalog;
 use crate::storage::{Store, StoreError, StoreKind};
 use crate::sync::lock;
@@ -213,7 +213,7 @@ impl NodeParts {
             founding_roster(&metadata),
         );
         let me = self.identity.peer_id();
-        let submitter = Arc::new(Submitter::new(self.catalog.clone(), self.tuning.cluster.request_timeout));
+        let submitter = Arc::new(Submitter::new(self.catalog.clone(), self.tuning.cluster.request_timeout).of_node());
         let (reads, readers) = ReadQueue::new(self.tuning.cluster.request_timeout);
         let views = machine.views();
         let replica = Arc::new(Replica::new(
@@ -294,6 +294,7 @@ impl NodeParts {
         let (member, inbox, local_status) = ConsensusTask::new(parts);
         let (volume, genesis, recovery) = (self.volume, metadata.genesis, metadata.recovery);
         let shared = SharedParts {
+            removal_turns: Turns::new(1),
             local_status,
             submitter,
             reads,
@@ -319,7 +320,7 @@ impl NodeParts {
             told,
             listed: self.bootstrap_options.founders.clone(),
             announced: self.announced.clone(),
-            recaller: Some(self.identity.recaller()),
+            recallers: self.identity.recallers().into(),
             recalled_by: Vec::new(),
         }
     }
@@ -362,6 +363,7 @@ pub(super) struct SharedParts {
     pub(super) local_status: tokio::sync::watch::Receiver<crate::consensus::LocalStatus>,
     pub(super) submitter: Arc<Submitter>,
     pub(super) reads: ReadQueue,
+    pub(super) removal_turns: Arc<Turns>,
     pub(super) replica: Arc<Replica>,
     pub(super) views: crate::storage::Views,
     pub(super) network: Network,

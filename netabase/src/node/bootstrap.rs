@@ -92,16 +92,20 @@ impl NodeParts {
         }
         // From here on, other nodes may learn the incarnation.
         self.volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?)?;
-        let recaller = self.identity.recaller();
+        let recallers = self.identity.recallers();
         let known_peers = self.bootstrap_options.known_peers.clone();
-        let peers: Vec<_> = known_peers.iter().cloned().chain([(recaller, Vec::new())]).collect();
+        let peers: Vec<_> =
+            known_peers.iter().cloned().chain(recallers.map(|recaller| (recaller, Vec::new()))).collect();
         let (network, mut events) = self.connect(peers.clone()).await?;
-        network.set_allowed_peers(peers, &RestrictedPeers::from([(recaller, Access::Only(&[Channel::Heartbeat]))]));
+        network.set_allowed_peers(
+            peers,
+            &RestrictedPeers::from(recallers.map(|recaller| (recaller, Access::Only(&[Channel::Heartbeat])))),
+        );
         let newcomer = ClusterSearch {
             network: &network,
             catalog: &self.catalog,
             me,
-            recaller,
+            recallers,
             bootstrap_options: &self.bootstrap_options,
             inquiry: Inquiry {
                 incarnation,
@@ -130,7 +134,7 @@ struct ClusterSearch<'a> {
     network: &'a Network,
     catalog: &'a Catalog,
     me: PeerId,
-    recaller: PeerId,
+    recallers: [PeerId; 2],
     bootstrap_options: &'a BootstrapOptions,
     inquiry: Inquiry,
     /// The last answer of each peer.
@@ -251,7 +255,7 @@ impl ClusterSearch<'_> {
                 None,
                 Some(*theirs),
             ),
-            Ok(HeartbeatMessage::Recall(recall)) if from == self.recaller => {
+            Ok(HeartbeatMessage::Recall(recall)) if self.recallers.contains(&from) => {
                 (HeartbeatMessage::Recalled, self.on_member(recall.admission), None)
             }
             // The sender takes this node for a member. It gets an answer once this node is one again.

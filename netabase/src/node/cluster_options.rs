@@ -7,7 +7,6 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::bootstrap_options::BootstrapOptions;
 use super::options::{Limits, Options, Tuning, parse_peers};
-use crate::client_server::Rules;
 use crate::cluster::client_message::frame_bytes_max;
 use crate::cluster::{Invite, Role};
 use crate::command::{VOTERS_MAX, entry_bytes_max};
@@ -17,6 +16,7 @@ use crate::eventual::MERGED_BYTES_MAX;
 use crate::network::Channel;
 use crate::network::NetworkLimitsInternal as _;
 use crate::network::{ClusterId, NetworkLimits, parse_announced_address};
+use crate::rights::Rules;
 use crate::schema::Catalog;
 use crate::storage::StoreKind;
 

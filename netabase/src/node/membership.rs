@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::thread::Node;
 use crate::cluster::{Invite, Role};
-use crate::command::{Action, InviteHash, MemberRole, MembershipChange};
+use crate::command::{Action, InviteHash, MemberRole, MembershipChange, MembershipRefusal};
 use crate::consensus::{Control, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
@@ -38,6 +38,13 @@ impl Node {
             let reason = format!("each {role} needs its own invite: use `invite`");
             return Err(Error::InvalidCall { call: "shared_invite", reason });
         }
+        let first_to_expire = self.replica()?.roster().shared_invite_to_replace();
+        match first_to_expire {
+            Some((expires_at_ms, hash)) if Invite::has_expired(expires_at_ms) => self.revoke(hash).await?,
+            Some(_) => return Err(MembershipRefusal::TooManySharedInvites.into_error()),
+            None => {}
+        }
+
         let invite = self.issue(role, lasts)?.into_shared(&self.identity)?;
         let expires_at_ms = invite.expires_at_ms();
         self.change(MembershipChange::SharedInvite { hash: invite.hash()?, role: role.into(), expires_at_ms }).await?;

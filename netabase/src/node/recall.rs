@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A node refuses strangers. Once it has lost its disk, the members of its own cluster are strangers, too. So they
-//! connect with a key that is derived from the node's incarnation, which strangers do not have.
+//! connect with a key that is derived from the node's incarnation, which strangers do not have. A stranger that sees that key
+//! can guess its 40 secret bits offline. So from protocol level 4 on, each node announces a secret of 256 bits, which replaces it.
 //!
 //! Invariants:
 //! - A node that was removed is not recalled.
@@ -24,11 +25,13 @@ use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, watch};
 
 use crate::cluster::{
-    Admission, Genesis, HeartbeatMessage, Incarnation, Recall, Round, TemporaryNetworks, with_network,
+    Admission, Genesis, HeartbeatMessage, Incarnation, Recall, Round, Submitter, TemporaryNetworks, with_network,
 };
 use crate::collections::HashMap;
+use crate::command::MembershipChange;
 use crate::consensus::{Addresses, HeartbeatAnswer, HeartbeatRequest, LocalStatus, Replica, member_id};
 use crate::error::Result;
+use crate::level::Level;
 use crate::network::{Channel, Identity, IdentityInternal as _, Network, NetworkEvent};
 use crate::schema::codec;
 use crate::tasks;
@@ -108,7 +111,10 @@ impl Recaller {
     }
 
     async fn call(&self, peer: PeerId, incarnation: Incarnation, addresses: Vec<Multiaddr>) -> Result<()> {
-        let caller = Identity::recall_identity(peer, &incarnation.0);
+        let caller = match self.replica.roster().recall_secret(&member_id(&peer)) {
+            Some(secret) => Identity::of_recall_secret(secret),
+            None => Identity::recall_identity(peer, &incarnation.0),
+        };
         let temporary_network = self.temporary_networks.open(caller.peer_id());
         with_network(temporary_network, &caller, vec![(peer, addresses)], async |network, events| {
             self.send_recall(&network, events, peer, incarnation).await
@@ -144,5 +150,24 @@ impl Recaller {
             tracing::info!(%peer, "recalled a member that did not answer as one");
         }
         Ok(())
+    }
+}
+
+/// Announces the recall secret of this node, as soon as another node could use it.
+pub(super) async fn announce_secret(identity: Identity, replica: Arc<Replica>, submitter: Arc<Submitter>) {
+    let member = member_id(&identity.peer_id());
+    let mut interval = tasks::time::interval(RETRY_DELAY);
+    while replica.roster().recall_secret(&member).is_none() {
+        let roster = replica.roster();
+        let has_peers =
+            roster.member(&member).is_some() && roster.members().any(|(id, it)| it.role.is_node() && *id != member);
+        if has_peers && replica.versions().level() >= Level::FOURTH {
+            let announcement =
+                MembershipChange::RecallSecret { member: member.clone(), secret: identity.recall_secret() };
+            if let Err(error) = Arc::clone(&submitter).submit(announcement).await {
+                tracing::debug!(%error, "the recall secret cannot be announced yet");
+            }
+        }
+        interval.tick().await;
     }
 }

@@ -29,6 +29,7 @@ use crate::machine::WriteRules;
 #[cfg(feature = "dht")]
 use crate::network::Publisher;
 use crate::network::{Channel, ClusterId, Identity, Network};
+use crate::rights::{Gate, LargeRemovals, Rules, Turns};
 use crate::schema::{Catalog, RecordVtable};
 use crate::storage::{DiskFullPolicy, View, Views};
 use crate::sync::lock;
@@ -70,7 +71,8 @@ pub(crate) struct Node {
     /// How a write changes rows; transactions use it to read their own writes.
     pub(crate) write_rules: WriteRules,
     #[cfg(feature = "http")]
-    pub(crate) client_rules: Option<Arc<crate::client_server::Rules>>,
+    pub(crate) client_rules: Option<Arc<Rules>>,
+    removal_turns: Arc<Turns>,
     pub(crate) catalog: Catalog,
     local_status: watch::Receiver<LocalStatus>,
     pub(super) control: mpsc::Sender<Control>,
@@ -128,6 +130,7 @@ impl Node {
             damage,
             submitter: shared.submitter,
             reads: shared.reads,
+            removal_turns: shared.removal_turns,
             hub,
             eventual,
             event_bus,
@@ -173,15 +176,16 @@ impl Node {
         self.with_files(|files| files.views.view())
     }
 
-    pub(crate) fn large_removals(self: &Arc<Self>) -> crate::client_server::LargeRemovals {
+    pub(crate) fn large_removals(self: &Arc<Self>) -> LargeRemovals {
         let node = Arc::clone(self);
-        crate::client_server::LargeRemovals {
-            catalog: self.catalog.clone(),
-            record_bytes_max: self.record_bytes_max,
-            view: Arc::new(move || node.view()),
-            submitter: Arc::clone(&self.submitter),
-            reads: self.reads.clone(),
-        }
+        LargeRemovals::new(
+            self.catalog.clone(),
+            self.record_bytes_max,
+            Arc::new(move || node.view()),
+            Arc::clone(&self.submitter),
+            self.reads.clone(),
+            Arc::clone(&self.removal_turns),
+        )
     }
 
     /// Returns the newest view of the records of this type.
@@ -355,6 +359,7 @@ async fn run(
 ) {
     let scrub_interval = node_parts.tuning.scrub_interval;
     let catalog = node_parts.catalog.clone();
+    let identity = node_parts.identity.clone();
     let is_trial = node_parts.tuning.upgrade_trial;
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
@@ -393,6 +398,7 @@ async fn run(
         temporary_networks,
     };
     tasks::spawn_local(recaller.run());
+    tasks::spawn_local(super::recall::announce_secret(identity, Arc::clone(replica), Arc::clone(submitter)));
     let upgrader = super::upgrader::Upgrader {
         catalog: catalog.clone(),
         record_bytes_max: limits.record_bytes(),
@@ -448,21 +454,29 @@ async fn run(
     tasks::spawn_local(damage.scrub_replicated(Arc::downgrade(replica), scrub_interval));
     let hub = Hub::new(views.clone(), replica.follow());
     let slot = NodeSlot::default();
+    let agreed = views.clone();
+    let removals = LargeRemovals::new(
+        catalog.clone(),
+        limits.record_bytes(),
+        Arc::new(move || Ok(agreed.view())),
+        Arc::clone(submitter),
+        shared.reads.clone(),
+        Arc::clone(&shared.removal_turns),
+    );
     let parts = client_server::ClientServerParts {
         is_trial,
         cluster,
+        write_rules: crate::machine::WriteRules::new(&catalog),
+        removals,
         catalog,
         record_bytes_max: limits.record_bytes(),
         addresses: addresses.clone(),
         network: network.clone(),
-        views: views.clone(),
+        gate: Gate::new(rules, views.clone(), Arc::clone(&hub), eventual_records),
         replica: Arc::clone(replica),
-        hub: Arc::clone(&hub),
-        eventual: eventual_records,
         submitter: Arc::clone(submitter),
         reads: shared.reads.clone(),
         local_status: local_status.clone(),
-        rules,
         node: Arc::clone(&slot),
     };
     let client_server = match ClientServer::open(parts, network.serve(Channel::Client)) {

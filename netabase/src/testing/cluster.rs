@@ -10,6 +10,7 @@ mod clients;
 mod damage;
 mod devices;
 mod faults;
+mod forgery;
 mod network;
 mod random_faults;
 mod setup;
@@ -24,11 +25,9 @@ pub use self::damage::Damage;
 pub use self::devices::Device;
 use self::network::TestNetwork;
 pub use self::setup::Setup;
-#[cfg(test)]
 use super::Fabric;
 use super::volume::Disks;
 use super::{ForgetfulDisk, Unsynced, note};
-use crate::client_server::Rules;
 use crate::cluster::{Admission, Event, Genesis, Invite, Role};
 use crate::error::{Error, Result};
 use crate::event::ReadItem;
@@ -37,6 +36,7 @@ use crate::network::{Identity, NetworkLimits};
 use crate::node::{
     BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
 };
+use crate::rights::Rules;
 use crate::schema::{Catalog, Schema};
 use crate::simulated::{Host, World};
 use crate::storage::StoreKind;
@@ -273,7 +273,6 @@ impl<S: Schema> Cluster<S> {
         self.running(host).replica().expect("the node is running")
     }
 
-    #[cfg(test)]
     pub(crate) fn fabric(&self) -> &Fabric {
         self.network.fabric()
     }

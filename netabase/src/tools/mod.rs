@@ -261,6 +261,7 @@ async fn connect(invite: &Invite, catalog: Catalog, request_timeout: Duration) -
     let (identity, mut invite) = (invite.invite_holder()?, invite.clone());
     let members_file = invite.load_members(&identity, None);
     Client::connect(ClientParts {
+        has_stored_key: false,
         catalog,
         identity,
         target: ClientTarget::of(invite.cluster(), &[], &invite),

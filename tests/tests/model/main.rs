@@ -24,6 +24,7 @@ mod reference;
 mod schema;
 mod steps;
 mod upgrades;
+mod users;
 mod ways;
 mod world;
 

@@ -17,6 +17,7 @@ mod tracker;
 mod trials;
 mod turns;
 mod upgrade_queries;
+mod users;
 
 /// Held by each test that keeps all cores busy. Several of them at once would make healthy nodes time out.
 static CORES: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -3,8 +3,18 @@
 use crate::architecture::{assert_none, display_path, is_test_file, library_files, module_path, test_files};
 
 /// The modules that run in a simulation, and decide when something happens.
-const SIMULATED: &[&str] =
-    &["client", "client_server", "cluster", "consensus", "coordination", "event", "eventual", "handle", "node"];
+const SIMULATED: &[&str] = &[
+    "client",
+    "client_server",
+    "cluster",
+    "consensus",
+    "coordination",
+    "event",
+    "eventual",
+    "handle",
+    "node",
+    "rights",
+];
 
 /// Texts that their code may not contain, and what to use instead.
 const BANNED: &[(&str, &str)] = &[

@@ -32,7 +32,9 @@ impl Level {
     pub const SECOND: Level = Level(2);
     /// A removal is one decision, numbers come in blocks, and a member follows the rights of a watch's user.
     pub const THIRD: Level = Level(3);
-    const NEWEST: Level = Level::THIRD;
+    /// Sessions and request ids have owners, and the roster keeps the clients that are in use.
+    pub const FOURTH: Level = Level(4);
+    const NEWEST: Level = Level::FOURTH;
 
     /// Returns the level with this number. There is no level 0: that gives the first one.
     pub fn new(number: u8) -> Level {

@@ -58,6 +58,11 @@ impl Session {
         if let Phase::Open(id) = self.phase { Some(id) } else { None }
     }
 
+    #[cfg(feature = "paxos")]
+    pub(super) fn skip_to(&mut self, number: u64) {
+        self.next = number;
+    }
+
     pub(super) fn waiting(&self) -> usize {
         self.pending.len()
     }

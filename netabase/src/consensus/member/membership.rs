@@ -234,7 +234,7 @@ impl Membership {
         recall: &Recall,
         reply: Reply,
     ) -> Result<()> {
-        if self.addresses.recaller != Some(from) {
+        if !self.addresses.recallers.contains(&from) {
             return Ok(());
         }
         answer_heartbeat(reply, &HeartbeatMessage::Recalled);

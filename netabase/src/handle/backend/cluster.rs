@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::client::PredictedRefusals;
 use crate::cluster::{MarkedRemoval, Roots, Submitter};
-use crate::command::{Action, Applied, RequestId};
+use crate::command::{Action, Applied, Login, RequestId, RequestOwner};
 use crate::error::{Error, Result};
 use crate::handle::Origin;
 use crate::handle::transaction::Snapshot;
@@ -28,6 +28,8 @@ pub(crate) trait InCluster: Send + Sync {
     /// Returns the submitter, through which all writes to the cluster go.
     fn submitter(&self) -> &Arc<Submitter>;
 
+    fn is_member(&self) -> bool;
+
     /// Returns the record types.
     fn catalog(&self) -> &Catalog;
 
@@ -35,7 +37,7 @@ pub(crate) trait InCluster: Send + Sync {
     fn update_queues(&self) -> &UpdateQueues;
 
     /// Returns the stored outcome of a call with a request id. `None` if there is none where this backend reads.
-    fn recorded(&self, id: RequestId) -> BoxFuture<'_, Result<Option<Recorded>>>;
+    fn recorded(&self, id: RequestId, owner: RequestOwner) -> BoxFuture<'_, Result<Option<Recorded>>>;
 
     /// Waits for a read index: later reads include every write that was acknowledged before the call.
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>>;
@@ -82,6 +84,12 @@ impl Origin {
             time::sleep(LEVEL_POLL_INTERVAL).await;
         }
         self.level()
+    }
+
+    /// Returns the owner of the request ids of this handle, or of a user over HTTP. A member decides that for a client.
+    pub(in crate::handle) async fn request_owner(&self, login: Option<Login>) -> Result<RequestOwner> {
+        let has_owners = self.in_cluster("request_id")?.is_member() && self.settled_level().await? >= Level::FOURTH;
+        Ok(if has_owners { RequestOwner::of(login) } else { RequestOwner::Unknown })
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<&Catalog> {

@@ -11,9 +11,8 @@ use super::cluster::InCluster;
 use super::local::LocalRecords;
 use super::{Backend, RecordSource, Running, refused_on_client};
 use crate::client::PredictedRefusals;
-use crate::client_server::Access;
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
-use crate::command::RequestId;
+use crate::command::{RequestId, RequestOwner};
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::ExchangedRecords;
@@ -23,6 +22,7 @@ use crate::handle::{Origin, Status, status};
 use crate::machine::{Recorded, recorded};
 use crate::network::{ClusterId, Network};
 use crate::node::Node;
+use crate::rights::Access;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{RowsExt, Ticket, View};
 use crate::tasks;
@@ -133,8 +133,12 @@ impl InCluster for MemberBackend {
         &self.update_queues
     }
 
-    fn recorded(&self, id: RequestId) -> BoxFuture<'_, Result<Option<Recorded>>> {
-        Box::pin(async move { recorded(&self.node.view()?, id) })
+    fn is_member(&self) -> bool {
+        true
+    }
+
+    fn recorded(&self, id: RequestId, owner: RequestOwner) -> BoxFuture<'_, Result<Option<Recorded>>> {
+        Box::pin(async move { recorded(&self.node.view()?, id, owner) })
     }
 
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>> {
@@ -150,7 +154,7 @@ impl InCluster for MemberBackend {
     }
 
     fn mark_removal(&self, roots: Roots) -> BoxFuture<'_, Result<MarkedRemoval>> {
-        Box::pin(async { self.node.large_removals().mark(roots, Access::Unlimited).await })
+        Box::pin(async { self.node.large_removals().mark(roots, Access::UNLIMITED).await })
     }
 
     fn end_removal(&self, ticket: Ticket) -> BoxFuture<'_, Result<()>> {

@@ -11,33 +11,33 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde_json::Value;
-use tokio::sync::Semaphore;
 
 pub(crate) use self::operations::{Operation, OperationKind, Rejection, Written};
 pub(crate) use self::tag::{Condition, Tag};
-use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, RecordType};
-use crate::client_server::{Access, Rules, Selection, WatchRights, readable_count, readable_rows};
+use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, JsonType, RecordType};
+use crate::command::OwnerId;
 use crate::error::{Error, Result};
 use crate::handle::{Cursor, Page, PageToken};
-use crate::read::long;
+use crate::rights::{Access, Filtered, Reader, Rules, Selection, Turns, ValueForm, WatchRights};
 use crate::schema::{Plan, RecordId, RecordVtable, VersionDescriptor};
-use crate::storage::View;
 
 /// How many reads of users may run at a time, each of which may have to pass over many records of others.
 const LONG_READS_MAX: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    pub(crate) records: JsonRecords,
+    /// Private, since it has all rights.
+    records: JsonRecords,
     access: Access,
-    long_reads: Arc<Semaphore>,
+    long_reads: Arc<Turns>,
 }
 
 impl Caller {
     /// Returns a caller with all rights of the handle.
     pub(crate) fn unlimited(records: JsonRecords) -> Caller {
-        Caller { records, access: Access::Unlimited, long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)) }
+        Caller { records, access: Access::UNLIMITED, long_reads: Turns::new(LONG_READS_MAX) }
     }
 
     pub(crate) fn rules(&self) -> Option<&Arc<Rules>> {
@@ -48,7 +48,24 @@ impl Caller {
     pub(crate) fn log_in(&self, token: &str) -> Option<Caller> {
         let (rules, origin) = (self.rules()?, self.records.origin().ok()?);
         let agreed = Arc::new(move || origin.node("with_client_rules")?.view());
-        Some(Caller { access: Access::User(Arc::clone(rules), rules.user(token)?, agreed), ..self.clone() })
+        Some(Caller { access: rules.access(token, None, agreed)?, ..self.clone() })
+    }
+
+    pub(crate) fn types(&self) -> Result<Vec<JsonType>> {
+        self.records.types()
+    }
+
+    pub(crate) fn parse_key(&self, record_type: &str, text: &str) -> Result<Value> {
+        self.records.parse_key(record_type, None, text)
+    }
+
+    pub(crate) fn parse_query(&self, record_type: &str, options: &[(&str, &str)]) -> Result<JsonQuery> {
+        self.records.parse_query(record_type, options)
+    }
+
+    /// Returns `None` if no rules limit this caller.
+    pub(crate) fn user(&self) -> Option<OwnerId> {
+        self.access.user()
     }
 
     /// Returns the description of the version in which records of this type are written.
@@ -68,8 +85,7 @@ impl Caller {
 
     pub(crate) async fn get(&self, record_type: &str, key: &Value) -> Result<Option<(Value, Tag)>> {
         let record_type = self.records.record_type(record_type)?;
-        let value = self.records.stored(record_type, record_type.key(key)?).await?;
-        let value = value.filter(|value| self.access.may_read(record_type.id, value));
+        let value = self.stored(record_type, record_type.key(key)?).await?;
         Ok(value.map(|value| (record_type.to_json(&value), Tag::of(&value))))
     }
 
@@ -79,22 +95,20 @@ impl Caller {
         query: &JsonQuery,
         token: Option<&PageToken>,
     ) -> Result<Page<JsonEntry>> {
-        if self.access.is_unlimited() {
-            return self.records.page(name, query, token).await;
-        }
         let record_type = self.records.record_type(name)?;
+        let Some(reader) = self.reader(record_type.vtable)? else { return self.records.page(name, query, token).await };
         let plan = self.records.page_plan(record_type, query, token)?;
-        let (rows, has_more) = self.read_long(record_type, plan.clone(), readable_rows).await?;
-        let after = rows.last().filter(|_| has_more).map(|row| row.place());
+        let (rows, after) = self
+            .read_long(reader, plan.clone(), record_type.vtable, |reader, plan, vtable| reader.rows(plan, vtable, &[]))
+            .await?;
         record_type.page(plan, rows.into_iter().map(|row| (row.place(), row.value)).collect(), after)
     }
 
     pub(crate) async fn count(&self, name: &str, query: &JsonQuery) -> Result<u64> {
-        if self.access.is_unlimited() {
-            return self.records.count(name, query).await;
-        }
-        let (record_type, version) = (self.records.record_type(name)?, self.version(name)?);
-        self.read_long(record_type, query.plan(&self.records, record_type, version)?, readable_count).await
+        let record_type = self.records.record_type(name)?;
+        let Some(reader) = self.reader(record_type.vtable)? else { return self.records.count(name, query).await };
+        let plan = query.plan(&self.records, record_type, self.version(name)?)?;
+        self.read_long(reader, plan, record_type.vtable, Reader::count).await
     }
 
     /// Starts after a cursor, or else with the current records if `with_current` is set.
@@ -112,34 +126,38 @@ impl Caller {
         };
 
         let mut followed = None;
-        if !self.access.is_unlimited() {
+        if let Some(reader) = self.reader(record_type.vtable)? {
             let selection =
                 Selection { plan: query.plan(&self.records, record_type, version)?, vtable: record_type.vtable };
-            let view = self.checked_view(record_type, &selection.plan)?;
-            followed = Some((WatchRights::new(&self.access, &selection, view).await, selection));
+            reader.versions().check_plan(&selection.plan, record_type.vtable)?;
+            followed = Some((WatchRights::new(reader, &selection).await, selection));
         }
         Ok(CallerChanges { changes, record: record_type.id, followed })
     }
 
-    fn checked_view(&self, record_type: RecordType<'_>, plan: &Plan) -> Result<View> {
-        let view = self.records.origin()?.node("with_client_rules")?.view_of(record_type.vtable)?;
-        self.access.check_plan(&view, plan, record_type.vtable)?;
-        Ok(view)
+    /// Returns the stored value of a record, unless the rules hide it.
+    async fn stored(&self, record_type: RecordType<'_>, key: Vec<u8>) -> Result<Option<Bytes>> {
+        match self.reader(record_type.vtable)? {
+            Some(reader) => reader.get(record_type.id, record_type.vtable, &key, ValueForm::Converted),
+            None => self.records.stored(record_type, key).await,
+        }
+    }
+
+    /// Returns `None` if no rules limit this caller. It then reads through its handle, which may be a client.
+    fn reader(&self, vtable: &RecordVtable) -> Result<Option<Reader>> {
+        let view = self.access.user().map(|_| self.records.origin()?.node("with_client_rules")?.view_of(vtable));
+        Ok(view.transpose()?.map(|view| Reader::new(view, &self.access)))
     }
 
     async fn read_long<T: Send + 'static>(
         &self,
-        record_type: RecordType<'_>,
+        reader: Reader,
         plan: Plan,
-        read: fn(&View, &Plan, &RecordVtable, &Access) -> Result<T>,
+        vtable: &'static RecordVtable,
+        read: fn(&Reader, &Plan, &RecordVtable) -> Result<T>,
     ) -> Result<T> {
-        let permit = Arc::clone(&self.long_reads).acquire_owned().await.map_err(|_| Error::ShutDown)?;
-        let (view, vtable, access) = (self.checked_view(record_type, &plan)?, record_type.vtable, self.access.clone());
-        long::patiently(view, move |view| {
-            let _permit = permit;
-            read(view, &plan, vtable, &access)
-        })
-        .await
+        reader.versions().check_plan(&plan, vtable)?;
+        reader.patiently(self.long_reads.take(&self.access).await, move |reader| read(reader, &plan, vtable)).await
     }
 }
 
@@ -158,8 +176,8 @@ impl CallerChanges {
     /// Fails with [`Error::Lagged`] if the caller may read other records than at the start of the watch.
     pub(crate) async fn check_rights(&mut self, caller: &Caller) -> Result<()> {
         let Some((rights, selection)) = &mut self.followed else { return Ok(()) };
-        let view = caller.records.origin()?.node("with_client_rules")?.view_of(selection.vtable)?;
-        if rights.have_changed(&caller.access, selection, view, false).await {
+        let Some(reader) = caller.reader(selection.vtable)? else { return Ok(()) };
+        if rights.have_changed(reader, selection, false).await {
             return Err(Error::Lagged { missed: 0 });
         }
         Ok(())
@@ -169,9 +187,9 @@ impl CallerChanges {
     pub(crate) async fn next_current(&mut self, caller: &Caller) -> Result<Option<Value>> {
         loop {
             tokio::task::coop::consume_budget().await;
-            match self.changes.source.next_current().await? {
-                Some(value) if !caller.access.may_read(self.record, &value) => {}
-                value => return Ok(value.map(|value| self.changes.to_json(&value))),
+            let Some(value) = self.changes.source.next_current().await? else { return Ok(None) };
+            if let Some(value) = caller.access.shown(self.record, Some(value)) {
+                return Ok(Some(self.changes.to_json(&value)));
             }
         }
     }
@@ -180,12 +198,10 @@ impl CallerChanges {
         loop {
             tokio::task::coop::consume_budget().await;
             let event = poll_fn(|cx| self.changes.source.poll_next(cx)).await.ok_or(Error::ShutDown)??;
-            if self.followed.as_mut().is_some_and(|(rights, _)| rights.differ_for(&caller.access, &event.change)) {
-                return Err(Error::Lagged { missed: 0 });
-            }
-            let change = self.changes.shown(&event, |value| caller.access.may_read(self.record, value))?;
-            if caller.access.is_unlimited() || change.record.is_some() || change.previous.is_some() {
-                return Ok(change);
+            match Filtered::of(event, &caller.access, self.followed.as_mut().map(|(rights, _)| rights)) {
+                Filtered::Shown(event) => return self.changes.shown(&event),
+                Filtered::Hidden => {}
+                Filtered::RightsChanged => return Err(Error::Lagged { missed: 0 }),
             }
         }
     }

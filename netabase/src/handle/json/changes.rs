@@ -159,13 +159,12 @@ impl JsonChanges {
     }
 
     /// Converts the last event of the source, with the stored values for which `is_shown` holds.
-    pub(super) fn shown(&self, event: &Event, is_shown: impl Fn(&[u8]) -> bool) -> Result<JsonChange> {
+    pub(super) fn shown(&self, event: &Event) -> Result<JsonChange> {
         let change = &event.change;
         let key = key_to_json(&self.key, &change.key)
             .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
-        let to_json = |value: &[u8]| is_shown(value).then(|| self.to_json(value));
-        let record = change.after.as_deref().and_then(to_json);
-        let previous = change.before.as_ref().and_then(|(_, value)| to_json(value));
+        let record = change.after.as_deref().map(|value| self.to_json(value));
+        let previous = change.before.as_ref().map(|(_, value)| self.to_json(value));
         Ok(JsonChange { key, record, previous, cursor: Cursor::new(self.source.log(), event.place) })
     }
 }
@@ -174,7 +173,7 @@ impl Stream for JsonChanges {
     type Item = Result<JsonChange>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.source.poll_next(cx).map(|next| next.map(|event| self.shown(&event?, |_| true)))
+        self.source.poll_next(cx).map(|next| next.map(|event| self.shown(&event?)))
     }
 }
 

@@ -168,16 +168,19 @@ impl JsonRecords {
         }
         let origin = self.origin()?;
         let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
-        self.put_merged(record_type, record, &key, commit).await.map(Receipt::local)
+        self.put_merged(record_type, record, || self.stored(record_type, key.clone()), commit).await.map(Receipt::local)
     }
 
     /// Changes the merged fields from their current values to those of `record`. `commit` gets the value that the write
     /// replaces, and returns `None` if that has changed meanwhile.
-    pub(super) async fn put_merged<Fut: Future<Output = Result<Option<Applied>>>>(
+    pub(super) async fn put_merged<
+        ReadFut: Future<Output = Result<Option<Bytes>>>,
+        Fut: Future<Output = Result<Option<Applied>>>,
+    >(
         &self,
         record_type: RecordType<'_>,
         record: &Value,
-        key: &[u8],
+        read: impl Fn() -> ReadFut,
         commit: impl Fn(Option<Bytes>, Write) -> Fut,
     ) -> Result<Applied> {
         // A new record with a text counts as read: it can undo a removal, and equal templates count once. Two first likes must add up.
@@ -187,7 +190,7 @@ impl JsonRecords {
 
         let mut was_insert_refused = false;
         loop {
-            let before = self.stored(record_type, key.to_vec()).await?;
+            let before = read().await?;
             let json = before.as_ref().map(|before| record_type.to_json(before));
             let (_, value) = self.checked(record_type, record, json.as_ref().or(as_read)).await?;
 

@@ -17,7 +17,7 @@ use super::renewable::RenewableReads;
 use super::run::{Run, VIEW_LIFETIME, check_size};
 use crate::client::nesting::with_nesting;
 use crate::client::{PredictedRefusals, RunResult};
-use crate::command::{Action, Applied, Read, RecordKey, RequestId, Transaction};
+use crate::command::{Action, Applied, IdempotentRequest, Login, Read, RecordKey, RequestId, Transaction};
 use crate::error::{Error, Result};
 use crate::handle::{Origin, Receipt};
 use crate::sync::lock;
@@ -44,6 +44,8 @@ pub(super) type Closure<'c> = Box<dyn Fn(Arc<Run>) -> BoxFuture<'c, Result<()>> 
 #[derive(Clone, Copy, Default)]
 pub(in crate::handle) struct TransactOptions<'o> {
     pub(in crate::handle) request: Option<RequestId>,
+    /// The user over HTTP to whom the request id belongs.
+    pub(in crate::handle) login: Option<Login>,
     /// Set if the closure only updates this record. Then conflicts do not count, so the call never fails because of other
     /// writers.
     pub(in crate::handle) updated: Option<&'o RecordKey>,
@@ -63,7 +65,7 @@ pub(super) fn run_to_end<'c>(
 }
 
 async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'_>) -> Result<Receipt> {
-    let TransactOptions { request, updated, mut is_confirmed, runs_max } = options;
+    let TransactOptions { request, login, updated, mut is_confirmed, runs_max } = options;
     let mut pause = PAUSE;
     let predicted_refusals: Arc<Mutex<PredictedRefusals>> = Arc::default();
     let mut conflicts = 0;
@@ -116,7 +118,13 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
                 continue;
             }
 
-            transaction.name = request.map(|request| request.returning(run.stored_result()));
+            if let Some(id) = request {
+                transaction.name = Some(IdempotentRequest {
+                    id,
+                    owner: origin.request_owner(login).await?,
+                    value: run.stored_result(),
+                });
+            }
             transaction.set_hold_rounds(hold_rounds);
             hold_rounds = hold_rounds.saturating_mul(2);
             is_caused_by_upgrade = transaction.reads.iter().any(|read| matches!(read, Read::WholeType { .. }));

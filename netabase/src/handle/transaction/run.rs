@@ -42,7 +42,7 @@ pub(crate) trait Snapshot: Reads {
     #[cfg(feature = "http")]
     fn forbidden(
         &self,
-        _access: &crate::client_server::Access,
+        _access: &crate::rights::Access,
         _vtable: &RecordVtable,
         _write: &Write,
     ) -> Result<Option<RecordId>> {

@@ -138,6 +138,7 @@ impl<S: Schema> Cluster<S> {
         let parts = ClientParts {
             catalog,
             identity,
+            has_stored_key: files.is_some(),
             target: ClientTarget {
                 cluster: cluster.ok_or(Error::ShutDown)?,
                 members: self.known(self.hosts.iter()),

@@ -115,7 +115,6 @@ impl TestNetwork {
         }
     }
 
-    #[cfg(test)]
     pub(super) fn fabric(&self) -> &Fabric {
         self.messages().expect("the cluster runs in memory")
     }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use super::network::TestNetwork;
 use super::{Cluster, NodeHost};
-use crate::client_server::Rules;
 use crate::cluster::Genesis;
 use crate::error::{Error, Result};
 use crate::handle::ClientRules;
 use crate::network::Links;
 use crate::node::{StoredMetadata, Tuning};
+use crate::rights::Rules;
 use crate::schema::{Catalog, Schema};
 use crate::simulated::World;
 use crate::storage::StoreKind;

@@ -66,6 +66,7 @@ async fn an_assigned_text_is_refused(kind: HandleKind) -> Result<()> {
 
     assert_names(db.put_record(Card { text: stored(&db, 2).await?.text, ..stored(&db, 1).await? }).await, "`set`");
     assert_names(db.update_record::<Card>((TEAM, 1), |card| card.text = "two".into()).await, "`set`");
+    assert_names(db.update_record::<Card>((TEAM, 1), |card| card.text = Default::default()).await, "`set`");
     assert_names(db.put_record(through_json(card(1, "two"))).await, "`put_changed_record`");
     db.put_record(through_json(Card { count: 4.into(), ..card(1, "on") })).await?;
     assert_eq!(stored(&db, 1).await?, card(1, "one"), "the values may be merely stale");
@@ -190,4 +191,18 @@ fn a_save_is_refused_until_its_record_is_back_after_a_new_subscription() {
         assert_eq!(stored(&db, 1).await?, card(1, "one!"));
         Ok(())
     });
+}
+
+#[test]
+fn a_corrected_refused_record_keeps_the_later_changes_of_others() {
+    let calls = async |db: &Netabase<Boards>, node: &Netabase<Boards>, shown| {
+        exclaim(db, Card { title: FORBIDDEN.into(), ..shown }).await?;
+        synced(db, node, 30).await?;
+        node.update_record::<Card>((TEAM, 1), |card| card.text.insert(0, "zero ")).await?;
+        synced(db, node, 30).await?;
+
+        let refused = db.refused_writes::<Card>().await?.remove(0).record.expect("it is a put");
+        db.put_record(Card { title: String::new(), ..refused }).await.map(drop)
+    };
+    after_refusal("one two", calls, "zero one two!");
 }

@@ -147,8 +147,13 @@ pub trait IdentityInternal: Sized {
     /// incarnation of that node, so only nodes that have seen an incarnation can use it.
     fn recall_identity(peer: PeerId, incarnation: &[u8; INCARNATION_BYTES]) -> Self;
 
-    /// Returns the peer id of the nodes that call this node back; see `recall_identity`.
-    fn recaller(&self) -> PeerId;
+    /// Returns the secret that replaces the mark once this node has announced it. The mark has only 40 bits.
+    fn recall_secret(&self) -> [u8; 32];
+
+    fn of_recall_secret(secret: [u8; 32]) -> Self;
+
+    /// Returns the peer ids of the nodes that call this node back, with its mark and with its secret.
+    fn recallers(&self) -> [PeerId; 2];
 }
 
 impl IdentityInternal for Identity {
@@ -174,13 +179,21 @@ impl IdentityInternal for Identity {
 
     fn recall_identity(peer: PeerId, incarnation: &[u8; INCARNATION_BYTES]) -> Self {
         let mark = &incarnation[RANDOM_BYTES..MARK_END];
-        let secret = blake3::derive_key("netabase recall key v1", &[&peer.to_bytes(), mark].concat());
+        Identity::of_recall_secret(blake3::derive_key("netabase recall key v1", &[&peer.to_bytes(), mark].concat()))
+    }
+
+    fn recall_secret(&self) -> [u8; 32] {
+        blake3::derive_key("netabase recall key v2", &self.keypair.to_protobuf_encoding().unwrap_or_default())
+    }
+
+    fn of_recall_secret(secret: [u8; 32]) -> Self {
         let keypair = Keypair::ed25519_from_bytes(secret).expect("any 32 bytes are an ed25519 key");
         Identity { keypair }
     }
 
-    fn recaller(&self) -> PeerId {
-        Identity::recall_identity(self.peer_id(), &self.make_incarnation([0; RANDOM_BYTES])).peer_id()
+    fn recallers(&self) -> [PeerId; 2] {
+        let with_mark = Identity::recall_identity(self.peer_id(), &self.make_incarnation([0; RANDOM_BYTES]));
+        [with_mark.peer_id(), Identity::of_recall_secret(self.recall_secret()).peer_id()]
     }
 }
 
@@ -265,7 +278,7 @@ mod tests {
         let (mine, other) = (Identity::generate(), Identity::generate());
         let incarnation = mine.make_incarnation([7; RANDOM_BYTES]);
         assert!(mine.has_made_incarnation(&incarnation) && !other.has_made_incarnation(&incarnation));
-        assert_eq!(Identity::recall_identity(mine.peer_id(), &incarnation).peer_id(), mine.recaller());
+        assert_eq!(Identity::recall_identity(mine.peer_id(), &incarnation).peer_id(), mine.recallers()[0]);
         // Not even an incarnation with one changed byte is accepted.
         for at in 0..incarnation.len() {
             let mut forged = incarnation;

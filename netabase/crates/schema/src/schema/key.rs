@@ -263,6 +263,18 @@ pub fn decode_all<K: Key>(mut input: &[u8]) -> Result<K, KeyError> {
     if input.is_empty() { Ok(key) } else { Err(KeyError::Trailing(input.len())) }
 }
 
+/// Returns the bytes of a value if it is a string, an integer or a UUID.
+#[doc(hidden)]
+pub fn bytes_of_plain_key(value: &dyn std::any::Any) -> Option<Vec<u8>> {
+    macro_rules! first_of {
+        ($($key:ty),*) => { None$(.or_else(|| value.downcast_ref::<$key>().map(Key::to_bytes)))* };
+    }
+    let bytes = first_of!(String, u8, u16, u32, u64, u128, i8, i16, i32, i64, i128);
+    #[cfg(feature = "uuid")]
+    let bytes = bytes.or_else(|| first_of!(::uuid::Uuid));
+    bytes
+}
+
 /// Removes `N` bytes from the front of `input` and returns them.
 fn take<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], KeyError> {
     let (head, rest) = input.split_first_chunk::<N>().ok_or(KeyError::Short)?;

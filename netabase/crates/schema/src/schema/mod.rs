@@ -67,8 +67,8 @@ pub use self::json::{
 pub use self::key::words::Searched;
 pub use self::key::{
     DebugPart, FieldForm, IntoField, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants,
-    Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, decode_all, deserialize_variant, fields_form,
-    folded::lowercase, serialize_variant, shown, spelling::is_same_word,
+    Lowercase, PartReader, PartWriter, Text, TextFor, Texts, Words, bytes_of_plain_key, decode_all,
+    deserialize_variant, fields_form, folded::lowercase, serialize_variant, shown, spelling::is_same_word,
 };
 pub use self::lineage::KeyChange;
 pub use self::log_entry::{AnyKey, LogEntry, SchemaKey};

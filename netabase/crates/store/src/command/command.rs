@@ -7,11 +7,16 @@ use serde::{Deserialize, Serialize};
 use super::conversion::Conversion;
 use super::membership::{MembershipChange, Seal};
 use super::numbers::NumbersCommand;
+use super::owner::UserTag;
 use super::prepare::PrepareCommand;
 use super::removal::RemovalCommand;
 use super::transaction::Transaction;
 use super::write::Write;
 use crate::schema::RecordId;
+
+/// A node numbers its own commands from here, and takes only lower numbers from clients. So their commands are below the floor of its
+/// session, at every protocol level.
+pub const NODE_NUMBER_MIN: u64 = 1 << 63;
 
 /// One command in an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +24,8 @@ pub enum Command {
     /// Opens a session. The answer contains the nonce and the id of the session. If the command is applied twice, the
     /// second session remains unused and is closed eventually as the least recently used one.
     Open { nonce: [u8; 16] },
+    /// Opens a session for a client, with an id that nobody can guess without the nonce. From protocol level 4 on.
+    OpenSecret { nonce: [u8; 16], user: Option<UserTag> },
     /// Closes a session and discards its outcomes.
     Close { session: SessionId },
     /// Executes an action, unless the session has an outcome for this number.
@@ -85,8 +92,26 @@ impl From<MembershipChange> for Action {
 }
 
 /// Identifies a session by the round of its `Open` and the position of that command in the entry.
+///
+/// A secret id has a set bit and 63 bits of a hash as its round, and the tag of its user or 0 as its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId {
     pub round: u64,
     pub position: u32,
+}
+
+impl SessionId {
+    const SECRET: u64 = 1 << 63;
+
+    pub(crate) fn into_secret(self, nonce: [u8; 16], user: Option<UserTag>) -> SessionId {
+        let mut hasher = blake3::Hasher::new_derive_key("netabase session v1");
+        let hash =
+            hasher.update(&nonce).update(&self.round.to_be_bytes()).update(&self.position.to_be_bytes()).finalize();
+        let bits = u64::from_be_bytes(std::array::from_fn(|at| hash.as_bytes()[at]));
+        SessionId { round: SessionId::SECRET | bits, position: user.map_or(0, UserTag::get) }
+    }
+
+    pub(crate) fn user(self) -> Option<UserTag> {
+        UserTag::new(self.position).filter(|_| self.round >= SessionId::SECRET)
+    }
 }

@@ -8,6 +8,7 @@
 //! remove  [5]      "         "         "          "          [key ...]
 //! transact[6]      "         "         "
 //!         [0 | 1, request id 16 | 2, request id 16, bytes returned value (not empty)]
+//!         3 and 4 are 1 and 2 of a trusted handle. 5 and 6 are those of a user, with [user 16][token 16][client 16] before the id
 //!         [reads BE4][read ...][writes BE4][write ...]
 //!   read  [1][RecordId BE4][bytes key][round BE8]
 //!      or [2][RecordId BE4][0 | 1, IndexId BE4][bound][bound][rows BE8][hash 16]
@@ -32,6 +33,7 @@
 //! numbers [17]     "         "         "          codec bytes of a `NumbersCommand`
 //! removal [18]     "         "         "          codec bytes of a `RemovalCommand`
 //! prepare [19]     "         "         "          codec bytes of a `PrepareCommand`
+//! secret  [20][nonce 16][tag of the user or 0 BE4]
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -43,10 +45,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::command::{Action, Command, SessionId};
 use super::conversion::Conversion;
 use super::membership;
+use super::owner::UserTag;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, EXPIRE, NUMBER, NUMBERS, OPEN, PREPARE, PUT, REFORM, REMOVAL, SEAL, TRANSACT, UPGRADE, UPGRADE_AT,
-    Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
+    CLOSE, CONVERT, EXPIRE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, SEAL, TRANSACT, UPGRADE,
+    UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -99,6 +102,12 @@ impl Command {
                 out = BytesMut::with_capacity(1 + nonce.len());
                 out.put_u8(OPEN);
                 out.put_slice(nonce);
+            }
+            Command::OpenSecret { nonce, user } => {
+                out = BytesMut::new();
+                out.put_u8(OPEN_SECRET);
+                out.put_slice(nonce);
+                out.put_u32(user.map_or(0, UserTag::get));
             }
             Command::Close { session } => {
                 out = BytesMut::with_capacity(1 + 12);
@@ -159,6 +168,11 @@ impl Command {
             OPEN => {
                 let command = Command::Open { nonce: take(&mut bytes)? };
                 expect_end(&bytes, command)
+            }
+            OPEN_SECRET => {
+                let nonce = take(&mut bytes)?;
+                let user = UserTag::new(u32::from_be_bytes(take(&mut bytes)?));
+                expect_end(&bytes, Command::OpenSecret { nonce, user })
             }
             CLOSE => {
                 let command = Command::Close { session: take_session(&mut bytes)? };
@@ -309,6 +323,7 @@ mod tests {
         prop_oneof![
             seal,
             any::<[u8; 16]>().prop_map(|nonce| Command::Open { nonce }),
+            any::<([u8; 16], u32)>().prop_map(|(nonce, tag)| Command::OpenSecret { nonce, user: UserTag::new(tag) }),
             session().prop_map(|session| Command::Close { session }),
             (session(), any::<u64>(), any::<u64>(), action)
                 .prop_map(|(session, number, floor, action)| Command::Execute { session, number, floor, action }),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::owner::UserTag;
 use super::wire::Undecodable;
 use crate::collections::SortedMap;
 use crate::schema::{RECORD_TYPES_MAX, RecordId, codec};
@@ -22,6 +23,8 @@ pub const ADDRESSES_MAX: usize = 8;
 pub const ADDRESS_BYTES_MAX: usize = 256;
 /// The most voters of an epoch. More voters would make elections and commits more expensive without a benefit.
 pub const VOTERS_MAX: usize = 31;
+/// The most clients in one report.
+pub const KEPT_CLIENTS_MAX: usize = 1_024;
 
 /// The id of a node or client: the bytes of its peer id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -88,6 +91,18 @@ pub enum MembershipChange {
     AdmitFounder { member: MemberId },
     /// Issues an invite with which any number of clients connect, without becoming members.
     SharedInvite { hash: InviteHash, role: MemberRole, expires_at_ms: u64 },
+    /// A node reports clients that are in use, so that new ones do not replace them. From protocol level 4 on.
+    Keep(Vec<KeptClient>),
+    /// A node announces the secret with which the others recall it. From protocol level 4 on.
+    RecallSecret { member: MemberId, secret: [u8; 32] },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptClient {
+    pub member: MemberId,
+    pub user: Option<UserTag>,
+    /// Whether it has stored its key, and so may return after any time.
+    pub is_lasting: bool,
 }
 
 /// Identifies the vote log in which a node records its votes (D9, D14).
@@ -135,7 +150,11 @@ impl Bounded for MembershipChange {
         match self {
             MembershipChange::Invite { .. } | MembershipChange::Revoke { .. } => true,
             MembershipChange::SharedInvite { role, .. } => !role.is_node(),
+            MembershipChange::Keep(clients) => {
+                clients.len() <= KEPT_CLIENTS_MAX && clients.iter().all(|client| is_valid_id(&client.member))
+            }
             MembershipChange::Remove { member }
+            | MembershipChange::RecallSecret { member, .. }
             | MembershipChange::Admit { member, .. }
             | MembershipChange::AdmitFounder { member } => is_valid_id(member),
             MembershipChange::Announce { member, addresses, reads, .. } => {

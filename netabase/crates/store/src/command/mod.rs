@@ -18,27 +18,32 @@ mod encoded;
 mod entry;
 mod membership;
 mod numbers;
+mod owner;
 mod removal;
+mod request;
 mod transaction;
 mod wire;
 
 pub use self::batch::{BATCH_BYTES, Batch, BatchBuilder, COMMANDS_MAX, entry_bytes_max, single_command_body_bytes};
-pub use self::command::{Action, Command, SessionId};
+pub use self::command::{Action, Command, NODE_NUMBER_MIN, SessionId};
 pub use self::conversion::{Conversion, ConvertedValue};
 pub use self::encoded::EncodedCommand;
 pub use self::entry::{Entry, EntryId, EntryIds};
 pub use self::membership::{
-    ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, MemberId, MemberRole, MembershipChange, Seal, VOTERS_MAX, VoteLogId,
+    ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, KEPT_CLIENTS_MAX, KeptClient, MemberId, MemberRole, MembershipChange,
+    Seal, VOTERS_MAX, VoteLogId,
 };
 pub use self::numbers::{NumbersCommand, NumbersStep};
 pub use self::outcome::{Applied, MembershipRefusal, Outcome, Refusal, truncate_reason};
+pub use self::owner::{Login, OwnerId, RequestOwner, UserTag};
 pub use self::prepare::{PrepareCommand, PrepareStep};
 pub use self::removal::{RemovalCommand, RemovalStep};
-pub use self::transaction::{Digest, RangeRead, Read, Transaction, VALUE_BYTES_MAX};
+pub use self::request::{IdempotentRequest, VALUE_BYTES_MAX};
+pub use self::transaction::{Digest, RangeRead, Read, Transaction};
 pub use self::write::{RECORD_BYTES_CEILING, RequestId, Write};
 
 pub(crate) use self::prepare::{CheckedRecord, Claim};
-pub(crate) use self::transaction::{HIDDEN_ROWS_MAX, IdempotentRequest, RANGE_ROWS_MAX};
+pub(crate) use self::transaction::{HIDDEN_ROWS_MAX, RANGE_ROWS_MAX};
 
 /// The type and the key of one record.
 pub type RecordKey = (crate::schema::RecordId, bytes::Bytes);

@@ -81,6 +81,8 @@ pub enum Refusal {
     Held,
     /// With what the member of a client has added, the command exceeds a log entry. That member decides this. From protocol level 3 on.
     TooLarge { record: RecordId, bytes_max: u64 },
+    /// The request id was used with another token, and the rules cannot tell whether by this user. From protocol level 4 on.
+    OtherToken,
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -98,6 +100,8 @@ pub enum MembershipRefusal {
     TooMany,
     /// The member was removed, and needs an invite to join again.
     Departed,
+    /// From protocol level 4 on.
+    TooManySharedInvites,
 }
 
 /// The most bytes of a recorded reason, which is replicated state.
@@ -154,6 +158,11 @@ impl Refusal {
                     "with what the node adds, such as the fields that this program lacks, it exceeds {bytes_max} bytes: split it"
                 ),
             },
+            Refusal::OtherToken => Error::InvalidCall {
+                call: "request_id",
+                reason: "this id was used with another token: read whether your write has happened, and else take a new id. \
+                         To recognise a new token, nodes need `ClientRules::name_users`".to_owned(),
+            },
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
@@ -173,6 +182,9 @@ impl Refusal {
             }
             Refusal::TooLarge { record, .. } if level < Level::THIRD => {
                 Refusal::undecodable(record, self.into_error(catalog).to_string())
+            }
+            Refusal::OtherToken if level < Level::FOURTH => {
+                Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
             }
             Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,
             _ => self,
@@ -208,6 +220,10 @@ impl MembershipRefusal {
             MembershipRefusal::UsedInvite => {
                 invite("it was used already, and each invite admits one member only: request a new one")
             }
+            MembershipRefusal::TooManySharedInvites => call(
+                "shared_invite",
+                "the cluster has 256 valid shared invites: give the same one to all clients, create one for each with `invite`, or revoke one",
+            ),
             MembershipRefusal::Departed => Error::Removed,
             MembershipRefusal::NotAMember => call("remove_member", "no member of the cluster has this id"),
             MembershipRefusal::LastVoter => call(

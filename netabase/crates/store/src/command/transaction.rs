@@ -11,30 +11,15 @@ use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::request::IdempotentRequest;
 use super::wire::{Undecodable, put_bytes, take, take_bytes, write_from_tag, write_tag};
-use super::write::{RequestId, Write};
+use super::write::Write;
 use crate::schema::{IndexId, RecordId};
 
 /// The most rows in all ranges of a transaction. `apply` reads each of them again.
 pub(crate) const RANGE_ROWS_MAX: u64 = 10_000;
 /// The most expired rows in these ranges, which `apply` reads, too.
 pub(crate) const HIDDEN_ROWS_MAX: u64 = 20_000;
-
-/// The most bytes of a recorded return value.
-pub const VALUE_BYTES_MAX: usize = 4 << 10;
-
-/// A request id, with the return value that is recorded for repetitions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IdempotentRequest {
-    pub id: RequestId,
-    pub value: Bytes,
-}
-
-impl RequestId {
-    pub fn returning(self, value: impl Into<Bytes>) -> IdempotentRequest {
-        IdempotentRequest { id: self, value: value.into() }
-    }
-}
 
 /// Writes that are applied together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -144,20 +129,14 @@ impl Transaction {
         };
         let reads: usize = self.reads.iter().map(read).sum();
         let writes: usize = self.writes.iter().map(|write| 1 + 4 + 4 + write.payload_bytes()).sum();
-        let name = 21 + self.name.as_ref().map_or(0, |name| name.value.len());
+        let name = 21 + self.name.as_ref().map_or(0, IdempotentRequest::variable_bytes);
         name + 4 + reads + 4 + writes
     }
 
     pub(super) fn encode_into(&self, out: &mut BytesMut) {
         match &self.name {
             None => out.put_u8(0),
-            Some(IdempotentRequest { id, value }) => {
-                out.put_u8(if value.is_empty() { 1 } else { 2 });
-                out.put_slice(&id.0);
-                if !value.is_empty() {
-                    put_bytes(out, value);
-                }
-            }
+            Some(name) => name.encode_into(out),
         }
         // Larger numbers do not fit in an entry and are refused long before.
         out.put_u32(u32::try_from(self.reads.len()).unwrap_or(u32::MAX));
@@ -220,15 +199,7 @@ impl Transaction {
         let bytes = &mut bytes;
         let name = match take(bytes)? {
             [0] => None,
-            [1] => Some(RequestId(take(bytes)?).returning(Bytes::new())),
-            [2] => {
-                let name = RequestId(take(bytes)?).returning(take_bytes(bytes)?);
-                if !(1..=VALUE_BYTES_MAX).contains(&name.value.len()) {
-                    return Err(Undecodable("a return value with an invalid length"));
-                }
-                Some(name)
-            }
-            _ => return Err(Undecodable("an invalid tag before the request id")),
+            [tag] => Some(IdempotentRequest::decode(tag, bytes)?),
         };
         let mut reads = Vec::new();
         for _ in 0..u32::from_be_bytes(take(bytes)?) {

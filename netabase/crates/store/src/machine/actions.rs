@@ -14,7 +14,9 @@ use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
 use super::{level, numbers, prepare, quiet, read_set, removal};
 use crate::Error;
-use crate::command::{Action, Applied, MembershipChange, NumbersCommand, Outcome, Read, Refusal, Transaction, Write};
+use crate::command::{
+    Action, Applied, MembershipChange, NumbersCommand, Outcome, Read, Refusal, RequestOwner, Transaction, Write,
+};
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId};
 use crate::storage::{Draft, PendingRemoval};
@@ -79,13 +81,23 @@ impl MutableState<'_, '_> {
 
     fn upgrade(&mut self, record: RecordId, now_ms: u64, round: u64) -> Result<(), Error> {
         if record == RecordId::LEVEL {
-            level::activate(self.level, self.roster, self.versions, self.draft)
+            self.activate_level()
         } else if self.roster.has_retired(record) {
             retire(self.write_rules, self.versions, self.draft, record, round)
         } else {
             let readable = self.roster.readable(record);
             upgrade((self.catalog, self.write_rules), self.versions, self.draft, record, (readable, now_ms))
         }
+    }
+
+    fn activate_level(&mut self) -> Result<(), Error> {
+        let before = self.versions.level();
+        level::activate(self.level, self.roster, self.versions, self.draft)?;
+        if before < Level::FOURTH && self.versions.level() >= Level::FOURTH {
+            Arc::make_mut(self.roster).keep_all_clients();
+            self.draft.write(self.roster.row(self.draft)?);
+        }
+        Ok(())
     }
 
     fn write(&mut self, write: &Write, round: u64, budget: &mut CascadeBudget) -> Result<Outcome, Error> {
@@ -113,7 +125,7 @@ impl MutableState<'_, '_> {
 
     /// Changes the roster and writes its row.
     fn change_membership(&mut self, change: &MembershipChange, log_position: LogPosition) -> Result<Outcome, Error> {
-        match Arc::make_mut(self.roster).change_membership(change, log_position) {
+        match Arc::make_mut(self.roster).change_membership(change, log_position, self.versions.level()) {
             Ok(()) => {
                 let row = self.roster.row(self.draft)?;
                 self.draft.write(row);
@@ -129,9 +141,14 @@ impl MutableState<'_, '_> {
     /// since the caller runs the transaction again.
     fn transact(&mut self, transaction: &Transaction, log_position: LogPosition) -> Result<Outcome, Error> {
         if let Some(name) = &transaction.name
-            && let Some(known) = recorded(self.draft, name.id)?
+            && let Some(known) = recorded(self.draft, name.id, name.owner)?
         {
             return Ok(known.outcome);
+        }
+        // Its member had not applied the activation of the level yet. It names the owner in the next run.
+        let lacks_owner = transaction.name.as_ref().is_some_and(|name| name.owner == RequestOwner::Unknown);
+        if lacks_owner && self.versions.level() >= Level::FOURTH {
+            return Ok(Err(Refusal::Conflict));
         }
         if let Some(&Read::NextNumber { record, number }) = transaction.reads.first() {
             let taken = self.perform(&Action::TakeNumber(record), log_position)?;

@@ -279,6 +279,12 @@ impl Machine {
                 Command::Open { nonce } => {
                     answers.push(CommandAnswer::Opened { nonce, session: self.sessions.open(log_position) });
                 }
+                Command::OpenSecret { nonce, user } => {
+                    answers.push(CommandAnswer::Opened {
+                        nonce,
+                        session: self.sessions.open_secret(log_position, nonce, user),
+                    });
+                }
                 Command::Close { session } => self.sessions.close(session),
                 Command::Execute { session, number, floor, action } => {
                     let reply = match self.sessions.admit(session, number, floor, log_position) {

@@ -22,6 +22,7 @@ mod versions;
 mod write_rules;
 
 mod actions;
+mod fair_queue;
 mod hash;
 mod level;
 #[expect(clippy::module_inception, reason = "the module of the state machine itself")]
@@ -36,6 +37,8 @@ mod sessions;
 
 #[cfg(test)]
 mod fixture;
+#[cfg(test)]
+mod owners;
 #[cfg(test)]
 mod replay;
 

@@ -11,7 +11,7 @@
 //! - Before the decision, no record has changed. After it, the leader needs nothing but the rows to finish.
 //! - No record type changes its version while a removal is pending.
 //!
-//! `storage::marks` has the rows, and `client_server::removal` the work of the member.
+//! `storage::marks` has the rows, and `rights::removal` the work of the member.
 
 mod steps;
 

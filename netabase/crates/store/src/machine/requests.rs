@@ -3,25 +3,30 @@
 //!
 //! Invariants:
 //! - The outcomes depend on the log alone.
-//! - The outcomes of the last [`REQUESTS_MAX`] requests in log order are kept. An older request counts as a new one.
+//! - The outcomes of the last [`REQUESTS_MAX`] requests in log order are kept. An older request counts as a new one. A user with
+//!   more than a share loses one first.
+//! - Each named user has ids of its own, and so have all trusted handles together.
+//! - If the rules cannot name their users, a known id with another token and another client is refused. Executing it could repeat the
+//!   write of a user whose token was renewed, and answering it could reveal the result to a stranger.
 //! - An outcome is a row of the round that executed the request, so a reader that sees the writes also sees the
 //!   outcome.
 //!
 //! Only the machine writes these rows. Readers use them to answer repeated requests.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::fair_queue::FairQueue;
 use super::sessions::LogPosition;
 use crate::Error;
-use crate::command::{IdempotentRequest, Outcome, RequestId};
+use crate::command::{IdempotentRequest, Login, Outcome, OwnerId, Refusal, RequestId, RequestOwner, UserTag};
 use crate::schema::codec;
 use crate::storage::{Rows, StoreError, WriteSet, layout};
 
 /// The most outcomes that are kept.
 pub(crate) const REQUESTS_MAX: usize = 65_536;
+/// How many outcomes of others one user can displace.
+const REQUESTS_SHARE: usize = REQUESTS_MAX / 16;
 
 /// The outcome of a request, with the log position at which it was executed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,30 +35,71 @@ pub struct Recorded {
     pub outcome: Outcome,
     /// The encoded return value of the transaction closure.
     pub value: Bytes,
+    /// No client gets it.
+    #[serde(skip)]
+    owner: RequestOwner,
 }
 
-/// Returns the outcome of this request if it was executed before.
-pub fn recorded(rows: &dyn Rows, id: RequestId) -> Result<Option<Recorded>, Error> {
-    rows.get(&layout::request_key(id.0))?.map(|row| decode(&row)).transpose()
+impl Recorded {
+    fn user(&self) -> Option<UserTag> {
+        self.owner.login().map(|login| login.user.tag())
+    }
 }
 
-/// Without a return value, the row has the format of the time before there were return values.
-fn encode(Recorded { log_position, outcome, value }: &Recorded) -> Result<Vec<u8>, Error> {
-    let row = if value.is_empty() {
-        codec::encode(&(log_position, outcome))
-    } else {
-        codec::encode(&(log_position, outcome, value))
+/// Returns the outcome of this request if its owner has made it before.
+pub fn recorded(rows: &dyn Rows, id: RequestId, owner: RequestOwner) -> Result<Option<Recorded>, Error> {
+    for stored_id in stored_ids(id, owner) {
+        let Some(row) = rows.get(&layout::request_key(stored_id.0))? else { continue };
+        let recorded = decode(&row)?;
+        // Anybody can compute the stored id of another owner, and send it as its own id.
+        if stored_id == id && recorded.owner != RequestOwner::Unknown {
+            continue;
+        }
+
+        let is_same = |(first, now): (Login, Login)| {
+            first.user == now.user || first.token == now.token || first.client == now.client
+        };
+        if recorded.owner.login().zip(owner.login()).is_none_or(is_same) {
+            return Ok(Some(recorded));
+        }
+        return Ok(Some(Recorded { outcome: Err(Refusal::OtherToken), value: Bytes::new(), ..recorded }));
+    }
+    Ok(None)
+}
+
+/// Returns the ids under which a request may be stored. A new one gets the first. The others come from the time before the rules
+/// named their users, and before protocol level 4.
+fn stored_ids(id: RequestId, owner: RequestOwner) -> Vec<RequestId> {
+    let within = |kind, user: &[u8]| RequestId(OwnerId::of(kind, &[user, &id.0].concat()).0);
+    match owner {
+        RequestOwner::Unknown => vec![id],
+        RequestOwner::Trusted => vec![within("trusted request", &[]), id],
+        RequestOwner::User(login) if login.user == login.token => vec![within("request", &[]), id],
+        RequestOwner::User(login) => vec![within("request", &login.user.0), within("request", &[]), id],
+    }
+}
+
+/// Without a return value, the row has the format of the time before there were return values. The same holds for the owner.
+fn encode(Recorded { log_position, outcome, value, owner }: &Recorded) -> Result<Vec<u8>, Error> {
+    let row = match owner {
+        RequestOwner::Unknown if value.is_empty() => codec::encode(&(log_position, outcome)),
+        RequestOwner::Unknown => codec::encode(&(log_position, outcome, value)),
+        _ => codec::encode(&(log_position, outcome, value, owner.login())),
     };
     row.map_err(|error| StoreError::Failed(format!("a request's outcome cannot be encoded: {error}")).into_error())
 }
 
 fn decode(row: &[u8]) -> Result<Recorded, Error> {
+    if let Ok((log_position, outcome, value, login)) = codec::decode(row) {
+        return Ok(Recorded { log_position, outcome, value, owner: RequestOwner::of(login) });
+    }
+    let owner = RequestOwner::Unknown;
     if let Ok((log_position, outcome)) = codec::decode(row) {
-        return Ok(Recorded { log_position, outcome, value: Bytes::new() });
+        return Ok(Recorded { log_position, outcome, value: Bytes::new(), owner });
     }
     let damaged = |error| StoreError::Damaged(format!("a request's row does not decode: {error}"));
     let (log_position, outcome, value) = codec::decode(row).map_err(damaged).map_err(StoreError::into_error)?;
-    Ok(Recorded { log_position, outcome, value })
+    Ok(Recorded { log_position, outcome, value, owner })
 }
 
 /// Returns the row of a request without the reason of its outcome, whose text may differ between programs.
@@ -70,19 +116,20 @@ pub(super) fn without_reason(row: Bytes) -> Result<Bytes, Error> {
 
 /// The ids of the kept outcomes in log order, in which they are discarded.
 pub(super) struct Requests {
-    by_place: BTreeMap<LogPosition, RequestId>,
+    by_place: FairQueue<LogPosition, RequestId>,
     max: usize,
 }
 
 impl Requests {
     /// Loads the ids from the store.
     pub(super) fn load(rows: &dyn Rows, max: usize) -> Result<Requests, Error> {
-        let mut by_place = BTreeMap::new();
+        let mut by_place = FairQueue::default();
         for row in rows.scan_prefix(&[layout::SPACE_REQUEST])? {
             let (key, value) = row?;
             let damaged = |what: &str| StoreError::Damaged(format!("a request's row {what}")).into_error();
             let id = layout::split_request_key(&key).ok_or_else(|| damaged("has an invalid key"))?;
-            if by_place.insert(decode(&value)?.log_position, RequestId(id)).is_some() {
+            let recorded = decode(&value)?;
+            if !by_place.insert(recorded.log_position, RequestId(id), recorded.user()) {
                 return Err(damaged("has the same log position as another request"));
             }
         }
@@ -97,11 +144,12 @@ impl Requests {
         outcome: Outcome,
     ) -> Result<WriteSet, Error> {
         let mut rows = WriteSet::default();
-        let recorded = Recorded { log_position, outcome, value: named.value.clone() };
-        rows.put(layout::request_key(named.id.0), encode(&recorded)?.into());
-        self.by_place.insert(log_position, named.id);
+        let recorded = Recorded { log_position, outcome, value: named.value.clone(), owner: named.owner };
+        let id = stored_ids(named.id, named.owner)[0];
+        rows.put(layout::request_key(id.0), encode(&recorded)?.into());
+        self.by_place.insert(log_position, id, recorded.user());
         while self.by_place.len() > self.max {
-            let Some((_, oldest)) = self.by_place.pop_first() else { break };
+            let Some(oldest) = self.by_place.pop(REQUESTS_SHARE) else { break };
             rows.remove(layout::request_key(oldest.0));
         }
         Ok(rows)

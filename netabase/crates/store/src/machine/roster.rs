@@ -6,11 +6,13 @@
 //! Invariants:
 //! - The roster depends on the log alone. There is no clock here: the member that accepts an invite checks its expiry.
 //! - `voters` changes only with a seal.
-//! - Every list is bounded. The oldest item in log order is dropped first.
+//! - Every list is bounded. `roster/room.rs` decides what is dropped.
 //! - The roster is one row of the store, written in the round that changes it. Without a row, the founders are the
 //!   roster.
 //! - A voter votes with the vote log that it had announced before the seal. So a node that lost its vote log or its
 //!   data directory has no vote in an epoch in which it may have voted before (D9, D14).
+
+mod room;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -20,19 +22,14 @@ use super::sessions::LogPosition;
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{
-    InviteHash, MemberId, MemberRole, MembershipChange, MembershipRefusal, Seal, VOTERS_MAX, VoteLogId,
+    InviteHash, MemberId, MemberRole, MembershipChange, MembershipRefusal, Seal, UserTag, VOTERS_MAX, VoteLogId,
 };
+use crate::level::Level;
 use crate::schema::{RecordId, codec};
 use crate::storage::{Rows, StoreError, WriteSet, layout};
 
-/// Invites that are kept, used or not.
-const INVITES_MAX: usize = 1_024;
-/// Shared invites among them. When there is one more, the one that expires first is removed.
-const SHARED_INVITES_MAX: usize = 256;
 /// Members that store the records: voters and learners.
 const NODES_MAX: usize = 256;
-/// Clients and readers. When there is one more, the client that was admitted first is removed.
-const CLIENTS_MAX: usize = 4_096;
 /// Removed members that are kept, to inform them of their removal.
 const DEPARTED_MAX: usize = 1_024;
 
@@ -46,6 +43,7 @@ pub struct MemberInfo {
     pub vote_log: Option<VoteLogId>,
     /// The newest version that it can read, per record type, and its protocol level.
     pub reads: SortedMap<RecordId, u8>,
+    /// For a client, the last report that it is in use.
     admitted: LogPosition,
 }
 
@@ -91,6 +89,16 @@ pub struct Roster {
     departed: SortedMap<MemberId, LogPosition>,
     /// The record types and versions with which the cluster was founded.
     founded: SortedMap<RecordId, u8>,
+    #[serde(skip)]
+    fourth_level: FourthLevel,
+}
+
+/// What protocol level 4 adds. It follows the rest in the row, unless it is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct FourthLevel {
+    /// The clients that have stored their keys, with their users.
+    lasting: SortedMap<MemberId, Option<UserTag>>,
+    recall_secrets: SortedMap<MemberId, [u8; 32]>,
 }
 
 impl Roster {
@@ -115,7 +123,8 @@ impl Roster {
     /// Loads the roster from the store. `None` if the log has not changed it yet.
     pub fn load(rows: &dyn Rows) -> Result<Option<Roster>, Error> {
         let Some(row) = rows.get(&layout::roster_key())? else { return Ok(None) };
-        let roster = codec::decode(&row).map_err(|error| {
+        let whole = codec::decode(&row).map(|(roster, fourth_level)| Roster { fourth_level, ..roster });
+        let roster = whole.or_else(|_| codec::decode(&row)).map_err(|error| {
             StoreError::Damaged(format!("the roster in the store cannot be decoded: {error}")).into_error()
         })?;
         Ok(Some(roster))
@@ -123,7 +132,12 @@ impl Roster {
 
     /// Returns the write set that replaces the roster's row in `rows`. It has the same bytes on every node.
     pub(super) fn row(&self, rows: &dyn Rows) -> Result<WriteSet, Error> {
-        let row = codec::encode(self).map_err(|error| {
+        let row = if self.fourth_level == FourthLevel::default() {
+            codec::encode(self)
+        } else {
+            codec::encode(&(self, &self.fourth_level))
+        };
+        let row = row.map_err(|error| {
             StoreError::Failed(format!("the roster of the cluster cannot be encoded: {error}")).into_error()
         })?;
         let (key, mut changes) = (layout::roster_key(), WriteSet::default());
@@ -144,6 +158,10 @@ impl Roster {
     /// Returns this member's entry among the voters of the current epoch.
     pub fn voter(&self, member: &MemberId) -> Option<&Voter> {
         self.voters.binary_search_by(|voter| voter.id.cmp(member)).ok().map(|at| &self.voters[at])
+    }
+
+    pub fn recall_secret(&self, member: &MemberId) -> Option<[u8; 32]> {
+        self.fourth_level.recall_secrets.get(member).copied()
     }
 
     pub fn is_voter(&self, member: &MemberId) -> bool {
@@ -269,13 +287,22 @@ impl Roster {
         &mut self,
         change_membership: &MembershipChange,
         log_position: LogPosition,
+        level: Level,
     ) -> Result<(), MembershipRefusal> {
         match change_membership {
             &MembershipChange::Invite { hash, role, expires_at_ms }
             | &MembershipChange::SharedInvite { hash, role, expires_at_ms } => {
                 let is_shared = matches!(change_membership, MembershipChange::SharedInvite { .. });
                 let usage = if is_shared { InviteUsage::Shared } else { InviteUsage::Unused };
-                self.add_invite(hash, IssuedInvite { role, expires_at_ms, usage, given: log_position });
+                self.add_invite(hash, IssuedInvite { role, expires_at_ms, usage, given: log_position }, level)
+            }
+            MembershipChange::Keep(clients) => {
+                self.keep(clients, log_position);
+                Ok(())
+            }
+            MembershipChange::RecallSecret { member, secret } => {
+                self.members.get(member).ok_or(MembershipRefusal::NotAMember)?;
+                self.fourth_level.recall_secrets.insert(member.clone(), *secret);
                 Ok(())
             }
             MembershipChange::Revoke { hash } => {
@@ -293,18 +320,6 @@ impl Roster {
                 known.reads.clone_from(reads);
                 Ok(())
             }
-        }
-    }
-
-    fn add_invite(&mut self, hash: InviteHash, invite: IssuedInvite) {
-        self.invites.get_or_insert_with(hash, || invite);
-        // Running programs depend on shared invites, so the others never replace them.
-        let is_shared = |invite: &IssuedInvite| invite.usage == InviteUsage::Shared;
-        while self.invites.values().filter(|invite| is_shared(invite)).count() > SHARED_INVITES_MAX {
-            drop_oldest(&mut self.invites, |invite| is_shared(invite).then_some(invite.expires_at_ms));
-        }
-        while self.invites.len() > INVITES_MAX {
-            drop_oldest(&mut self.invites, |invite| (!is_shared(invite)).then_some(invite.given));
         }
     }
 
@@ -353,10 +368,7 @@ impl Roster {
                 self.members.insert(member.clone(), member_to_be);
             }
         }
-        let is_client = |member: &MemberInfo| !member.role.is_node();
-        while self.members.values().filter(|member| is_client(member)).count() > CLIENTS_MAX {
-            drop_oldest(&mut self.members, |member| is_client(member).then_some(member.admitted));
-        }
+        self.drop_surplus_clients();
         Ok(())
     }
 
@@ -369,6 +381,8 @@ impl Roster {
             return Err(MembershipRefusal::LastVoter);
         }
         self.members.remove(member);
+        self.fourth_level.lasting.remove(member);
+        self.fourth_level.recall_secrets.remove(member);
         if !self.is_voter(member) {
             self.record_departure(member.clone(), log_position);
         }

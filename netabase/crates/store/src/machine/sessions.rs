@@ -4,7 +4,8 @@
 //!
 //! Invariants:
 //! - Sessions depend on the log alone: no clock and no unordered map.
-//! - Everything is bounded. If a bound is exceeded, the session that was least recently used in log order is closed.
+//! - Everything is bounded. If a bound is exceeded, the session that was least recently used in log order is closed. A user
+//!   with more than a share loses one first.
 //! - A write is checked against its own floor before the session's floor, so every copy of it gets the same decision.
 //!
 //! Sessions are kept in memory. A flush writes one row per changed session. Only the machine calls this module.
@@ -16,13 +17,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::fair_queue::FairQueue;
 use crate::Error;
-use crate::command::{Outcome, Refusal, SessionId};
+use crate::command::{Outcome, Refusal, SessionId, UserTag};
 use crate::schema::codec;
 use crate::storage::{Rows, StoreError, layout};
 
 /// The most open sessions. When there is one more, the least recently used one is closed.
 pub(crate) const SESSIONS_MAX: usize = 65_536;
+/// How many sessions of others one user can displace.
+const SESSIONS_SHARE: usize = SESSIONS_MAX / 16;
+/// The share of a user while the outcomes fill their memory. This many sessions can take a quarter of it.
+const FULL_SESSIONS_SHARE: usize = 64;
 
 /// The most writes of one session with awaited outcomes: the number of a write must be less than its floor plus this.
 pub(crate) const OUTSTANDING_MAX: u64 = 1_024;
@@ -96,7 +102,7 @@ pub(super) enum Admission {
 #[derive(Default)]
 pub(super) struct Sessions {
     open: BTreeMap<SessionId, Arc<Session>>,
-    by_use: BTreeMap<LogPosition, SessionId>,
+    by_use: FairQueue<LogPosition, SessionId>,
     outcomes_bytes: usize,
     /// Sessions that differ from their rows in the store.
     dirty: BTreeSet<SessionId>,
@@ -117,7 +123,7 @@ impl Sessions {
             let session: Session =
                 codec::decode(&value).map_err(|error| damaged(&format!("does not decode: {error}")))?;
             let id = SessionId { round, position };
-            if sessions.by_use.insert(session.used, id).is_some() {
+            if !sessions.by_use.insert(session.used, id, id.user()) {
                 return Err(damaged("has the same last use as another session"));
             }
             sessions.outcomes_bytes += session.outcomes.values().map(outcome_bytes).sum::<usize>();
@@ -128,12 +134,28 @@ impl Sessions {
 
     /// Opens a session. Its id is the log position of the command that opens it.
     pub(super) fn open(&mut self, log_position: LogPosition) -> SessionId {
+        self.insert(SessionId { round: log_position.round, position: log_position.position }, log_position)
+    }
+
+    /// Opens a session that only the sender of the nonce can name.
+    pub(super) fn open_secret(
+        &mut self,
+        log_position: LogPosition,
+        nonce: [u8; 16],
+        user: Option<UserTag>,
+    ) -> SessionId {
+        let id = SessionId { round: log_position.round, position: log_position.position }.into_secret(nonce, user);
+        // A client can search for two nonces that give the same id.
+        self.close(id);
+        self.insert(id, log_position)
+    }
+
+    fn insert(&mut self, id: SessionId, log_position: LogPosition) -> SessionId {
         while self.open.len() >= self.limits.sessions_max {
-            self.end_least_recently_used();
+            self.end_least_recently_used(SESSIONS_SHARE);
         }
-        let id = SessionId { round: log_position.round, position: log_position.position };
         self.open.insert(id, Arc::new(Session { used: log_position, floor: 0, outcomes: BTreeMap::new() }));
-        self.by_use.insert(log_position, id);
+        self.by_use.insert(log_position, id, id.user());
         self.dirty.insert(id);
         id
     }
@@ -141,7 +163,7 @@ impl Sessions {
     /// Closes a session. Does nothing if it is not open.
     pub(super) fn close(&mut self, id: SessionId) {
         if let Some(session) = self.open.remove(&id) {
-            self.by_use.remove(&session.used);
+            self.by_use.remove(session.used);
             self.outcomes_bytes -= session.outcomes.values().map(outcome_bytes).sum::<usize>();
             self.dirty.insert(id);
         }
@@ -153,9 +175,9 @@ impl Sessions {
             return Admission::CommandAnswer(WriteReply::SessionGone);
         };
         let session = Arc::make_mut(session);
-        self.by_use.remove(&session.used);
+        self.by_use.remove(session.used);
         session.used = log_position;
-        self.by_use.insert(log_position, id);
+        self.by_use.insert(log_position, id, id.user());
         self.dirty.insert(id);
 
         session.floor = session.floor.max(floor);
@@ -191,13 +213,13 @@ impl Sessions {
         // This never closes the current session: it is the most recently used one, and alone it stays far below the
         // bound.
         while self.outcomes_bytes > self.limits.outcomes_bytes_max && self.open.len() > 1 {
-            self.end_least_recently_used();
+            self.end_least_recently_used(FULL_SESSIONS_SHARE);
         }
     }
 
-    fn end_least_recently_used(&mut self) {
-        if let Some((_, id)) = self.by_use.first_key_value() {
-            self.close(*id);
+    fn end_least_recently_used(&mut self, share: usize) {
+        if let Some(id) = self.by_use.pop(share) {
+            self.close(id);
         }
     }
 

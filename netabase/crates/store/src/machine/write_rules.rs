@@ -175,7 +175,7 @@ impl WriteRules {
             let cleared = self.cleared_value(versions, record, &value, &|target| cascade.removed.contains(target));
             cleared.map_or(Effect::Revealed, Effect::Cleared)
         };
-        Ok(Some(Affected { record, value, effect }))
+        Ok(Some(Affected { record, key: other.1.clone(), value, effect }))
     }
 
     /// Returns whether this write can be a removal that clears references.

@@ -86,7 +86,7 @@ pub use self::layout::ROUND_MAX;
 pub use self::marks::{Mark, PendingRemoval, RemovalPhase, Ticket};
 pub use self::memory::MemoryEngine;
 pub use self::named::NamedFile;
-pub use self::numbers::KEPT_NUMBER_MAX;
+pub use self::numbers::{KEPT_NUMBER_MAX, as_number};
 pub use self::patch::{Base, Patch};
 pub use self::patched::PatchedEngine;
 pub use self::preparation::Preparation;
@@ -113,7 +113,7 @@ pub(crate) use self::file_lock::lock_file;
 pub(crate) use self::flush::Spill;
 pub(crate) use self::lifetimes::{DueRecord, Lifetimes};
 pub(crate) use self::marks::Doomed;
-pub(crate) use self::numbers::{as_number, raise_counter};
+pub(crate) use self::numbers::raise_counter;
 pub(crate) use self::preparation::{
     Cause, Constraint, RisingType, UpgradePhase, UpgradePlan, Violations, decode_claims,
 };

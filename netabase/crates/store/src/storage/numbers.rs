@@ -17,7 +17,7 @@ use crate::schema::RecordId;
 pub const KEPT_NUMBER_MAX: u64 = u64::MAX / 2;
 
 /// Reads a key or a counter as a number.
-pub(crate) fn as_number(bytes: &[u8]) -> Option<u64> {
+pub fn as_number(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)
 }
 

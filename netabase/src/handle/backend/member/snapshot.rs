@@ -95,7 +95,7 @@ impl Snapshot for LocalSnapshot {
     #[cfg(feature = "http")]
     fn forbidden(
         &self,
-        access: &crate::client_server::Access,
+        access: &crate::rights::Access,
         vtable: &RecordVtable,
         write: &Write,
     ) -> Result<Option<crate::schema::RecordId>> {

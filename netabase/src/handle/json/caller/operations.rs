@@ -217,15 +217,15 @@ impl Caller {
     }
 
     async fn write_eventual(&self, Encoded { operation, record_type, key, write }: &Encoded<'_>) -> Result<()> {
+        let read = || self.stored(*record_type, key.clone());
         let commit = |replaced, write| self.commit_eventual(replaced, write);
         match (&operation.kind, write) {
             (OperationKind::Patch { patch, .. }, _) => {
-                let may_read = |value: &Bytes| self.access.may_read(record_type.id, value);
-                let applied = self.records.update_eventual(*record_type, key, patch, may_read, commit).await?;
+                let applied = self.records.update_eventual(*record_type, key, patch, read, commit).await?;
                 applied.map(drop).ok_or_else(|| Error::abort(Rejection::Missing(0)))
             }
             (OperationKind::Put { record, .. }, _) if record_type.newest()?.has_merged_fields() => {
-                self.records.put_merged(*record_type, record, key, commit).await.map(drop)
+                self.records.put_merged(*record_type, record, read, commit).await.map(drop)
             }
             // Only a member that breaks the protocol returns `None` here.
             (_, Some(write)) => commit(None, write.clone()).await?.map(drop).ok_or(Error::ConnectionLost),
@@ -296,7 +296,7 @@ impl Caller {
         };
         let updated = patched.as_ref().filter(|_| all[0].operation.condition.is_empty());
         let (_, outcome) = match idempotency_key {
-            Some(key) => transact_once(origin, request_id(key), updated, closure).await?,
+            Some(key) => transact_once(origin, request_id(key), self.access.login(), updated, closure).await?,
             None => {
                 // Otherwise a node that lags could refuse the current tag.
                 origin.confirm_reads().await?;
@@ -331,7 +331,7 @@ impl Caller {
         }
 
         let current = run.snapshot.get(record_type.stored_type(), key.clone()).await?;
-        let current = current.filter(|value| self.access.may_read(record_type.id, value));
+        let current = self.access.shown(record_type.id, current);
         if !operation.condition.holds(current.as_deref().map(Tag::of)) {
             return Err(Error::abort(Rejection::Unmet(position)));
         }

@@ -50,7 +50,10 @@ impl JsonRecords {
 
         let origin = self.origin()?;
         let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
-        Ok(self.update_eventual(record_type, &key, patch, |_| true, commit).await?.map(Receipt::local))
+        Ok(self
+            .update_eventual(record_type, &key, patch, || self.stored(record_type, key.clone()), commit)
+            .await?
+            .map(Receipt::local))
     }
 
     #[cfg(feature = "client")]
@@ -71,23 +74,26 @@ impl JsonRecords {
         let origin = self.origin()?;
         let updated = Some(&(record_type.id, Bytes::from(key.clone())));
         let (receipt, has_existed) = match self.request {
-            Some(request) => transact_once(&origin, request, updated, update).await?,
+            Some(request) => transact_once(&origin, request, None, updated, update).await?,
             None => transact(&origin, TransactOptions { updated, ..TransactOptions::default() }, update).await?,
         };
         Ok(has_existed.then(|| Receipt::of(Applied::new(receipt.round().unwrap_or_default(), true))))
     }
 
     /// `commit` gets the value that the write replaces, and returns `None` if that has changed meanwhile.
-    pub(in crate::handle::json) async fn update_eventual<Fut: Future<Output = Result<Option<Applied>>>>(
+    pub(in crate::handle::json) async fn update_eventual<
+        ReadFut: Future<Output = Result<Option<Bytes>>>,
+        Fut: Future<Output = Result<Option<Applied>>>,
+    >(
         &self,
         record_type: RecordType<'_>,
         key: &[u8],
         patch: &Value,
-        may_read: impl Fn(&Bytes) -> bool,
+        read: impl Fn() -> ReadFut,
         commit: impl Fn(Option<Bytes>, Write) -> Fut,
     ) -> Result<Option<Applied>> {
         loop {
-            let Some(stored) = self.stored(record_type, key.to_vec()).await?.filter(&may_read) else { return Ok(None) };
+            let Some(stored) = read().await? else { return Ok(None) };
             let write = self.patched(record_type, key, &stored, patch).await?;
             if let Some(applied) = commit(Some(stored), write).await? {
                 return Ok(Some(applied));

@@ -115,7 +115,7 @@ pub fn check_assigned<R: Record>(record: &mut R, stored: &Bytes, is_update: bool
         let is_assigned = match provenance.origin() {
             Origin::Read(origin) => origin != place,
             Origin::TextFormat => true,
-            Origin::Program => is_update && field.is_text() && provenance.is_edited(),
+            Origin::Program => is_update && field.is_text(),
         };
         if !is_assigned {
             continue;

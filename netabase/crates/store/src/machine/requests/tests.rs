@@ -26,7 +26,7 @@ fn done(store: &mut Store, requests: &mut Requests, n: u8) {
 
 fn known(store: &Store) -> Vec<u8> {
     let is_known = |n: &u8| {
-        let recorded = recorded(&store.view(), id(*n)).expect("it reads");
+        let recorded = recorded(&store.view(), id(*n), RequestOwner::Unknown).expect("it reads");
         recorded.is_some_and(|recorded| recorded.outcome.is_ok() && recorded.value == [*n][..])
     };
     (1..=9).filter(is_known).collect()

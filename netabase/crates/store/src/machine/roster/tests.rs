@@ -1,4 +1,11 @@
+use super::room::*;
 use super::*;
+
+impl Roster {
+    fn apply(&mut self, change: &MembershipChange, position: LogPosition) -> Result<(), MembershipRefusal> {
+        self.change_membership(change, position, Level::THIRD)
+    }
+}
 
 fn id(byte: u8) -> MemberId {
     MemberId::new(vec![byte; 38])
@@ -27,12 +34,12 @@ fn founded(voters: u8) -> Roster {
 /// Issues an invite and admits the member, in the rounds 2n and 2n + 1.
 fn join(roster: &mut Roster, member: u8, role: MemberRole) -> Result<(), MembershipRefusal> {
     let round = u64::from(member) * 2;
-    roster.change_membership(&invite(hash(member), role), at(round))?;
+    roster.apply(&invite(hash(member), role), at(round))?;
     admit(roster, member, member, round + 1)
 }
 
 fn admit(roster: &mut Roster, invite: u8, member: u8, round: u64) -> Result<(), MembershipRefusal> {
-    roster.change_membership(&MembershipChange::Admit { hash: hash(invite), member: id(member) }, at(round))
+    roster.apply(&MembershipChange::Admit { hash: hash(invite), member: id(member) }, at(round))
 }
 
 fn seal(roster: &mut Roster, epoch: u64, voters: &[u8], round: u64) -> bool {
@@ -61,39 +68,33 @@ fn an_invite_admits_only_the_first_member_that_uses_it() {
     join(&mut roster, 5, MemberRole::Learner).unwrap();
     assert_eq!(admit(&mut roster, 5, 6, 20), Err(MembershipRefusal::UsedInvite));
     assert_eq!(admit(&mut roster, 5, 5, 21), Ok(()), "the same member may present it again");
-    roster.change_membership(&MembershipChange::Remove { member: id(5) }, at(22)).unwrap();
+    roster.apply(&MembershipChange::Remove { member: id(5) }, at(22)).unwrap();
     assert_eq!(
         admit(&mut roster, 5, 5, 23),
         Err(MembershipRefusal::UsedInvite),
         "a used invite does not readmit a removed member"
     );
-    roster.change_membership(&invite(hash(6), MemberRole::Learner), at(24)).unwrap();
+    roster.apply(&invite(hash(6), MemberRole::Learner), at(24)).unwrap();
     assert!(roster.has_left(&id(5)));
     assert_eq!(admit(&mut roster, 6, 5, 25), Ok(()), "a new invite does");
     assert!(!roster.has_left(&id(5)));
-    roster.change_membership(&invite(hash(7), MemberRole::Client), at(26)).unwrap();
-    roster.change_membership(&MembershipChange::Revoke { hash: hash(7) }, at(27)).unwrap();
+    roster.apply(&invite(hash(7), MemberRole::Client), at(26)).unwrap();
+    roster.apply(&MembershipChange::Revoke { hash: hash(7) }, at(27)).unwrap();
     assert_eq!(admit(&mut roster, 7, 7, 28), Err(MembershipRefusal::UnknownInvite));
 }
 
 #[test]
 fn a_voter_leaves_with_the_next_seal_but_the_last_one_stays() {
     let mut roster = founded(3);
-    roster.change_membership(&MembershipChange::Remove { member: id(3) }, at(5)).unwrap();
+    roster.apply(&MembershipChange::Remove { member: id(3) }, at(5)).unwrap();
     assert!(roster.is_voter(&id(3)) && !roster.has_left(&id(3)));
     assert_eq!(roster.next_voters().map(|next| ids(&next)), Some(vec![id(1), id(2)]));
     assert!(seal(&mut roster, 0, &[1, 2], 6));
     assert!(roster.has_left(&id(3)));
-    roster.change_membership(&MembershipChange::Remove { member: id(3) }, at(7)).unwrap();
-    assert_eq!(
-        roster.change_membership(&MembershipChange::Remove { member: id(9) }, at(7)),
-        Err(MembershipRefusal::NotAMember)
-    );
-    roster.change_membership(&MembershipChange::Remove { member: id(2) }, at(8)).unwrap();
-    assert_eq!(
-        roster.change_membership(&MembershipChange::Remove { member: id(1) }, at(9)),
-        Err(MembershipRefusal::LastVoter)
-    );
+    roster.apply(&MembershipChange::Remove { member: id(3) }, at(7)).unwrap();
+    assert_eq!(roster.apply(&MembershipChange::Remove { member: id(9) }, at(7)), Err(MembershipRefusal::NotAMember));
+    roster.apply(&MembershipChange::Remove { member: id(2) }, at(8)).unwrap();
+    assert_eq!(roster.apply(&MembershipChange::Remove { member: id(1) }, at(9)), Err(MembershipRefusal::LastVoter));
 }
 
 #[test]
@@ -112,7 +113,7 @@ fn a_new_vote_log_counts_from_the_next_seal_on() {
     let mut roster = founded(3);
     let vote_log = |byte, resets| VoteLogId { incarnation: [byte; 16], resets };
     let present = |roster: &mut Roster, vote_log| {
-        roster.change_membership(
+        roster.apply(
             &MembershipChange::Announce {
                 member: id(2),
                 vote_log,
@@ -141,7 +142,7 @@ fn a_new_vote_log_counts_from_the_next_seal_on() {
         addresses: vec![],
         reads: SortedMap::new(),
     };
-    assert_eq!(roster.change_membership(&stranger, at(9)), Err(MembershipRefusal::NotAMember));
+    assert_eq!(roster.apply(&stranger, at(9)), Err(MembershipRefusal::NotAMember));
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn an_invite_never_demotes_a_member() {
     join(&mut roster, 2, MemberRole::Reader).unwrap();
     assert_eq!(roster.member(&id(2)).map(|member| member.role), Some(MemberRole::Voter));
     join(&mut roster, 7, MemberRole::Learner).unwrap();
-    roster.change_membership(&invite(hash(99), MemberRole::Voter), at(50)).unwrap();
+    roster.apply(&invite(hash(99), MemberRole::Voter), at(50)).unwrap();
     admit(&mut roster, 99, 7, 51).unwrap();
     assert_eq!(roster.member(&id(7)).map(|member| member.role), Some(MemberRole::Voter));
 }
@@ -165,9 +166,9 @@ fn everything_is_bounded_and_the_oldest_goes_first() {
     };
     for n in 0..CLIENTS_MAX + 10 {
         let round = 2 * n as u64;
-        roster.change_membership(&invite(many(n), MemberRole::Client), at(round)).unwrap();
+        roster.apply(&invite(many(n), MemberRole::Client), at(round)).unwrap();
         let member = MemberId::new(many(n).to_vec());
-        roster.change_membership(&MembershipChange::Admit { hash: many(n), member }, at(round + 1)).unwrap();
+        roster.apply(&MembershipChange::Admit { hash: many(n), member }, at(round + 1)).unwrap();
     }
     assert_eq!(roster.members.len(), 1 + CLIENTS_MAX);
     assert_eq!(roster.invites.len(), INVITES_MAX);
@@ -176,14 +177,14 @@ fn everything_is_bounded_and_the_oldest_goes_first() {
     for n in 2..NODES_MAX + 1 {
         let hash = many(100_000 + n);
         let round = (1 << 30) + n as u64;
-        roster.change_membership(&invite(hash, MemberRole::Learner), at(round)).unwrap();
+        roster.apply(&invite(hash, MemberRole::Learner), at(round)).unwrap();
         let member = MemberId::new(hash.to_vec());
-        roster.change_membership(&MembershipChange::Admit { hash, member }, at(round)).unwrap();
+        roster.apply(&MembershipChange::Admit { hash, member }, at(round)).unwrap();
     }
     let hash = many(200_000);
-    roster.change_membership(&invite(hash, MemberRole::Learner), at(1 << 40)).unwrap();
+    roster.apply(&invite(hash, MemberRole::Learner), at(1 << 40)).unwrap();
     let one_more = MembershipChange::Admit { hash, member: MemberId::new(vec![1]) };
-    assert_eq!(roster.change_membership(&one_more, at(1 << 40)), Err(MembershipRefusal::TooMany));
+    assert_eq!(roster.apply(&one_more, at(1 << 40)), Err(MembershipRefusal::TooMany));
 }
 
 #[test]
@@ -196,7 +197,7 @@ fn a_record_type_is_retired_when_no_node_announces_it() {
         assert!(!roster.has_retired(retired));
         let (vote_log, reads) = (VoteLogId { incarnation: [1; 16], resets: 0 }, SortedMap::from([(kept, 1)]));
         let announce = MembershipChange::Announce { member, vote_log, addresses: Vec::new(), reads };
-        roster.change_membership(&announce, position).unwrap();
+        roster.apply(&announce, position).unwrap();
     }
     assert!(roster.has_retired(retired) && !roster.has_retired(kept));
     roster.add_member(&MemberId::new(vec![3]), MemberRole::Learner, position).unwrap();

@@ -251,6 +251,7 @@ impl<'w> Walk<'w> {
 /// A record that a removal concerns, for the rules of the application.
 pub struct Affected {
     pub record: RecordId,
+    pub key: Bytes,
     pub value: Bytes,
     pub effect: Effect,
 }

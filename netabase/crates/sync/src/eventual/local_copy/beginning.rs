@@ -109,14 +109,22 @@ impl Creation<'_> {
             return undo.map_or_else(|| self.copy_into(parts, empty), Ok).map(Some);
         }
 
-        // The read may also be that of this record, before others have rewritten it. So nothing may return that it lacks. And counters
+        // The read may also be that of this record, before others have rewritten it. So no text may return that it lacks. And counters
         // alone do not tell one record from another.
         let equals_read = |undo: &Beginning| {
             let mut revived = undo.join(self.fields).fields;
             current.iter().for_each(|author| revived.exclude(author.0, u64::MAX));
-            revived.value(&[]).is_ok_and(|value| value == self.read)
+            revived.value(&[]).is_ok_and(|value| value == self.read || self.has_same_texts(&value))
         };
         Ok(undo.filter(|undo| size > (self.fields)().len() && equals_read(undo)))
+    }
+
+    fn has_same_texts(&self, value: &Bytes) -> bool {
+        let has_more = |one: &[u8], other: &[u8]| {
+            merge::missing_words(self.fields, one, other).and_then(|words| merge::has_read_part(self.fields, &words))
+        };
+        let has_text = JoinedFields::new(self.fields).value(&[]).and_then(|empty| has_more(value, &empty));
+        has_text == Ok(true) && has_more(value, &self.read) == Ok(false) && has_more(&self.read, value) == Ok(false)
     }
 
     fn missing_in(&self, value: &Bytes) -> Option<usize> {

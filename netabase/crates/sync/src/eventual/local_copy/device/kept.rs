@@ -15,17 +15,19 @@ use crate::eventual::layout;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::fate::{FATE, Fate};
+use crate::eventual::local_copy::join::Join;
 use crate::eventual::local_copy::merged::check_size;
 use crate::eventual::local_copy::own_fates::store_fate;
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::received::store_as_own;
-use crate::eventual::local_copy::stored::{damaged, stored_contribution};
+use crate::eventual::local_copy::stored::{current_write, damaged, stored_contribution};
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
-use crate::eventual::scopes::WriterSecret;
+use crate::eventual::scopes::{Refused, WriterSecret};
 use crate::schema::merge::{JoinedFields, NewMergedFields};
 use crate::schema::{RecordId, codec, merge};
+use crate::storage::Rows;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Kept {
@@ -71,6 +73,28 @@ pub(super) fn select(
         kept.extend(fate.map(|(sequence, contribution)| Kept { author, sequence, contribution, secret: Some(secret) }));
     }
     Ok(kept)
+}
+
+/// Returns a refused record with the changes that others have made to its merged fields since. Otherwise a put of it would undo those.
+pub(super) fn with_later_changes(
+    rows: &dyn Rows,
+    fields: NewMergedFields,
+    refused: &Refused,
+    shown: &Bytes,
+) -> Result<Option<Bytes>> {
+    let generation = current_write(rows, refused.record, &refused.key)?.and_then(|write| write.generation);
+    let Some((row, generation)) = rows.get(&layout::kept_key(refused.id))?.zip(generation) else { return Ok(None) };
+    let stored = Contributions::load(rows, refused.record, &refused.key)?;
+
+    let mut join = Join::of(&stored, fields, generation);
+    for kept in codec::decode::<Vec<Kept>>(&row).map_err(|_| damaged())? {
+        let is_stored =
+            stored.counting(generation).any(|(author, sequence, _)| author == kept.author && sequence >= kept.sequence);
+        if !is_stored && kept.contribution.generation != FATE {
+            join.fields.receive(kept.author.0, &kept.contribution.changes);
+        }
+    }
+    Ok(merge::plain(shown).and_then(|plain| join.fields.value(&plain).ok()))
 }
 
 /// Returns the merged fields that the kept contributions give without the parts that are no longer stored.

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::kept::keep;
+use super::kept::{keep, with_later_changes};
 use super::later_writes::hides_record;
 use super::subscription::Subscription;
 use super::unsent::unsent_rows;
@@ -42,6 +42,8 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
     let earlier_version = shown.first().filter(|version| **version < vtable.version);
     let completed = earlier_version.and_then(|version| vtable.with_unseen_parts(shown, &stored, *version));
     let shown = completed.unwrap_or_else(|| shown.clone());
+    let joined = vtable.merged.map(|fields| with_later_changes(rows, fields, &refused, &shown)).transpose()?;
+    let shown = joined.flatten().unwrap_or(shown);
 
     // The app reports a value that cannot be decoded.
     let changes = vtable.merged.and_then(|fields| merge::as_changes(fields, &shown, Some(&stored)).ok());

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::access::User;
+use super::removal_order::Scene;
 use crate::error::Result;
 use crate::machine::OpenTransaction;
 use crate::schema::{Plan, RecordId, RecordVtable};
@@ -26,6 +27,8 @@ pub(crate) enum RuleRecords {
     View(View),
     /// Shows the earlier writes of a command, and makes each read a condition of its commit.
     Transaction(Arc<Mutex<OpenTransaction>>),
+    /// Lacks the records that a removal has taken before.
+    Within(Box<RuleRecords>, Arc<Scene>),
 }
 
 impl RuleRecords {
@@ -38,10 +41,18 @@ impl RuleRecords {
         result
     }
 
+    pub(super) fn within(self, scene: Option<&Arc<Scene>>) -> RuleRecords {
+        match scene {
+            Some(scene) => RuleRecords::Within(Box::new(self), Arc::clone(scene)),
+            None => self,
+        }
+    }
+
     pub(crate) fn get(&self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>> {
         match self {
             RuleRecords::View(view) => Ok(view.record(record, vtable, key)?.map(|(_, value)| value)),
             RuleRecords::Transaction(transaction) => lock(transaction).get(record, vtable, key),
+            RuleRecords::Within(all, scene) => scene.get(all, record, vtable, key),
         }
     }
 
@@ -49,6 +60,7 @@ impl RuleRecords {
         match self {
             RuleRecords::View(view) => view.select(plan, vtable)?.values(),
             RuleRecords::Transaction(transaction) => lock(transaction).query(plan, vtable),
+            RuleRecords::Within(all, scene) => scene.query(all, plan, vtable),
         }
     }
 }

@@ -23,7 +23,7 @@ const BURST_TIME: Duration = Duration::from_secs(1);
 pub struct ScopeLimits {
     scopes_max: usize,
     upload_bytes_per_second_max: u64,
-    pub(super) scope_bytes_max: u64,
+    pub(crate) scope_bytes_max: u64,
 }
 
 impl Default for ScopeLimits {
@@ -53,7 +53,7 @@ impl ScopeLimits {
 }
 
 #[derive(Debug)]
-pub(super) struct ScopeUsage {
+pub(crate) struct ScopeUsage {
     limits: ScopeLimits,
     /// When each scope of a user was last used.
     scopes: BTreeMap<TokenHash, BTreeMap<ScopeId, Instant>>,
@@ -62,12 +62,12 @@ pub(super) struct ScopeUsage {
 }
 
 impl ScopeUsage {
-    pub(super) fn new(limits: ScopeLimits) -> Self {
+    pub(crate) fn new(limits: ScopeLimits) -> Self {
         ScopeUsage { limits, scopes: BTreeMap::new(), uploaded_at: BTreeMap::new() }
     }
 
     /// Counts a scope, unless the user has too many others.
-    pub(super) fn count_scope(&mut self, now: Instant, user: TokenHash, scope: ScopeId) -> Result<(), String> {
+    pub(crate) fn count_scope(&mut self, now: Instant, user: TokenHash, scope: ScopeId) -> Result<(), String> {
         let (scopes, limit) = (self.scopes.entry(user).or_default(), self.limits.scopes_max);
         if scopes.len() >= limit && !scopes.contains_key(&scope) {
             return Err(format!(
@@ -79,7 +79,7 @@ impl ScopeUsage {
     }
 
     /// Counts an upload, unless the user must wait. Then returns for how long, and why.
-    pub(super) fn count_upload(
+    pub(crate) fn count_upload(
         &mut self,
         now: Instant,
         user: TokenHash,
@@ -98,7 +98,7 @@ impl ScopeUsage {
         Ok(())
     }
 
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.uploaded_at.retain(|_, at| *at > now);
         self.scopes.retain(|_, scopes| {
             scopes.retain(|_, used_at| now - *used_at < SCOPE_USE_TIME);

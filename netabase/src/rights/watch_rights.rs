@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::access::Access;
+use super::reader::Reader;
 use crate::batch_size::batch_size;
 use crate::eventual::ScopeAccess;
 use crate::schema::{Plan, RecordVtable, successor};
@@ -64,7 +65,7 @@ impl WatchRights {
     /// How often a waiting watch calls [`have_changed`](Self::have_changed).
     pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 
-    pub(crate) async fn new(access: &Access, selection: &Selection, view: View) -> WatchRights {
+    pub(crate) async fn new(Reader { view, access }: Reader, selection: &Selection) -> WatchRights {
         let mut rights = WatchRights {
             earlier: access.clone(),
             scopes: Arc::default(),
@@ -81,12 +82,12 @@ impl WatchRights {
     }
 
     /// Returns the approximate memory use.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.scopes_bytes
     }
 
     /// Returns whether the earlier rights would show another part of a change than the current ones.
-    pub(crate) fn differ_for(&mut self, access: &Access, change: &Change) -> bool {
+    pub(super) fn differ_for(&mut self, access: &Access, change: &Change) -> bool {
         let record = change.record;
         let Some(vtable) = access.scoped_type(record) else {
             return change.values().any(|it| self.earlier.may_read(record, it) != access.may_read(record, it));
@@ -108,13 +109,8 @@ impl WatchRights {
     }
 
     /// Compares the rights for the whole selection, if that is due. Cancel safe.
-    pub(crate) async fn have_changed(
-        &mut self,
-        access: &Access,
-        selection: &Selection,
-        view: View,
-        has_new_token: bool,
-    ) -> bool {
+    pub(crate) async fn have_changed(&mut self, reader: Reader, selection: &Selection, has_new_token: bool) -> bool {
+        let Reader { view, ref access } = reader;
         if self.has_differing_read.load(Ordering::Relaxed) {
             return true;
         }

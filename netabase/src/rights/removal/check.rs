@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::client_server::access::Access;
-use crate::client_server::limited::with_readable;
 use crate::cluster::Roots;
 use crate::collections::HashSet;
 use crate::command::{RecordKey, Refusal};
 use crate::error::{Error, Result};
 use crate::machine::{Cascade, CascadeBudget, FoundRecords, Versions, WriteRules};
+use crate::rights::access::Access;
+use crate::rights::reader::Reader;
+use crate::rights::removal_order::{Checked, RemovalOrder};
 use crate::schema::{Catalog, RecordVtable};
 use crate::storage::{Mark, PendingRemoval, RemovalPhase, RowsExt, Ticket, View};
 
@@ -56,13 +57,14 @@ impl Check {
         let Some(vtable) = self.catalog.record(record) else {
             return Ok(Verdict::Refused(Refusal::UnknownRecord { record }));
         };
-        let Some(keys) = self.allowed_roots(view, vtable, may_grow)? else {
+        let mut order = RemovalOrder::new(&self.access, Checked::WithMarks(view));
+        let Some(keys) = self.allowed_roots(view, vtable, may_grow, &mut order)? else {
             return Ok(Verdict::Refused(Refusal::NotAllowed { record }));
         };
 
         let versions = Versions::load(view)?;
         let cascade = self.rules.cascade_of(view, &versions, record, keys.into_iter(), CascadeBudget::UNLIMITED)?;
-        if let Some(refusal) = self.forbidden(view, &versions, &cascade)? {
+        if let Some(refusal) = self.forbidden(view, &versions, &cascade, order)? {
             return Ok(Verdict::Refused(refusal));
         }
         match cascade.left.clone() {
@@ -114,16 +116,22 @@ impl Check {
     }
 
     /// Returns the keys of the roots. `None` if the rules forbid the removal of one.
-    fn allowed_roots(&self, view: &View, newest: &RecordVtable, may_grow: bool) -> Result<Option<Vec<Bytes>>> {
+    fn allowed_roots(
+        &self,
+        view: &View,
+        newest: &RecordVtable,
+        may_grow: bool,
+        order: &mut RemovalOrder<'_>,
+    ) -> Result<Option<Vec<Bytes>>> {
         let record = self.roots.record();
-        let may_remove = |value: Option<&[u8]>| self.access.ask_write_rule(None, record, value, None);
+        let mut may_remove = |key: &Bytes, value: Option<&[u8]>| order.add(record, key, value);
         let plan = match &self.roots {
             Roots::Query(plan) => plan,
             Roots::Selected(_, selected) => {
                 let mut keys = Vec::new();
                 for key in BTreeSet::from_iter(selected) {
                     match view.record(record, newest, key)?.filter(|(_, value)| self.access.may_read(record, value)) {
-                        Some((_, value)) if may_remove(Some(&value)) => keys.push(key.clone()),
+                        Some((_, value)) if may_remove(key, Some(&value)) => keys.push(key.clone()),
                         Some(_) => return Ok(None),
                         None => {}
                     }
@@ -132,15 +140,15 @@ impl Check {
             }
             Roots::Key(_, key) => {
                 let value = view.record(record, newest, key)?.map(|(_, value)| value);
-                return Ok(may_remove(value.as_deref()).then(|| vec![key.clone()]));
+                return Ok(may_remove(key, value.as_deref()).then(|| vec![key.clone()]));
             }
         };
 
-        with_readable(view, plan, newest, &self.access, |records| {
+        Reader::new(view.clone(), &self.access).select(plan, newest, |records| {
             let mut keys = Vec::new();
             for row in records {
                 let row = row?;
-                if !may_remove(Some(&row.value)) {
+                if !may_remove(&row.key, Some(&row.value)) {
                     return Ok(None);
                 }
                 if may_grow || Mark::Remove.is_on(view, record, &row.key)? {
@@ -151,18 +159,24 @@ impl Check {
         })
     }
 
-    fn forbidden(&self, view: &View, versions: &Versions, cascade: &Cascade) -> Result<Option<Refusal>> {
+    fn forbidden(
+        &self,
+        view: &View,
+        versions: &Versions,
+        cascade: &Cascade,
+        mut order: RemovalOrder<'_>,
+    ) -> Result<Option<Refusal>> {
         if self.access.is_unlimited() {
             return Ok(None);
         }
         for other in cascade.others() {
             if let Some(affected) = self.rules.affected(view, versions, cascade, other)?
-                && !self.access.allows_effect(None, &affected)
+                && !order.add_affected(&affected)
             {
                 return Ok(Some(Refusal::NotAllowed { record: affected.record }));
             }
         }
-        Ok(None)
+        Ok(order.forbidden()?.map(|record| Refusal::NotAllowed { record }))
     }
 
     /// Tries each change, because none may fail after the decision.

@@ -7,10 +7,9 @@ mod check;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::OwnedMutexGuard;
-
 use self::check::{Check, Verdict};
 use super::access::{Access, AgreedView};
+use super::turns::{Turn, Turns};
 use crate::batch_size::batch_size;
 use crate::cluster::{MarkedRemoval, Roots, Submitter};
 use crate::command::{Action, RecordKey, RemovalCommand, RemovalStep};
@@ -32,21 +31,40 @@ const GROWING_CHECKS: u32 = 3;
 /// Only a chain of references that grows all the time needs more checks.
 const CHECKS_MAX: u32 = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Longer than the pause between two tries of a locked command.
+const HANDOVER_PAUSE: Duration = Duration::from_millis(400);
 
 /// The parts of a member that a large removal uses.
 pub(crate) struct LargeRemovals {
-    pub(crate) catalog: Catalog,
-    pub(crate) record_bytes_max: usize,
-    pub(crate) view: AgreedView,
-    pub(crate) submitter: Arc<Submitter>,
-    pub(crate) reads: ReadQueue,
+    catalog: Catalog,
+    record_bytes_max: usize,
+    view: AgreedView,
+    submitter: Arc<Submitter>,
+    reads: ReadQueue,
+    /// A member checks one large removal at a time, since each holds all of its keys in memory.
+    turns: Arc<Turns>,
 }
 
 impl LargeRemovals {
+    pub(crate) fn new(
+        catalog: Catalog,
+        record_bytes_max: usize,
+        view: AgreedView,
+        submitter: Arc<Submitter>,
+        reads: ReadQueue,
+        turns: Arc<Turns>,
+    ) -> Self {
+        LargeRemovals { catalog, record_bytes_max, view, submitter, reads, turns }
+    }
+
     /// Checks a removal and marks its records. Changes no record, whatever happens.
     pub(crate) async fn mark(&self, roots: Roots, access: Access) -> Result<MarkedRemoval> {
-        let turn = Arc::clone(&self.submitter.large_removal).lock_owned().await;
+        let turn = self.turns.take(&access).await;
         self.confirm_reads().await?;
+        if !access.is_unlimited() {
+            self.let_others_begin().await?;
+        }
+
         let check = Check::new(self.catalog.clone(), self.record_bytes_max, roots, access);
         let mut marking = Marking { member: self, check: Arc::new(check), turn: Arc::new(turn), ticket: None };
 
@@ -72,6 +90,19 @@ impl LargeRemovals {
         }
     }
 
+    /// The cluster has one large removal at a time, and other members poll for it. Without this pause, a user who marks records again and
+    /// again could always be first.
+    async fn let_others_begin(&self) -> Result<()> {
+        let pending = || PendingRemoval::load(&(self.view)()?).map(|pending| pending.map(|pending| pending.ticket));
+        let Some(ticket) = pending()? else { return Ok(()) };
+        while pending()? == Some(ticket) {
+            time::sleep(POLL_INTERVAL).await;
+            self.confirm_reads().await?;
+        }
+        time::sleep(HANDOVER_PAUSE).await;
+        Ok(())
+    }
+
     async fn confirm_reads(&self) -> Result<()> {
         self.reads.wait().await.ok_or(Error::ShutDown)?
     }
@@ -87,7 +118,7 @@ struct Marking<'m> {
     member: &'m LargeRemovals,
     check: Arc<Check>,
     /// The thread that checks holds this, too, because it continues if the call is cancelled.
-    turn: Arc<OwnedMutexGuard<()>>,
+    turn: Arc<Turn>,
     /// `None` before the first mark.
     ticket: Option<Ticket>,
 }

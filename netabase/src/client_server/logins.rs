@@ -1,0 +1,55 @@
+//! The clients that are logged in. Any other one reads and writes nothing.
+
+use std::time::Duration;
+
+use libp2p::PeerId;
+
+use crate::cluster::client_message::{Permission, ServerError, TokenHash, token_hash};
+use crate::collections::HashMap;
+use crate::rights::{Access, Gate};
+use crate::tasks::time::Instant;
+
+/// How long a client stays logged in after its last greeting. Clients greet their member every half second.
+const LOGIN_DURATION: Duration = Duration::from_secs(10);
+
+pub(super) struct Logins {
+    has_rules: bool,
+    users: HashMap<PeerId, (Access, TokenHash, Instant)>,
+}
+
+impl Logins {
+    pub(super) fn new(gate: &Gate) -> Self {
+        Logins { has_rules: gate.has_rules(), users: HashMap::default() }
+    }
+
+    /// Checks the token of a greeting.
+    pub(super) fn log_in(&mut self, now: Instant, gate: &Gate, client: PeerId, token: &str) -> Result<(), ServerError> {
+        let Some(access) = gate.log_in(token, client) else {
+            self.users.remove(&client);
+            return Err(ServerError::NotAuthorized {
+                reason: "the login was refused: connect with a valid `token`, or renew it with `set_token`".into(),
+            });
+        };
+        if self.has_rules {
+            self.users.insert(client, (access, token_hash(token), now + LOGIN_DURATION));
+        }
+        Ok(())
+    }
+
+    pub(super) fn access(&self, now: Instant, client: PeerId, permission: Permission) -> Result<Access, ServerError> {
+        match self.users.get(&client) {
+            _ if !self.has_rules || permission == Permission::Admin => Ok(Access::UNLIMITED),
+            Some((access, _, until)) if *until > now => Ok(access.clone()),
+            _ => Err(ServerError::Elsewhere { reason: "this client is not logged in".into() }),
+        }
+    }
+
+    /// Returns `None` if the client has not logged in, and so is not limited.
+    pub(super) fn token(&self, client: PeerId) -> Option<TokenHash> {
+        self.users.get(&client).map(|(_, token, _)| *token)
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.users.retain(|_, (.., until)| *until > now);
+    }
+}

@@ -1,0 +1,213 @@
+//! The rules of an application, and what they allow one user.
+
+use std::any::Any;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use libp2p::PeerId;
+
+use super::removal_order::Scene;
+use super::scope_limits::ScopeLimits;
+use super::scope_rule::ScopeRule;
+use super::write_rule::{RuleRecords, WriteRule};
+use crate::collections::HashMap;
+use crate::command::{Login, OwnerId};
+use crate::error::Error;
+use crate::eventual::{Rights, ScopeAccess, UserRights};
+use crate::machine::OpenTransaction;
+use crate::schema::{RecordId, RecordVtable};
+use crate::storage::View;
+
+/// The user whom a token identifies. Its type belongs to the application.
+pub(crate) type User = Arc<dyn Any + Send + Sync>;
+type LogIn = Box<dyn Fn(&str) -> Option<User> + Send + Sync>;
+type Name = Box<dyn Fn(&User) -> Option<Vec<u8>> + Send + Sync>;
+type ReadRule = Box<dyn Fn(&User, &[u8]) -> bool + Send + Sync>;
+
+/// The rules of an application, for stored values.
+pub(crate) struct Rules {
+    pub(crate) log_in: LogIn,
+    /// Returns the same bytes for all tokens of a user. `None` if there is no such name.
+    pub(crate) name: Name,
+    pub(crate) reads: HashMap<RecordId, ReadRule>,
+    pub(crate) writes: HashMap<RecordId, WriteRule>,
+    pub(crate) scopes: Option<ScopeRule>,
+    pub(crate) scope_limits: ScopeLimits,
+}
+
+impl Rules {
+    /// Fails if the rules contradict each other or the schema.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let checked = self.scopes.as_ref().map_or(Ok(()), |rule| rule.check(|record| self.reads.contains_key(&record)));
+        checked.map_err(|reason| Error::Configuration { option: "client_rules", reason })
+    }
+
+    /// Returns the rights of the user with this token. `None` if it is refused.
+    pub(crate) fn access(self: &Arc<Self>, token: &str, client: Option<PeerId>, agreed: AgreedView) -> Option<Access> {
+        let log_in = || (self.log_in)(token).map(|user| ((self.name)(&user), user));
+        let (name, user) = catch_unwind(AssertUnwindSafe(log_in)).unwrap_or_else(|_| {
+            tracing::error!("the login function for clients panicked, so the login is refused");
+            None
+        })?;
+
+        let token = OwnerId::of("token", token.as_bytes());
+        let login = Login {
+            user: name.map_or(token, |name| OwnerId::of("user", &name)),
+            token,
+            client: client.map_or(token, |client| OwnerId::of("client", &client.to_bytes())),
+        };
+        Some(Access(Some(Arc::new(Limited { rules: Arc::clone(self), user, login, agreed }))))
+    }
+}
+
+impl fmt::Debug for Rules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rules").field("reads", &self.reads.len()).field("writes", &self.writes.len()).finish()
+    }
+}
+
+/// The rights of one client, or of one caller over HTTP.
+#[derive(Clone)]
+pub(crate) struct Access(Option<Arc<Limited>>);
+
+struct Limited {
+    rules: Arc<Rules>,
+    user: User,
+    login: Login,
+    agreed: AgreedView,
+}
+
+/// Returns the newest view of the agreed records, which rules read.
+pub(crate) type AgreedView = Arc<dyn Fn() -> Result<View, Error> + Send + Sync>;
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.is_unlimited() { "Unlimited" } else { "User" })
+    }
+}
+
+impl Access {
+    /// For nodes and admins, and in a cluster without rules.
+    pub(crate) const UNLIMITED: Access = Access(None);
+
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub(crate) fn login(&self) -> Option<Login> {
+        self.0.as_ref().map(|limited| limited.login)
+    }
+
+    pub(crate) fn user(&self) -> Option<OwnerId> {
+        self.login().map(|login| login.user)
+    }
+
+    pub(crate) fn scope_limits(&self) -> Option<ScopeLimits> {
+        self.0.as_ref().map(|limited| limited.rules.scope_limits)
+    }
+
+    /// To a user, a record that the rules hide does not exist.
+    pub(crate) fn shown(&self, record: RecordId, value: Option<Bytes>) -> Option<Bytes> {
+        value.filter(|value| self.may_read(record, value))
+    }
+
+    pub(super) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
+        let Some(Limited { rules, user, .. }) = self.0.as_deref() else { return true };
+        match self.scoped_type(record) {
+            Some(vtable) => {
+                vtable.stored_rows(value).is_ok_and(|(_, rows)| self.has(ScopeAccess::Read, vtable, &rows.key))
+            }
+            None => rules.reads.get(&record).is_some_and(|rule| allows(record, || rule(user, value))),
+        }
+    }
+
+    /// Returns the rights in a scope, or why they are unknown.
+    pub(crate) fn in_scope(&self, scope: &[u8]) -> Result<ScopeAccess, String> {
+        let Some(Limited { rules, user, agreed: view, .. }) = self.0.as_deref() else { return Ok(ScopeAccess::Write) };
+        let rule =
+            rules.scopes.as_ref().ok_or("the nodes have no rule for scopes: call `ClientRules::allow_scopes`")?;
+        rule.access(user, scope, view)
+    }
+
+    /// Returns a record type if the rule for scopes decides about it.
+    pub(crate) fn scoped_type(&self, record: RecordId) -> Option<&'static RecordVtable> {
+        self.0.as_ref()?.rules.scopes.as_ref()?.records.get(&record).copied()
+    }
+
+    fn has(&self, needed: ScopeAccess, vtable: &RecordVtable, key: &[u8]) -> bool {
+        vtable.scope_of(key).is_some_and(|scope| self.in_scope(scope).is_ok_and(|access| access >= needed))
+    }
+
+    pub(crate) fn may_write_any(&self, record: RecordId) -> bool {
+        self.0.as_ref().is_none_or(|limited| limited.rules.writes.contains_key(&record))
+    }
+
+    /// Returns whether the write rule of a record type reads agreed records.
+    pub(crate) fn write_rule_reads(&self, record: RecordId) -> bool {
+        self.0.as_ref().is_some_and(|limited| matches!(limited.rules.writes.get(&record), Some(WriteRule::Reading(_))))
+    }
+
+    /// Asks the write rule. It reads agreed records through `seen`, or else from the newest view.
+    pub(super) fn ask_write_rule(
+        &self,
+        seen: Option<&mut OpenTransaction>,
+        scene: Option<&Arc<Scene>>,
+        record: RecordId,
+        before: Option<&[u8]>,
+        after: Option<&[u8]>,
+    ) -> bool {
+        let Some(Limited { rules, user, agreed: view, .. }) = self.0.as_deref() else { return true };
+        let rule = match rules.writes.get(&record) {
+            None => return false,
+            Some(WriteRule::Plain(rule)) => return allows(record, || rule(user, before, after)),
+            Some(WriteRule::Reading(rule)) => rule,
+        };
+
+        // The error may name records that the user may not read, so only the log gets it.
+        let deny = |error: Error| {
+            tracing::warn!(?record, %error, "a write rule failed, so the write is refused");
+            false
+        };
+        let ask = |records: RuleRecords| {
+            allows(record, || rule(user, before, after, records.within(scene)).unwrap_or_else(deny))
+        };
+        view().map_or_else(deny, |view| match seen {
+            Some(seen) => RuleRecords::lend(seen, view, ask),
+            None => ask(RuleRecords::View(view)),
+        })
+    }
+
+    /// Returns the rights for a commit of eventually consistent records.
+    pub(crate) fn rights(&self) -> Rights {
+        (!self.is_unlimited()).then(|| Arc::new(self.clone()) as _)
+    }
+
+    /// Returns the round of the agreed records that rules read now.
+    pub(super) fn agreed_round(&self) -> Option<u64> {
+        (self.0.as_ref()?.agreed)().ok().map(|view| view.applied())
+    }
+}
+
+impl UserRights for Access {
+    fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
+        Access::may_read(self, record, value)
+    }
+
+    fn may_write_key(&self, record: RecordId, key: &[u8]) -> bool {
+        self.may_write_any(record)
+            && self.scoped_type(record).is_none_or(|vtable| self.has(ScopeAccess::Write, vtable, key))
+    }
+
+    fn may_change(&self, record: RecordId, before: Option<&[u8]>, after: Option<&[u8]>) -> bool {
+        self.ask_write_rule(None, None, record, before, after)
+    }
+}
+
+fn allows(record: RecordId, rule: impl FnOnce() -> bool) -> bool {
+    catch_unwind(AssertUnwindSafe(rule)).unwrap_or_else(|_| {
+        tracing::error!(?record, "a rule for clients panicked, so the access is denied");
+        false
+    })
+}

@@ -1,0 +1,112 @@
+//! The stores of a member, for the client server. Each way to their rows takes the rights of a client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use libp2p::PeerId;
+
+use super::access::{Access, Rules};
+use super::reader::Reader;
+use super::scope_limits::ScopeLimits;
+use super::watch_filter::GuardedWatcher;
+use crate::command::{Applied, Outcome, RequestId, Write};
+use crate::error::{Error, Result};
+use crate::event::{Hub, Start, Watcher};
+use crate::eventual::{DeviceUser, EventualRecords, serve_device};
+use crate::network::ClusterId;
+use crate::schema::{Catalog, Plan, RecordVtable};
+use crate::storage::Views;
+
+pub(crate) struct Gate {
+    /// `None` if clients may access everything.
+    rules: Option<Arc<Rules>>,
+    views: Views,
+    hub: Arc<Hub>,
+    /// `None` if the schema has no such records.
+    eventual: Option<EventualRecords>,
+}
+
+impl Gate {
+    pub(crate) fn new(
+        rules: Option<Arc<Rules>>,
+        views: Views,
+        hub: Arc<Hub>,
+        eventual: Option<EventualRecords>,
+    ) -> Gate {
+        Gate { rules, views, hub, eventual }
+    }
+
+    pub(crate) fn has_rules(&self) -> bool {
+        self.rules.is_some()
+    }
+
+    pub(crate) fn scope_limits(&self) -> ScopeLimits {
+        self.rules.as_ref().map(|rules| rules.scope_limits).unwrap_or_default()
+    }
+
+    /// Returns `None` if the rules refuse the token.
+    pub(crate) fn log_in(&self, token: &str, client: PeerId) -> Option<Access> {
+        let Some(rules) = &self.rules else { return Some(Access::UNLIMITED) };
+        let views = self.views.clone();
+        rules.access(token, Some(client), Arc::new(move || Ok(views.view())))
+    }
+
+    /// Returns the last round that readers see.
+    pub(crate) fn applied(&self) -> u64 {
+        self.views.view().applied()
+    }
+
+    pub(crate) fn agreed(&self, access: &Access) -> Reader {
+        Reader::new(self.views.view(), access)
+    }
+
+    pub(crate) fn eventual(&self, access: &Access) -> Result<Reader> {
+        Ok(Reader::new(self.records()?.view(), access))
+    }
+
+    /// Returns the id of this member's copy, and its records as watches see them: without the rows that a power cut could undo.
+    pub(crate) fn durable_eventual(&self, access: &Access) -> Result<(ClusterId, Reader)> {
+        self.records().map(|records| (records.copy(), Reader::new(records.durable_view(), access)))
+    }
+
+    pub(crate) fn eventual_catalog(&self) -> Option<&Catalog> {
+        self.eventual.as_ref().map(EventualRecords::catalog)
+    }
+
+    pub(crate) fn watch(&self, plan: &Plan, vtable: &RecordVtable, start: Start) -> Result<GuardedWatcher> {
+        let hub = if vtable.eventual { self.records()?.hub() } else { &self.hub };
+        Watcher::start(Arc::clone(hub), plan, *vtable, start).map(GuardedWatcher)
+    }
+
+    /// See [`Access::write_eventual`].
+    pub(crate) async fn write_eventual(
+        &self,
+        access: &Access,
+        older_version: Option<u8>,
+        request: Option<RequestId>,
+        replaced: Option<Bytes>,
+        write: Write,
+        catch_up: impl Future<Output = bool>,
+    ) -> Result<Option<Outcome>> {
+        access.write_eventual(self.records()?, older_version, request, replaced, write, catch_up).await
+    }
+
+    pub(crate) async fn remove_eventual(
+        &self,
+        access: &Access,
+        plan: Plan,
+        vtable: &RecordVtable,
+        keys: Vec<Bytes>,
+    ) -> Result<Applied> {
+        self.records()?.remove_selected(access.rights(), plan, *vtable, keys).await
+    }
+
+    pub(crate) async fn serve_device(&self, user: &impl DeviceUser, request: &[u8]) -> Result<Option<Bytes>> {
+        serve_device(self.records()?, user, request).await
+    }
+
+    fn records(&self) -> Result<&EventualRecords> {
+        let reason = "it has no record with `consistency = \"eventual\"`";
+        self.eventual.as_ref().ok_or_else(|| Error::Configuration { option: "schema", reason: reason.into() })
+    }
+}

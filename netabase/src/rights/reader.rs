@@ -1,0 +1,203 @@
+//! The records of one moment, as one user may read them.
+
+use std::cell::RefCell;
+
+use bytes::Bytes;
+
+use super::access::Access;
+use super::row_versions::RowVersions;
+use super::turns::Turn;
+use super::watch_rights::WatchRights;
+use crate::batch_size::batch_size;
+use crate::command::{Read, RequestId, RequestOwner};
+use crate::error::{Error, Result};
+use crate::eventual::{UserRights as _, check_not_stuck};
+use crate::machine::{Recorded, are_unchanged, last_number, recorded};
+use crate::read::long;
+use crate::schema::{After, Catalog, KeyForm, Plan, RecordId, RecordVtable};
+use crate::storage::{Explained, Group, PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, Select, View, as_written, groups};
+
+/// How a get returns an eventually consistent record of an earlier version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ValueForm {
+    Converted,
+    AsWritten,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Reader {
+    pub(super) view: View,
+    pub(super) access: Access,
+}
+
+impl Reader {
+    pub(crate) fn new(view: View, access: &Access) -> Reader {
+        Reader { view, access: access.clone() }
+    }
+
+    /// Returns the same records with the rights of a later request.
+    pub(crate) fn with_access(&self, access: &Access) -> Reader {
+        Reader::new(self.view.clone(), access)
+    }
+
+    pub(crate) fn applied(&self) -> u64 {
+        self.view.applied()
+    }
+
+    pub(crate) fn versions(&self) -> RowVersions<'_> {
+        RowVersions { rows: &self.view, access: &self.access }
+    }
+
+    /// Returns all rows, unless rules limit this reader.
+    pub(crate) fn into_unlimited(self) -> Result<View> {
+        let reason = "this call covers all records, and the rules limit what this client may read";
+        if self.access.is_unlimited() { Ok(self.view) } else { Err(Error::NotAuthorized { reason: reason.into() }) }
+    }
+
+    pub(crate) fn get(
+        &self,
+        record: RecordId,
+        vtable: &RecordVtable,
+        key: &[u8],
+        form: ValueForm,
+    ) -> Result<Option<Bytes>> {
+        let value = self.view.record(record, vtable, key)?.map(|(_, value)| value);
+        // No read rule can be asked about a stuck record, so its existence stays hidden from users.
+        if value.is_none() && self.access.is_unlimited() {
+            check_not_stuck(&self.view, record, vtable, key)?;
+        }
+
+        match self.access.shown(record, value) {
+            Some(stored) if form == ValueForm::AsWritten => {
+                as_written(&self.view, record, vtable, key, stored).map(Some)
+            }
+            value => Ok(value),
+        }
+    }
+
+    /// Returns the first selected records, and where the next page begins. Reports the rights in each scope to these watches of the user.
+    pub(crate) fn page(
+        &self,
+        plan: &Plan,
+        vtable: &RecordVtable,
+        watches: &[WatchRights],
+    ) -> Result<(Vec<Row>, Option<After>)> {
+        if self.access.is_unlimited() {
+            let mut pages = Pages::of(plan.clone());
+            let rows = pages.read(&self.view, vtable).into_iter().collect::<Result<_>>()?;
+            return Ok((rows, pages.next().cloned()));
+        }
+        self.rows(plan, vtable, watches)
+    }
+
+    /// Like `page`, but the next page always begins at the last of these records.
+    pub(crate) fn rows(
+        &self,
+        plan: &Plan,
+        vtable: &RecordVtable,
+        watches: &[WatchRights],
+    ) -> Result<(Vec<Row>, Option<After>)> {
+        let reported = RefCell::new(None);
+        let may_read = |record, key: &[u8], value: &[u8]| {
+            let is_readable = self.access.may_read(record, value);
+            if !watches.is_empty()
+                && let Some(scope) = vtable.scope_of(key)
+            {
+                let current = Some((scope.to_vec(), is_readable));
+                if reported.replace(current.clone()) != current {
+                    watches.iter().for_each(|watch| watch.note_read(scope, is_readable));
+                }
+            }
+            is_readable
+        };
+
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        for row in self.view.select(plan, vtable)?.readable(Some(&may_read)).at_most(batch_size(PAGE_ROWS)) {
+            let row = row?;
+            bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
+            rows.push(row);
+            if Some(rows.len()) != plan.limit && (rows.len() == batch_size(PAGE_ROWS) || bytes >= PAGE_BYTES) {
+                let next = rows.last().map(Row::place);
+                return Ok((rows, next));
+            }
+        }
+        Ok((rows, None))
+    }
+
+    pub(crate) fn count(&self, plan: &Plan, vtable: &RecordVtable) -> Result<u64> {
+        if self.access.is_unlimited() {
+            return self.view.count(plan, vtable);
+        }
+        self.select(plan, vtable, |records| records.map(|row| row.map(|_| 1)).sum())
+    }
+
+    pub(crate) fn groups(&self, plan: &Plan, vtable: &RecordVtable, form: &KeyForm) -> Result<Vec<Group>> {
+        groups(&self.view, (plan, vtable), form, |group| self.count(group, vtable))
+    }
+
+    pub(crate) fn explain(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Explained> {
+        self.select(plan, vtable, |records| records.explain(plan))
+    }
+
+    /// Returns whether the user may remove all eventually consistent records that it gets from a plan.
+    pub(crate) fn is_removable(&self, plan: &Plan, vtable: &RecordVtable) -> Result<bool> {
+        let access = &self.access;
+        if access.is_unlimited() {
+            return Ok(true);
+        }
+        self.select(plan, vtable, |records| {
+            for row in records {
+                let Row { key, value, .. } = row?;
+                if !access.may_write_key(plan.record, &key) || !access.may_change(plan.record, Some(&value), None) {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })
+    }
+
+    pub(crate) fn recorded(&self, id: RequestId) -> Result<Option<Recorded>> {
+        recorded(&self.view, id, RequestOwner::of(self.access.login()))
+    }
+
+    /// The number could be the key of a hidden record, so a user of the rules gets 0.
+    pub(crate) fn last_number(&self, record: RecordId) -> Result<u64> {
+        if self.access.is_unlimited() { last_number(&self.view, record) } else { Ok(0) }
+    }
+
+    pub(crate) fn are_unchanged(&self, reads: &[Read], catalog: &Catalog) -> Result<bool> {
+        are_unchanged(&self.view, reads, |record| catalog.record(record))
+    }
+
+    /// Reads on this thread. `None` if that takes too many rows, or needs the rules, which may take any time.
+    pub(crate) fn briefly<T>(&mut self, read: impl FnOnce(&Reader) -> Result<T>) -> Option<Result<T>> {
+        let access = Some(&self.access).filter(|access| access.is_unlimited())?;
+        long::briefly(&mut self.view, |view| read(&Reader::new(view.clone(), access)))
+    }
+
+    /// Reads on another thread. That holds the turn, because it continues for a moment if the call is cancelled.
+    pub(crate) async fn patiently<T: Send + 'static>(
+        self,
+        turn: Turn,
+        read: impl FnOnce(&Reader) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let Reader { view, access } = self;
+        long::patiently(view, move |view| {
+            let _turn = turn;
+            read(&Reader { view: view.clone(), access })
+        })
+        .await
+    }
+
+    /// Passes on the selected records that the user may read. Only those count for the offset and the limit of the plan.
+    pub(super) fn select<T>(
+        &self,
+        plan: &Plan,
+        vtable: &RecordVtable,
+        read: impl FnOnce(Select<'_, View>) -> Result<T>,
+    ) -> Result<T> {
+        let may_read = |record, _: &[u8], value: &[u8]| self.access.may_read(record, value);
+        read(self.view.select(plan, vtable)?.readable((!self.access.is_unlimited()).then_some(&may_read)))
+    }
+}

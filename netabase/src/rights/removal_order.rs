@@ -1,0 +1,159 @@
+//! Lets a write rule mean the same for many records as for one: there must be an order in which the user could remove them one by one.
+//!
+//! The search goes backwards. It begins without the records, and puts back each one that the rule would allow to go last.
+//!
+//! | The rule | Removing Ada and Bob |
+//! | --- | --- |
+//! | the last admin stays | neither can go last, so it is refused |
+//! | members remove members, and Ada calls | Ada can go last, and Bob before her |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+
+use super::access::Access;
+use super::write_rule::RuleRecords;
+use crate::error::{Error, Result};
+use crate::machine::{Affected, Effect, OpenTransaction};
+use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::storage::{RowsExt, View};
+use crate::sync::lock;
+
+/// A tree whose rule reads the parent can need one pass for each level.
+const PASSES_MAX: usize = 64;
+
+/// Where a removal is checked.
+pub(super) enum Checked<'c> {
+    /// Each read of a rule is a condition of the commit.
+    InCommand(&'c mut OpenTransaction),
+    /// Only the removed records are locked until the decision.
+    WithMarks(&'c View),
+}
+
+impl Checked<'_> {
+    fn seen(&mut self) -> Option<&mut OpenTransaction> {
+        if let Checked::InCommand(seen) = self { Some(seen) } else { None }
+    }
+
+    fn value(&self, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
+        let stored = match self {
+            Checked::InCommand(seen) => seen.rows().stored(record, key)?,
+            Checked::WithMarks(view) => view.stored(record, key)?,
+        };
+        Ok(stored.map(|(_, value)| value))
+    }
+}
+
+/// The records of one removal whose rules have read their own type.
+pub(super) struct RemovalOrder<'c> {
+    access: &'c Access,
+    checked: Checked<'c>,
+    dependent: BTreeMap<RecordId, BTreeSet<Bytes>>,
+}
+
+impl<'c> RemovalOrder<'c> {
+    pub(super) fn new(access: &'c Access, checked: Checked<'c>) -> Self {
+        RemovalOrder { access, checked, dependent: BTreeMap::new() }
+    }
+
+    /// Returns whether the user may remove this record while all others exist.
+    pub(super) fn add(&mut self, record: RecordId, key: &Bytes, value: Option<&[u8]>) -> bool {
+        let scene = self.access.write_rule_reads(record).then(|| Scene::new(record, BTreeSet::new(), None));
+        let is_allowed = self.access.ask_write_rule(self.checked.seen(), scene.as_ref(), record, value, None);
+        if value.is_some() && scene.is_some_and(|scene| scene.was_read.load(Ordering::Relaxed)) {
+            self.dependent.entry(record).or_default().insert(key.clone());
+        }
+        is_allowed
+    }
+
+    /// The same for a record that the removal takes, changes or reveals through a reference.
+    pub(super) fn add_affected(&mut self, Affected { record, key, value, effect }: &Affected) -> bool {
+        self.access.may_read(*record, value)
+            && match effect {
+                Effect::Revealed => true,
+                Effect::Removed => self.add(*record, key, Some(value)),
+                Effect::Cleared(after) => {
+                    self.access.ask_write_rule(self.checked.seen(), None, *record, Some(value), Some(after))
+                }
+            }
+    }
+
+    /// Returns a record type for which there is no order.
+    pub(super) fn forbidden(mut self) -> Result<Option<RecordId>> {
+        for (record, keys) in std::mem::take(&mut self.dependent) {
+            let locked = matches!(self.checked, Checked::WithMarks(_)).then(|| keys.clone());
+            let is_decided = keys.len() == 1 && locked.is_none();
+            if !is_decided && !self.has_order(&Scene::new(record, keys, locked))? {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
+    }
+
+    fn has_order(&mut self, scene: &Arc<Scene>) -> Result<bool> {
+        for _ in 0..PASSES_MAX {
+            let open = lock(&scene.removed).clone();
+            for key in &open {
+                lock(&scene.removed).remove(key);
+                let value = self.checked.value(scene.record, key)?;
+                if !self.access.ask_write_rule(self.checked.seen(), Some(scene), scene.record, value.as_deref(), None) {
+                    lock(&scene.removed).insert(key.clone());
+                }
+            }
+            if lock(&scene.removed).len() == open.len() {
+                break;
+            }
+        }
+        Ok(lock(&scene.removed).is_empty())
+    }
+}
+
+/// The records of one type, as a rule sees them in the middle of a removal.
+#[derive(Debug)]
+pub(crate) struct Scene {
+    record: RecordId,
+    removed: Mutex<BTreeSet<Bytes>>,
+    /// If set, queries show only these. Another call could remove the others meanwhile, because it still sees the locked ones.
+    locked: Option<BTreeSet<Bytes>>,
+    was_read: AtomicBool,
+}
+
+impl Scene {
+    fn new(record: RecordId, removed: BTreeSet<Bytes>, locked: Option<BTreeSet<Bytes>>) -> Arc<Scene> {
+        Arc::new(Scene { record, removed: Mutex::new(removed), locked, was_read: AtomicBool::new(false) })
+    }
+
+    pub(super) fn get(
+        &self,
+        all: &RuleRecords,
+        record: RecordId,
+        vtable: &RecordVtable,
+        key: &[u8],
+    ) -> Result<Option<Bytes>> {
+        self.was_read.fetch_or(record == self.record, Ordering::Relaxed);
+        Ok(all.get(record, vtable, key)?.filter(|_| record != self.record || !lock(&self.removed).contains(key)))
+    }
+
+    pub(super) fn query(&self, all: &RuleRecords, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>> {
+        self.was_read.fetch_or(plan.record == self.record, Ordering::Relaxed);
+        let removed = lock(&self.removed);
+        if plan.record != self.record || (removed.is_empty() && self.locked.is_none()) {
+            return all.query(plan, vtable);
+        }
+
+        let limit = plan.limit.map(|limit| limit.saturating_add(plan.offset).saturating_add(removed.len()));
+        let mut shown = Vec::new();
+        for value in all.query(&Plan { limit, offset: 0, ..plan.clone() }, vtable)? {
+            let (_, rows) =
+                vtable.stored_rows(&value).map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
+            if !removed.contains(&rows.key[..])
+                && self.locked.as_ref().is_none_or(|locked| locked.contains(&rows.key[..]))
+            {
+                shown.push(value);
+            }
+        }
+        Ok(shown.into_iter().skip(plan.offset).take(plan.limit.unwrap_or(usize::MAX)).collect())
+    }
+}

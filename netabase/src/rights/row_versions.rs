@@ -1,0 +1,45 @@
+//! What a request needs to know about the rows before it reads them. Nothing here returns a record.
+
+use super::access::Access;
+use crate::error::{Error, Result};
+use crate::schema::{After, Plan, RecordId, RecordVtable};
+use crate::storage::{MixedIndex, Rows, RowsExt, not_in_index};
+
+#[derive(Clone, Copy)]
+pub(crate) struct RowVersions<'r> {
+    pub(super) rows: &'r dyn Rows,
+    pub(super) access: &'r Access,
+}
+
+impl RowVersions<'_> {
+    /// Returns the oldest stored version of a record type, and the active one.
+    pub(crate) fn versions_of(self, record: RecordId) -> Result<Option<(u8, u8)>> {
+        self.rows.versions_of(record)
+    }
+
+    /// Returns whether an upgrade is changing the keys in the index of a plan.
+    pub(crate) fn has_other_keys(self, plan: &Plan, vtable: &RecordVtable) -> bool {
+        matches!(MixedIndex::of(self.rows, plan, vtable), Ok(Some(mixed)) if mixed.has_other_keys())
+    }
+
+    /// Refuses a plan whose success or error would tell something about a record that the client may not read.
+    pub(crate) fn check_plan(self, plan: &Plan, vtable: &RecordVtable) -> Result<()> {
+        let RowVersions { rows, access } = self;
+        if !access.is_unlimited()
+            && let Err(Error::ConversionStuck { record, records, .. }) = MixedIndex::of(rows, plan, vtable)
+        {
+            // The reason has the keys of records that this client may not be allowed to read.
+            let reason = "ask an operator to correct the records that `status()` names on a node".to_owned();
+            return Err(Error::ConversionStuck { record, records, reason });
+        }
+        // Otherwise the success of the query would show that this record has a key between the bounds.
+        if let (Some(After::Key(key)), Some(id)) = (&plan.after, plan.sorted_by())
+            && (plan.order.is_some()
+                || vtable.versions().filter_map(|version| version.index(id)).any(|index| index.many.is_some()))
+            && !rows.stored(plan.record, key)?.is_some_and(|(_, value)| access.may_read(plan.record, &value))
+        {
+            return Err(not_in_index(vtable));
+        }
+        Ok(())
+    }
+}
