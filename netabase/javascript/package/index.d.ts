@@ -208,7 +208,10 @@ export interface Database {
         after?: string | null,
         options?: StreamOptions,
     ): AsyncGenerator<Change<N> | Missed, void, void>;
-    /** Replaces the token for all tabs, for example before it expires. The member uses the new one within a second. */
+    /**
+     * Replaces the token, for example before it expires. The member uses the new one within a second. This also applies to the other
+     * tabs with the same `user`, copy or previous token. To change the user of one tab, call `close` and `connect` instead.
+     */
     setToken(token: string): Promise<void>;
     /** Replaces the shared invite for all tabs, before or after it has expired. This needs no connection. */
     setInvite(invite: string): Promise<void>;
@@ -238,8 +241,8 @@ export interface Options {
     /** The token of the application's own login. */
     token?: string;
     /**
-     * The name of the database on this origin, `netabase` by default. All tabs with this name share one connection, and so the
-     * token of the newest one. Choose different names for different clusters and users.
+     * The name of the database on this origin, `netabase` by default. Tabs with this name share one connection if they have the same
+     * `user`, copy or token. Choose different names for different clusters, and for the copies of different users.
      */
     name?: string;
     /**
@@ -253,7 +256,10 @@ export interface Options {
      * scope need a connection. Give each user another `name`. The copy of a name is either scoped or not.
      */
     scoped?: boolean;
-    /** Binds the copy to this user. A later `connect` with this `name` fails for another user, and for none. */
+    /**
+     * Names the user of the token. The tabs of this user share their newest token that the members accept. While one is open, a
+     * `connect` with this `name` fails for another user, and for none. A copy remains bound to its user.
+     */
     user?: string;
     /**
      * Lets a `scoped` copy continue with the cluster of the invite, if that has a new id after a restore. This needs a connection.

@@ -4,6 +4,7 @@
 //                       ◀── answer ──                    the other tabs wait for the lock
 //
 // If the owner ends or is frozen, another tab gets the lock (candidate.js). Then each tab sends its unfinished calls again.
+// A tab that may belong to another user (parts/login.js) moves on to the next lock and channel, and so to another connection.
 //
 // `build` copies the files in `parts` into those that import them, since the service workers of pages list the files of the package.
 
@@ -13,7 +14,7 @@ import { failure, timeout } from "./parts/errors.js";
 import { newInvite, renewSharedInvite, secretFor } from "./parts/invites.js";
 import { SILENCE_MAX_S } from "./watchdog.js";
 
-/** Connects to a cluster with an invite for a client. All tabs that use the same `name` share one connection. */
+/** Connects to a cluster with an invite for a client. All tabs of one user with the same `name` share one connection. */
 export async function connect(invite, options = {}) {
     const { token, name = "netabase", scoped = false, offline = scoped, user, acceptRestoredCluster = false, worker } = options;
     if (globalThis.isSecureContext === undefined) {

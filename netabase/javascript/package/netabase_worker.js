@@ -2,6 +2,7 @@
 
 import load, { connect, typescript } from "./netabase.js";
 import { describe, failure } from "./parts/errors.js";
+import { Login } from "./parts/login.js";
 import { Order } from "./parts/order.js";
 
 /** After these errors, the copy has stopped. */
@@ -38,7 +39,6 @@ onmessage = async ({ data: { owner, name, ...settings }, ports: [ownTab] }) => {
         // The invite and the token may have changed while another tab was the owner.
         if (settings.invite !== openedInvite) await connection.setInvite(settings.invite).catch(() => {});
         const current = { ...settings, schema: await loaded };
-        if (!signal.aborted) connection.setToken(settings.token ?? "");
         if (!signal.aborted) serve({ name, owner, requests, ownTab, signal }, connection, current);
     } catch (error) {
         postMessage({ failure: describe(error) });
@@ -67,12 +67,13 @@ async function open({ invite, offered, secret, token, copy, scoped, user, accept
  */
 function serve({ name, owner, requests, ownTab, signal }, connection, settings) {
     const sessions = new Map();
+    const login = new Login(connection, settings, signal);
     const onCall = ({ data: call, target }) => {
         // A call to an earlier owner is sent again after the announcement.
         if (call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
         if (!sessions.has(tabName)) {
-            const session = new Session(connection, owner, target === ownTab ? ownTab : new BroadcastChannel(tabName), settings);
+            const session = new Session(connection, login, owner, target === ownTab ? ownTab : new BroadcastChannel(tabName), settings);
             sessions.set(tabName, session);
             const end = () => {
                 session.end();
@@ -109,6 +110,7 @@ async function checkFile(copy) {
 /** Makes the calls of one tab. */
 class Session {
     #connection;
+    #login;
     #owner;
     /** Those of the tab that owns the database. */
     #settings;
@@ -122,7 +124,8 @@ class Session {
     /** The watches by id. Each one is a promise of an object with `next` and `end`. */
     #watches = new Map();
 
-    constructor(connection, owner, answers, settings) {
+    constructor(connection, login, owner, answers, settings) {
+        this.#login = login;
         this.#settings = settings;
         this.#connection = connection;
         this.#owner = owner;
@@ -133,7 +136,7 @@ class Session {
         const answer = { number };
         try {
             if (this.#mismatch) throw this.#mismatch;
-            answer.value = await this.#make(method, JSON.parse(values), isRepeated);
+            answer.value = await this.#makeAsUser(method, JSON.parse(values), isRepeated);
         } catch (error) {
             ({ message: answer.error, code: answer.code } = describe(error));
         }
@@ -152,9 +155,39 @@ class Session {
     }
 
     end() {
+        this.#login.remove(this);
         this.#answers.close();
         this.#answers = null;
         for (const id of this.#watches.keys()) this.#endWatch(id);
+    }
+
+    /** Makes a call only with the rights of the user of this tab. */
+    async #makeAsUser(method, values, isRepeated) {
+        if (method === "open") return this.#compare(...values);
+        this.#checkRights(method);
+
+        const token = this.#login.token;
+        const make = async () => this.#make(method, values, isRepeated);
+        const value = await make().catch((error) => {
+            if (error.code !== "LoginRefused") throw error;
+            this.#login.onRefused();
+            // A watch starts again by itself, and a bulk write may have changed some records.
+            if (this.#login.token === token || ![...READS, ...SINGLE_WRITES].includes(method)) throw error;
+            this.#checkRights(method);
+            return make();
+        });
+
+        // Another tab may have logged in while a read or a watch was waiting.
+        if (READS.includes(method) || method.startsWith("next")) this.#checkRights(method);
+        return value;
+    }
+
+    #checkRights(method) {
+        if (this.#login.excludes(this)) {
+            // Only the tabs of earlier releases report this error. The others move to another connection.
+            throw (this.#mismatch = failure("OtherToken", "another tab has this database open with another token: reload this tab"));
+        }
+        if (!["open", "setToken", "endWatch"].includes(method)) this.#login.require(this);
     }
 
     #make(method, values, isRepeated) {
@@ -163,11 +196,8 @@ class Session {
         }
 
         switch (method) {
-            case "open":
-                return this.#compare(...values);
             case "setToken":
-                this.#settings.token = values[0];
-                return this.#connection.setToken(...values);
+                return this.#login.replace(this, values[0]);
             case "put":
             case "insert":
                 return this.#write(method, values, values[1], this.#connection.keyOf(values[1], values[2]));
@@ -203,7 +233,12 @@ class Session {
         } else if (theirs && theirs.schema !== ours.schema) {
             reason = "with another release of the app: reload or close the older tab";
         } else {
-            return theirs?.token !== undefined && theirs.token !== ours.token;
+            const current = this.#login.token;
+            // A tab of an earlier release does not always send its token.
+            const token = theirs?.token ?? current;
+            this.#login.add(this, token);
+            this.#checkRights("open");
+            return token !== current;
         }
         throw (this.#mismatch = failure("OtherTab", `another tab has this database open ${reason}`));
     }

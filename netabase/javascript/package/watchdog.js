@@ -11,7 +11,7 @@ export class Watchdog {
     #timer;
 
     /**
-     * @param {string} lock The lock that the owner has.
+     * @param {() => string} lock Returns the name of the lock that the owner has.
      * @param {object} calls
      * @param {() => boolean} calls.isWaiting Whether a call waits for its answer.
      * @param {() => void} calls.ask Asks the owner for a response.
@@ -19,7 +19,7 @@ export class Watchdog {
      */
     constructor(lock, { isWaiting, ask, onSilence }) {
         this.#timer = setInterval(async () => {
-            const isOwned = isWaiting() && (await navigator.locks.query()).held?.some(({ name }) => name === lock);
+            const isOwned = isWaiting() && (await navigator.locks.query()).held?.some(({ name }) => name === lock());
             if (!isOwned) return this.reset();
             if (++this.#silentTicks <= SILENCE_MAX_S) return ask();
             this.reset();

@@ -12,14 +12,15 @@ use super::site::Site;
 use super::tabs::{invite, member};
 
 /// Starts a site at which the token is the name of the user. Each one reads the own account, and writes to all scopes.
-async fn site_with_rules() -> Result<Site, TestError> {
-    let rules = ClientRules::new(|token: &str| (token != "expired").then(|| token.to_owned()))
+/// A renewed token ends with `+`.
+pub(crate) async fn site_with_rules() -> Result<Site, TestError> {
+    let rules = ClientRules::new(|token: &str| (token != "expired").then(|| token.trim_end_matches('+').to_owned()))
         .allow_scopes(|_: &String, _: &u64, _: &AgreedRecords<Records>| Ok(ScopeAccess::Write))
         .allow_reads(|user: &String, account: &Account| account.owner == *user);
     Site::start_with("app", |member| member.client_rules(rules)).await
 }
 
-async fn open_account(site: &Site, id: u64, owner: &str) -> Result<(), TestError> {
+pub(crate) async fn open_account(site: &Site, id: u64, owner: &str) -> Result<(), TestError> {
     let account = json!({ "id": id, "owner": owner, "balance": 0 });
     site.member.json().map_err(failed)?.put_record("account", &account).await.map(drop).map_err(failed)
 }
@@ -29,7 +30,7 @@ async fn open_account(site: &Site, id: u64, owner: &str) -> Result<(), TestError
 async fn a_live_query_continues_with_the_token_of_the_newest_tab() -> Result<(), TestError> {
     let mut site = site_with_rules().await?;
     let old = site.open_tab()?;
-    site.run(&old, "start({ token: 'first' })")?;
+    site.run(&old, "start({ user: '1', token: 'first' })")?;
     site.run(&old, "live = db.live('account', {}, { onError: ({ code }) => (self.code = code) }); live.next()")?;
     site.run(&old, "db.setToken('expired')")?;
     site.run(&old, "owners = until(async () => (await live.next()).value[0]?.owner); until(() => self.code)")?;
@@ -37,7 +38,7 @@ async fn a_live_query_continues_with_the_token_of_the_newest_tab() -> Result<(),
     assert!(site.error_of(&old, "db.count('account')")?.contains("call `setToken`"));
 
     let new = site.open_tab()?;
-    site.run(&new, "start({ token: 'first' })")?;
+    site.run(&new, "start({ user: '1', token: 'first' })")?;
     open_account(&site, 1, "first").await?;
     assert_eq!(site.run(&new, "db.count('account')")?, 1);
     assert_eq!(site.run(&old, "owners")?, "first");

@@ -18,6 +18,7 @@ mod records;
 mod site;
 mod storage;
 mod tabs;
+mod users;
 
 use std::path::{Path, PathBuf};
 

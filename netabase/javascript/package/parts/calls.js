@@ -4,6 +4,7 @@
 import { Candidate } from "../candidate.js";
 import { SILENCE_MAX_S, Watchdog } from "../watchdog.js";
 import { failure, timeout } from "./errors.js";
+import { followsToken, namesUser } from "./login.js";
 
 const WRITES = ["put", "putAll", "insert", "update", "editText", "remove", "removeAll"];
 /** The writes that an owner cannot recognise as repeated. A second run would undo the writes that others have made since the first. */
@@ -17,13 +18,24 @@ const WATCHES = ["nextChanges", "nextList", "nextResult", "endWatch"];
  * @typedef {import("../candidate.js").Settings} Settings
  */
 
+/** @type {Set<Settings>} Those of the open databases of this page. */
+const openSettings = new Set();
+
 export class Calls {
     tab = crypto.randomUUID();
     #settings;
     #candidate;
     #watchdog;
+    /** Reaches all tabs with this `name`, whichever connection they use. */
+    #allTabs;
+    /** @type {BroadcastChannel | undefined} Reaches the tabs and the owner of one connection. */
     #requests;
-    #answers;
+    /** Ends the use of that connection. */
+    #leave = () => {};
+    /** How often this tab has moved to another connection. */
+    #moves = 0;
+    /** The token of this tab. The settings have the newest one of its user. */
+    #token;
     /** @type {string | null} The id of the worker that owns the database. */
     #owner = null;
     /** The owners of 0.1.2 take one call per message. */
@@ -36,7 +48,7 @@ export class Calls {
     #lastNumber = 0;
     /** The number of the last call that was sent to an owner. */
     #lastSent = 0;
-    /** Releases the lock of this tab, and removes its listeners. Its reason is the error of all calls. */
+    /** Removes the listeners of this tab. Its reason is the error of all calls. */
     #closing = new AbortController();
 
     /**
@@ -44,38 +56,28 @@ export class Calls {
      * @param {import("../candidate.js").Page} page
      */
     constructor(settings, page) {
-        const { name } = settings;
-        const ownName = `${name}/${this.tab}`;
         this.#settings = settings;
-        this.#requests = new BroadcastChannel(name);
-        this.#requests.onmessage = ({ data }) => this.#onRequest(data);
-        this.#answers = new BroadcastChannel(ownName);
-        // The workers of earlier releases send one answer, and the first ones do not name the owner.
-        const onAnswers = (/** @type {MessageEvent} */ { data }) => this.#onAnswers(data.answers ?? [data], data.owner ?? this.#owner);
-        this.#answers.onmessage = onAnswers;
+        this.#token = settings.token ?? "";
+        openSettings.add(settings);
+        this.#allTabs = new BroadcastChannel(settings.name);
+        this.#allTabs.onmessage = ({ data }) => this.#onNotice(data);
         this.#candidate = new Candidate(settings, page, {
             onServing: () => this.#announce(),
-            onAnswers,
+            onAnswers: ({ data }) => this.#onAnswers(data),
             onFailure: ({ code, message }) => this.#onFailure(failure(code, message)),
             onWithdrawn: (frozenOwner) => this.#broadcast({ frozenOwner }),
         });
-        this.#watchdog = new Watchdog(name, {
+        this.#watchdog = new Watchdog(() => settings.name, {
             // The worker of this tab may take long to load, and is frozen only together with the tab.
             isWaiting: () => !this.#candidate.hasLock && this.#waiting().length > 0,
-            ask: () => this.#requests.postMessage({ isQuestion: true }),
+            ask: () => this.#requests?.postMessage({ isQuestion: true }),
             onSilence: () => this.#onSilence(),
         });
 
-        // When the lock is free, the owner ends the watches of this tab.
         const { signal } = this.#closing;
-        const closed = new Promise((release) => signal.addEventListener("abort", release));
-        navigator.locks.request(ownName, () => {
-            if (signal.aborted) return;
-            globalThis.document?.addEventListener("freeze", () => this.#candidate.withdraw(), { signal });
-            globalThis.document?.addEventListener("resume", () => this.#join(), { signal });
-            this.#join();
-            return closed;
-        });
+        globalThis.document?.addEventListener("freeze", () => this.#candidate.withdraw(), { signal });
+        globalThis.document?.addEventListener("resume", () => this.#join(), { signal });
+        this.#enter();
     }
 
     /** Aborts when the database is closed. */
@@ -83,19 +85,25 @@ export class Calls {
         return this.#closing.signal;
     }
 
-    /** Waits for an owner whose user, options and schema are those of this tab. The token of this tab is the newest one. */
+    /** Waits for an owner whose user, options and schema are those of this tab. */
     async open() {
         const closed = new Promise((_, reject) => this.signal.addEventListener("abort", () => reject(this.signal.reason)));
         await Promise.race([this.#candidate.loaded, closed]);
-        const usesOtherToken = await this.#compare(this.#settings.token);
+        // An owner of 0.1.3 only reports another token, and does not refuse it.
+        let usesOtherToken;
+        while ((usesOtherToken = await this.#compare()) && !namesUser(this.#settings)) this.#move();
         this.#isOpen = true;
-        if (usesOtherToken) await this.setToken(this.#settings.token ?? "");
+        if (usesOtherToken && this.#token !== "") await this.setToken(this.#token);
     }
 
-    /** @param {string} [token] Returns whether the owner uses another one. */
-    #compare(token) {
+    /** Returns whether the owner uses another token. */
+    #compare() {
+        return this.make("open", ...this.#description());
+    }
+
+    #description() {
         const { user, copy, scoped } = this.#settings;
-        return this.make("open", user, { hasCopy: copy !== undefined, scoped, schema: this.#candidate.schema, token });
+        return [user, { hasCopy: copy !== undefined, scoped, schema: this.#candidate.schema, token: this.#token }];
     }
 
     /**
@@ -113,9 +121,19 @@ export class Calls {
             if (this.#unsent.push(call) === 1) queueMicrotask(() => this.#send());
         });
 
-    /** @param {string} token All tabs store it, since each one may be the next owner. */
+    /** @param {string} token The other tabs of this user store it, since each one may be the next owner. */
     setToken(token) {
-        if (!this.signal.aborted) this.#broadcast({ newToken: token });
+        this.signal.throwIfAborted();
+        const { name, user } = this.#settings;
+        const replaced = this.#token;
+        this.#token = this.#settings.token = token;
+
+        // Tabs without a token take no part in a login. The owner keeps the connection, and the other side moves.
+        const mustMove = replaced === "" && token !== "" && !namesUser(this.#settings) && !this.#candidate.hasLock;
+        if (mustMove) this.#move();
+        else this.#allTabs.postMessage({ renewal: { token, replaced, user, name, isNamed: namesUser(this.#settings) } });
+        // For the tabs of earlier releases.
+        if (namesUser(this.#settings)) this.#allTabs.postMessage({ newToken: token, isDuplicate: true });
         return this.make("setToken", token);
     }
 
@@ -124,7 +142,8 @@ export class Calls {
         await this.make("setInvite", invite);
         if (this.signal.aborted) return;
         if (this.#settings.copy !== undefined) localStorage.setItem(this.#settings.name, invite);
-        this.#broadcast({ newInvite: invite });
+        this.#settings.invite = invite;
+        this.#allTabs.postMessage({ newInvite: invite, name: this.#settings.name });
     }
 
     /** @param {unknown} error */
@@ -132,13 +151,60 @@ export class Calls {
         if (this.signal.aborted) return;
         this.#candidate.close();
         this.#watchdog.stop();
-        this.#requests.close();
-        this.#answers.close();
+        this.#allTabs.close();
+        this.#leave();
+        openSettings.delete(this.#settings);
         this.#closing.abort(error);
         this.#fail([...this.#unfinished.keys()], () => this.signal.reason);
     }
 
+    /** Starts to use the connection that the settings name. */
+    #enter() {
+        const { name } = this.#settings;
+        const ownName = `${name}/${this.tab}`;
+        const left = new AbortController();
+        this.#leave = () => left.abort();
+
+        // When the lock is free, the owner ends the watches of this tab.
+        navigator.locks.request(ownName, () => {
+            if (left.signal.aborted) return;
+            const answers = new BroadcastChannel(ownName);
+            answers.onmessage = ({ data }) => this.#onAnswers(data);
+            this.#requests = new BroadcastChannel(name);
+            this.#requests.onmessage = ({ data }) => this.#onRequest(data);
+
+            return new Promise((release) => {
+                left.signal.addEventListener("abort", () => {
+                    answers.close();
+                    this.#requests?.close();
+                    this.#requests = undefined;
+                    release(undefined);
+                });
+                this.#join();
+            });
+        });
+    }
+
+    /** Leaves a connection with another token. This tab shares the next one, owns it, or moves again. */
+    #move() {
+        // The owner continues, and may still send these writes.
+        const sent = this.#waiting((method) => WRITES.includes(method)).filter((number) => number <= this.#lastSent);
+        this.#timeOut(sent, "this tab has moved to another connection, since another tab has another token");
+        this.#owner = null;
+        this.#candidate.withdraw();
+        this.#leave();
+
+        // Two connections with one key would be one client for the members.
+        const settings = this.#settings;
+        const sharesKey = [...openSettings].some((other) => other !== settings && other.secret === settings.secret);
+        if (sharesKey) settings.secret = crypto.getRandomValues(new Uint8Array(32));
+
+        settings.name = `${++this.#moves}/${this.#allTabs.name}`;
+        this.#enter();
+    }
+
     #join() {
+        if (!this.#requests) return;
         this.#candidate.compete();
         this.#requests.postMessage({ isQuestion: true });
     }
@@ -151,7 +217,7 @@ export class Calls {
 
     /** @param {object} message A channel does not deliver it to its sender. */
     #broadcast(message) {
-        this.#requests.postMessage(message);
+        this.#requests?.postMessage(message);
         this.#onRequest(message);
     }
 
@@ -209,16 +275,50 @@ export class Calls {
         const owner = this.#owner;
         if (!owner || calls.length === 0 || this.signal.aborted) return;
         this.#lastSent = this.#lastNumber;
-        if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#requests).postMessage({ owner, tab: this.tab, calls });
-        else calls.forEach((call) => this.#requests.postMessage({ ...call, owner }));
+        if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#requests)?.postMessage({ owner, tab: this.tab, calls });
+        else calls.forEach((call) => this.#requests?.postMessage({ ...call, owner }));
     }
 
-    /** @param {any} message A question, a token, an invite or what an owner announces. The calls of other tabs are ignored. */
-    #onRequest({ isQuestion, isRunning, newOwner, takesLists, frozenOwner, newToken, newInvite, isErased, isDeleted }) {
+    /** @param {any} message What applies to all tabs with this `name`. */
+    #onNotice({ renewal, newToken, isDuplicate, newInvite, name = this.#allTabs.name, isErased, isDeleted }) {
         if (isErased) return this.close(failure("Closed", "the page has erased the copy of this database"));
         if (isDeleted) return this.close(failure("Closed", "the browser has deleted the copy of this database: load the page again"));
-        if (newInvite !== undefined) this.#settings.invite = newInvite;
-        if (newToken !== undefined) this.#settings.token = newToken;
+        if (renewal) this.#onRenewal(renewal);
+
+        // A tab of an earlier release sends only the token.
+        if (newToken !== undefined && !isDuplicate && namesUser(this.#settings)) this.#settings.token = newToken;
+
+        if (newInvite === undefined) return;
+        this.#settings.invite = newInvite;
+        if (name !== this.#settings.name) this.#forward("setInvite", newInvite);
+    }
+
+    /** @param {{token: string, replaced: string, user?: string, name: string, isNamed: boolean}} renewal From another tab. */
+    #onRenewal({ token, replaced, user, name, isNamed }) {
+        const settings = this.#settings;
+        if (user !== settings.user || isNamed !== namesUser(settings)) return;
+        if (isNamed) settings.token = token;
+
+        if (followsToken(settings, this.#token, replaced, token)) {
+            this.#token = settings.token = token;
+            if (name !== settings.name) this.#forward("setToken", token);
+        } else if (!isNamed && name === settings.name && this.#token === "" && token !== "") {
+            this.#move();
+        }
+    }
+
+    /**
+     * Repeats a call that another tab has made on another connection. If it fails, the next owner finds the value in the settings.
+     *
+     * @param {string} method
+     * @param {string} value
+     */
+    #forward(method, value) {
+        if (this.#candidate.hasLock) this.make(method, value).catch(() => {});
+    }
+
+    /** @param {any} message A question, or what an owner announces. The calls of other tabs are ignored. */
+    #onRequest({ isQuestion, isRunning, newOwner, takesLists, frozenOwner }) {
         if (isQuestion) this.#announce();
         if (isRunning) this.#watchdog.reset();
         if (frozenOwner) this.#onFrozenOwner(frozenOwner);
@@ -233,6 +333,10 @@ export class Calls {
         const interrupted = this.#waiting((method) => BULK_WRITES.includes(method)).filter((number) => number <= this.#lastSent);
         this.#timeOut(interrupted, "the database was opened again during this call, which may have changed only some records");
 
+        // The token may have changed since the first attempt.
+        for (const { call } of this.#unfinished.values()) {
+            if (call.method === "open") call.values = JSON.stringify(this.#description());
+        }
         const unfinished = [...this.#unfinished.values()].map(({ call }) => ({ ...call, isRepeated: call.number <= this.#lastSent }));
         this.#owner = owner;
         this.#takesLists = takesLists;
@@ -243,15 +347,15 @@ export class Calls {
         this.#send();
     }
 
-    /**
-     * @param {Answer[]} answers
-     * @param {string | null} owner
-     */
-    #onAnswers(answers, owner) {
+    /** @param {Answer & {answers?: Answer[], owner?: string}} message */
+    #onAnswers(message) {
+        // The workers of earlier releases send one answer, and the first ones do not name the owner.
+        const { answers = [message], owner = this.#owner } = message;
         // A watch would repeat or skip changes if it took the answer of a former owner.
         if (owner !== this.#owner) return;
         this.#watchdog.reset();
         for (const { number, value, error, code = "Failed" } of answers) {
+            if (code === "OtherToken") return this.#move();
             if (code === "NotRepeated") {
                 this.#timeOut([number], String(error));
                 continue;

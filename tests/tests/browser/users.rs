@@ -1,0 +1,116 @@
+//! All tabs used the token of the newest one. So Ada's tab read Bob's records, and a tab with an expired token stopped the others.
+
+use netabase_tests::TestError;
+
+use super::chromium::Tab;
+use super::connection::{open_account, site_with_rules};
+use super::site::Site;
+
+/// Returns the owners of the accounts that a tab can read.
+const OWNERS: &str = "db.query('account').then((accounts) => accounts.map(({ owner }) => owner).join())";
+
+async fn site_with_tabs() -> Result<(Site, [Tab; 3]), TestError> {
+    let mut site = site_with_rules().await?;
+    open_account(&site, 1, "ada").await?;
+    open_account(&site, 2, "bob").await?;
+    let tabs = [site.open_tab()?, site.open_tab()?, site.open_tab()?];
+    Ok((site, tabs))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn each_tab_keeps_its_user_through_renewals_and_new_owners() -> Result<(), TestError> {
+    let (mut site, [owner, ada, bob]) = site_with_tabs().await?;
+    site.run(&owner, "start({ token: 'ada' })")?;
+    site.run(&ada, "start({ token: 'ada' }).then(() => (live = db.live('account')).next())")?;
+    site.run(&bob, "start({ token: 'bob' }).then(() => db.setToken('bob+'))")?;
+    assert_eq!(site.run(&ada, OWNERS)?, "ada");
+
+    site.run(&owner, "db.setToken('ada+')")?;
+    site.chromium.close(owner)?;
+    open_account(&site, 1, "nobody").await?;
+    open_account(&site, 3, "ada").await?;
+    site.run(&ada, "until(async () => (await live.next()).value.at(-1)?.id === 3)")?;
+    assert_eq!(site.run(&bob, OWNERS)?, "bob");
+
+    // Only a tab that shares the connection needs no invite. So the new owner has the renewed token.
+    site.run(&bob, "db.close(); start({ token: 'ada+' }, 'an unused invite')")?;
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_frozen_tab_does_not_resume_as_another_user() -> Result<(), TestError> {
+    let (mut site, [ada, bob, renewed]) = site_with_tabs().await?;
+    site.run(&ada, "start({ token: 'ada' })")?;
+    site.chromium.freeze(&ada)?;
+    site.run(&bob, "start({ token: 'bob' })")?;
+    site.chromium.resume(&ada)?;
+    assert_eq!(site.run(&ada, OWNERS)?, "ada");
+
+    site.run(&renewed, "start({ token: 'ada+' })")?;
+    assert_eq!(site.run(&renewed, OWNERS)?, "ada");
+    assert_eq!(site.run(&bob, OWNERS)?, "bob");
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_login_does_not_reach_the_tabs_without_a_token() -> Result<(), TestError> {
+    let (mut site, tabs) = site_with_tabs().await?;
+    for tab in &tabs {
+        site.run(tab, "start({})")?;
+    }
+    site.run(&tabs[1], "db.setToken('bob')")?;
+    site.run(&tabs[0], "db.setToken('ada')")?;
+    for (tab, owners) in tabs.iter().zip(["ada", "bob", ""]) {
+        assert_eq!(site.run(tab, OWNERS)?, owners);
+    }
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn an_expired_token_stops_no_other_tab() -> Result<(), TestError> {
+    let (mut site, [ada, stale, _]) = site_with_tabs().await?;
+    site.run(&ada, "start({ token: 'ada', user: 'ada' })")?;
+    site.run(&stale, "start({ token: 'expired', user: 'ada' })")?;
+    assert_eq!(site.run(&ada, OWNERS)?, "ada");
+
+    site.run(&ada, "start({ token: 'ada', name: 'other' })")?;
+    assert!(site.error_of(&stale, "start({ token: 'expired', name: 'other' })")?.starts_with("LoginRefused"));
+    assert_eq!(site.run(&ada, OWNERS)?, "ada");
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_copy_syncs_after_tabs_have_brought_other_tokens_offline() -> Result<(), TestError> {
+    let (mut site, [ada, renewed, stale]) = site_with_tabs().await?;
+    site.run(&ada, "start({ token: 'ada', scoped: true, worker: switched }).then(() => db.subscribe(1))")?;
+    site.run(&ada, "setOnline(false)")?;
+    site.run(&renewed, "start({ token: 'ada+', scoped: true }).then(() => db.put('card', { team: 1, id: 1 }))")?;
+    site.run(&stale, "start({ token: 'expired', scoped: true })")?;
+    assert_eq!(site.run(&ada, "db.count('card')")?, 1);
+
+    site.run(&ada, "setOnline(true)")?;
+    site.run(&ada, "until(async () => (await db.scopes())[0].unsent === 0)")?;
+    site.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_tab_without_a_token_does_not_use_the_login_of_a_copy() -> Result<(), TestError> {
+    let (mut site, [owner, guest, ada]) = site_with_tabs().await?;
+    site.run(&owner, "start({ token: 'ada', scoped: true })")?;
+    site.run(&guest, "start({ scoped: true })")?;
+    site.run(&ada, "start({ token: 'ada', scoped: true })")?;
+    assert!(site.error_of(&guest, OWNERS)?.starts_with("LoginRefused"));
+
+    site.chromium.close(owner)?;
+    assert_eq!(site.run(&ada, OWNERS)?, "ada");
+    assert!(site.error_of(&guest, OWNERS)?.starts_with("LoginRefused"));
+    site.run(&guest, "db.setToken('ada+')")?;
+    assert_eq!(site.run(&guest, OWNERS)?, "ada");
+    site.stop().await
+}
