@@ -170,3 +170,20 @@ async fn the_overview_and_the_metrics_name_stuck_records() -> Result {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn to_a_user_over_http_a_stuck_record_does_not_exist() -> Result {
+    use tower::ServiceExt as _;
+
+    let dir = directory_with(&["odd"]).await?;
+    let rules = netabase::ClientRules::new(|_| Some(())).allow_writes::<Faulty>(|(), _, _| false);
+    let db = start::<Faulty>(dir.path()).client_rules(rules).await?;
+    let router = netabase::http::Api::new(db.json()?).with_client_rules()?.router()?;
+    for method in ["GET", "PATCH"] {
+        let request =
+            axum::http::Request::builder().method(method).uri("/records/note/0").header("authorization", "Bearer eve");
+        let request = request.header("content-type", "application/json").body("{}".to_owned())?;
+        assert_eq!(router.clone().oneshot(request).await?.status(), 404, "{method}");
+    }
+    Ok(db.shutdown().await?)
+}

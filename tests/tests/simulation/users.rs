@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device, Random, Simulation};
-use netabase::{ClientRules, Error, NetabaseSchema, Record as _, Result, Role};
+use netabase::{ClientRules, Error, Netabase, NetabaseSchema, Record as _, Result, Role};
 use netabase_tests::boards::{Boards, Grant, Note, rules};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 struct Team {
@@ -94,23 +93,18 @@ fn without_names_a_known_request_id_is_refused_for_another_token() {
     });
 }
 
-#[test]
-fn a_shared_invite_replaces_only_an_expired_one() {
-    simulate(async |_| {
-        let cluster = Cluster::<Teams>::start(1).await?;
-        let node = cluster.node(0);
-        let invite = |seconds| node.shared_invite(Role::Client, Duration::from_secs(seconds));
-        invite(10).await?;
-        for _ in 1..256 {
-            invite(3_600).await?;
-        }
-        assert!(invite(3_600).await.is_err_and(|error| error.to_string().contains("256 valid")));
+/// Only a node with an address creates invites.
+#[tokio::test]
+async fn a_shared_invite_replaces_only_an_expired_one() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let node = Netabase::<Teams>::start().data_dir(directory.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
+    let invite = |seconds| node.shared_invite(Role::Client, Duration::from_secs(seconds));
+    invite(1).await?;
+    futures::future::try_join_all((1..256).map(|_| invite(3_600))).await?;
 
-        sleep(Duration::from_secs(10)).await;
-        invite(3_600).await?;
-        assert!(invite(3_600).await.is_err());
-        Ok(())
-    });
+    wait_until(async || invite(3_600).await.is_ok()).await;
+    assert!(invite(3_600).await.is_err_and(|error| error.to_string().contains("256 valid")));
+    node.shutdown().await
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::command::UserTag;
 
 /// Each item has a place `P` of its own. The lowest place is the oldest.
+#[derive(Debug, PartialEq)]
 pub(super) struct FairQueue<P, T> {
     items: BTreeMap<P, (T, Option<UserTag>)>,
     of_user: BTreeMap<UserTag, BTreeSet<P>>,
