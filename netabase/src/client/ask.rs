@@ -115,13 +115,18 @@ impl Shared {
         silence_max: Duration,
     ) -> Result<Welcome, RequestFailure> {
         let token = self.token.text();
-        let hello = match self.hello_with(token.clone()) {
-            Request::Hello(hello) if self.has_stored_key && self.network().level_with(peer) >= Some(Level::FOURTH) => {
-                Request::LastingHello(hello)
-            }
+        let is_lasting = || self.has_stored_key && self.network().level_with(peer) >= Some(Level::FOURTH);
+        let hello = || match self.hello_with(token.clone()) {
+            Request::Hello(hello) if is_lasting() => Request::LastingHello(hello),
             hello => hello,
         };
-        let welcome = self.ask_until_silent(peer, &hello, silence_max).await?;
+
+        let was_lasting = is_lasting();
+        let mut welcome = self.ask_until_silent(peer, &hello(), silence_max).await?;
+        // Only its first answer shows the level of a member, and a job may end before its next greeting.
+        if is_lasting() && !was_lasting {
+            welcome = self.ask_until_silent(peer, &hello(), silence_max).await?;
+        }
         self.token.on_accepted(peer, &token);
         Ok(welcome)
     }

@@ -102,7 +102,9 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// shares of a node's limits belong to that name.
     ///
     /// A `String`, an integer or a `Uuid` as `U` is its own name. Without a name, a request id is refused if another client has used it
-    /// with another token. That includes a retry over HTTP after the token was renewed.
+    /// with another token. That includes a retry over HTTP after the token was renewed. All tokens of one client count as one user then.
+    ///
+    /// A node finds a stored result only under the same name. So while only some nodes have this call, a retry at another one is executed again.
     #[must_use]
     pub fn name_users<K: Key>(mut self, name: impl Fn(&U) -> K + Send + Sync + 'static) -> Self {
         self.rules.name = Box::new(move |user| Some(name(user_of(user)?).to_bytes()));
@@ -145,8 +147,7 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     ///
     /// - A write to an agreed record is applied only if everything that the rule has read is unchanged. Otherwise the rule runs
     ///   again. It sees the earlier writes of the same transaction, and its reads count towards the limits of a transaction.
-    /// - A removal of several records is allowed only if the rule would allow them one by one, in some order. If the removal is too
-    ///   large for a transaction, a query of the removed type must also be satisfied by the removed records alone.
+    /// - A removal of several records is allowed only if the rule would allow them one by one, in some order.
     /// - For a record with `consistency = "eventual"`, the rule reads what the member has when it stores the write. A device
     ///   uploads such records only while its member reaches a majority.
     ///

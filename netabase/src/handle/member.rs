@@ -52,8 +52,8 @@ impl<S: Schema> Netabase<S> {
     /// Creates an invite for any number of clients without state: short-lived jobs, containers, web pages.
     ///
     /// These clients need no key file and do not become members, so they leave nothing in the cluster. They can work until the
-    /// invite expires or you [`revoke`](Self::revoke) it. Treat the invite like a password. The cluster keeps the 256 shared
-    /// invites that expire last. The clients of one invite get at most half of `NetworkLimits::connections_max`.
+    /// invite expires or you [`revoke`](Self::revoke) it. Treat the invite like a password. The cluster has at most 256 valid
+    /// shared invites, and refuses one more. The clients of one invite get at most half of `NetworkLimits::connections_max`.
     ///
     /// ```no_run
     /// # use netabase::prelude::*;

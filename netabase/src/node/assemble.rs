@@ -57,6 +57,8 @@ pub(crate) struct NodeParts {
     pub(crate) tuning: Tuning,
     /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
+    /// `false` in tests that script each round of the log.
+    pub(crate) announces_recall_secret: bool,
 }
 
 /// The opened contents of a directory, consistent with each other.

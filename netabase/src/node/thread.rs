@@ -359,7 +359,7 @@ async fn run(
 ) {
     let scrub_interval = node_parts.tuning.scrub_interval;
     let catalog = node_parts.catalog.clone();
-    let identity = node_parts.identity.clone();
+    let recalled = node_parts.announces_recall_secret.then(|| node_parts.identity.clone());
     let is_trial = node_parts.tuning.upgrade_trial;
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
@@ -398,7 +398,9 @@ async fn run(
         temporary_networks,
     };
     tasks::spawn_local(recaller.run());
-    tasks::spawn_local(super::recall::announce_secret(identity, Arc::clone(replica), Arc::clone(submitter)));
+    if let Some(identity) = recalled {
+        tasks::spawn_local(super::recall::announce_secret(identity, Arc::clone(replica), Arc::clone(submitter)));
+    }
     let upgrader = super::upgrader::Upgrader {
         catalog: catalog.clone(),
         record_bytes_max: limits.record_bytes(),

@@ -22,13 +22,13 @@ use crate::storage::{RowsExt, View};
 use crate::sync::lock;
 
 /// A tree whose rule reads the parent can need one pass for each level.
-const PASSES_MAX: usize = 64;
+const PASSES_MAX: usize = 256;
 
 /// Where a removal is checked.
 pub(super) enum Checked<'c> {
     /// Each read of a rule is a condition of the commit.
     InCommand(&'c mut OpenTransaction),
-    /// Only the removed records are locked until the decision.
+    /// A write that depends on a marked record of its own type waits for the end of the removal (`machine/removal.rs`).
     WithMarks(&'c View),
 }
 
@@ -60,7 +60,7 @@ impl<'c> RemovalOrder<'c> {
 
     /// Returns whether the user may remove this record while all others exist.
     pub(super) fn add(&mut self, record: RecordId, key: &Bytes, value: Option<&[u8]>) -> bool {
-        let scene = self.access.write_rule_reads(record).then(|| Scene::new(record, BTreeSet::new(), None));
+        let scene = self.access.write_rule_reads(record).then(|| Scene::new(record, BTreeSet::new()));
         let is_allowed = self.access.ask_write_rule(self.checked.seen(), scene.as_ref(), record, value, None);
         if value.is_some() && scene.is_some_and(|scene| scene.was_read.load(Ordering::Relaxed)) {
             self.dependent.entry(record).or_default().insert(key.clone());
@@ -83,9 +83,7 @@ impl<'c> RemovalOrder<'c> {
     /// Returns a record type for which there is no order.
     pub(super) fn forbidden(mut self) -> Result<Option<RecordId>> {
         for (record, keys) in std::mem::take(&mut self.dependent) {
-            let locked = matches!(self.checked, Checked::WithMarks(_)).then(|| keys.clone());
-            let is_decided = keys.len() == 1 && locked.is_none();
-            if !is_decided && !self.has_order(&Scene::new(record, keys, locked))? {
+            if keys.len() > 1 && !self.has_order(&Scene::new(record, keys))? {
                 return Ok(Some(record));
             }
         }
@@ -93,8 +91,13 @@ impl<'c> RemovalOrder<'c> {
     }
 
     fn has_order(&mut self, scene: &Arc<Scene>) -> Result<bool> {
-        for _ in 0..PASSES_MAX {
-            let open = lock(&scene.removed).clone();
+        for pass in 0..PASSES_MAX {
+            let mut open = Vec::from_iter(lock(&scene.removed).iter().cloned());
+            // A chain usually follows the keys in one direction.
+            if pass % 2 == 1 {
+                open.reverse();
+            }
+
             for key in &open {
                 lock(&scene.removed).remove(key);
                 let value = self.checked.value(scene.record, key)?;
@@ -115,14 +118,28 @@ impl<'c> RemovalOrder<'c> {
 pub(crate) struct Scene {
     record: RecordId,
     removed: Mutex<BTreeSet<Bytes>>,
-    /// If set, queries show only these. Another call could remove the others meanwhile, because it still sees the locked ones.
-    locked: Option<BTreeSet<Bytes>>,
+    removed_max: usize,
+    /// A rule usually makes the same query for each record, and a transaction would count its rows each time.
+    last_query: Mutex<Option<Queried>>,
     was_read: AtomicBool,
 }
 
+#[derive(Debug)]
+struct Queried {
+    plan: Plan,
+    /// Each value with its key.
+    records: Vec<(Vec<u8>, Bytes)>,
+}
+
 impl Scene {
-    fn new(record: RecordId, removed: BTreeSet<Bytes>, locked: Option<BTreeSet<Bytes>>) -> Arc<Scene> {
-        Arc::new(Scene { record, removed: Mutex::new(removed), locked, was_read: AtomicBool::new(false) })
+    fn new(record: RecordId, removed: BTreeSet<Bytes>) -> Arc<Scene> {
+        Arc::new(Scene {
+            record,
+            removed_max: removed.len(),
+            removed: Mutex::new(removed),
+            last_query: Mutex::default(),
+            was_read: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn get(
@@ -138,22 +155,29 @@ impl Scene {
 
     pub(super) fn query(&self, all: &RuleRecords, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>> {
         self.was_read.fetch_or(plan.record == self.record, Ordering::Relaxed);
-        let removed = lock(&self.removed);
-        if plan.record != self.record || (removed.is_empty() && self.locked.is_none()) {
+        if plan.record != self.record || self.removed_max == 0 {
             return all.query(plan, vtable);
         }
 
-        let limit = plan.limit.map(|limit| limit.saturating_add(plan.offset).saturating_add(removed.len()));
-        let mut shown = Vec::new();
-        for value in all.query(&Plan { limit, offset: 0, ..plan.clone() }, vtable)? {
-            let (_, rows) =
-                vtable.stored_rows(&value).map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
-            if !removed.contains(&rows.key[..])
-                && self.locked.as_ref().is_none_or(|locked| locked.contains(&rows.key[..]))
-            {
-                shown.push(value);
-            }
-        }
-        Ok(shown.into_iter().skip(plan.offset).take(plan.limit.unwrap_or(usize::MAX)).collect())
+        let mut last = lock(&self.last_query);
+        let queried = match last.take().filter(|last| last.plan == *plan) {
+            Some(queried) => last.insert(queried),
+            None => last.insert(self.query_with_removed(all, plan, vtable)?),
+        };
+        let removed = lock(&self.removed);
+        let shown =
+            queried.records.iter().filter(|(key, _)| !removed.contains(&key[..])).map(|(_, value)| value.clone());
+        Ok(shown.skip(plan.offset).take(plan.limit.unwrap_or(usize::MAX)).collect())
+    }
+
+    fn query_with_removed(&self, all: &RuleRecords, plan: &Plan, vtable: &RecordVtable) -> Result<Queried> {
+        let limit = plan.limit.map(|limit| limit.saturating_add(plan.offset).saturating_add(self.removed_max));
+        let values = all.query(&Plan { limit, offset: 0, ..plan.clone() }, vtable)?;
+
+        let records = values.into_iter().map(|value| Ok((vtable.stored_rows(&value)?.1.key, value)));
+        let records = records
+            .collect::<Result<_, String>>()
+            .map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
+        Ok(Queried { plan: plan.clone(), records })
     }
 }

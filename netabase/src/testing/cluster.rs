@@ -385,6 +385,7 @@ impl<S: Schema> Cluster<S> {
             network_limits: NetworkLimits::default(),
             tuning: self.tuning,
             client_rules: self.client_rules.clone(),
+            announces_recall_secret: true,
         })
     }
 

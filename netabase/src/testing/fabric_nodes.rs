@@ -34,5 +34,6 @@ pub(crate) fn node_parts(
         network_limits: crate::NetworkLimits::default(),
         tuning: crate::node::Tuning::default(),
         client_rules: None,
+        announces_recall_secret: false,
     }
 }

@@ -56,8 +56,29 @@ fn the_last_admin_stays_after_each_kind_of_removal() {
             {
                 assert!(matches!(removed, Err(Error::NotAuthorized { .. })), "{admins}: {removed:?}");
             }
-            assert_eq!(db.remove_records(Admin::range(0..2)).await?, 2);
-            assert_eq!(db.count(Admin::all()).await?, admins - 2);
+            assert_eq!(db.remove_records(Admin::range(1..)).await?, admins - 1);
+            assert_eq!(db.count(Admin::all()).await?, 1);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_last_admin_stays_if_a_large_removal_meets_a_small_one() {
+    simulate(async |_| {
+        let rules =
+            open_teams().allow_writes_with::<Admin>(|(), _, _, all| Ok(all.query(Admin::all().limit(2))?.len() > 1));
+        let cluster = team_of(0, rules).await?;
+        let db = cluster.client().await?;
+        cluster.delay_messages(Duration::from_millis(1)..Duration::from_millis(40));
+        for pause_ms in (0..120).step_by(8) {
+            cluster.node(0).put_records((0..260).map(|id| Admin { id, team: 0 })).await?;
+            let small = async {
+                tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+                db.remove_record::<Admin>(0).await
+            };
+            let outcomes = futures::future::join(db.remove_records(Admin::range(1..)), small).await;
+            assert_ne!(outcomes.0.is_ok(), outcomes.1.is_ok(), "after {pause_ms} ms: {outcomes:?}");
         }
         Ok(())
     });
@@ -104,6 +125,30 @@ async fn a_shared_invite_replaces_only_an_expired_one() -> Result<()> {
 
     wait_until(async || invite(3_600).await.is_ok()).await;
     assert!(invite(3_600).await.is_err_and(|error| error.to_string().contains("256 valid")));
+    node.shutdown().await
+}
+
+/// Only over sockets does a client lack the level of its member at first.
+#[tokio::test]
+async fn the_invite_of_a_short_job_with_a_key_file_outlasts_many_others() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let node =
+        Netabase::<Teams>::start().data_dir(directory.path().join("node")).listen("/ip4/127.0.0.1/tcp/0").await?;
+    let until_round =
+        async |round| wait_until(async || node.state_hash().await.is_ok_and(|state| state.round >= round)).await;
+    let before = node.put_record(Team { id: 0 }).await?.round().unwrap_or_default();
+    let invite = node.invite(Role::Client).await?;
+    let run_job = async || {
+        Netabase::<Teams>::connect(invite.clone()).identity_file(directory.path().join("key")).await?.shutdown().await
+    };
+
+    // The rounds have the invite and the address of the node, and then the admission of the job and its report.
+    until_round(before + 2).await;
+    run_job().await?;
+    until_round(before + 4).await;
+
+    futures::future::try_join_all((0..1_030).map(|_| node.invite(Role::Client))).await?;
+    run_job().await?;
     node.shutdown().await
 }
 

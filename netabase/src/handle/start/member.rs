@@ -259,6 +259,7 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
         network_limits: options.network_limits,
         tuning: options.tuning,
         client_rules: options.cluster.client_rules,
+        announces_recall_secret: true,
     };
     let node = Node::start(node_parts).await.map_err(in_directory)?;
     if options.cluster.rebuild.is_some() {

@@ -337,17 +337,3 @@ fn under_a_read_rule_an_undo_revives_only_the_record_with_its_plain_fields() {
         Ok(())
     });
 }
-
-#[test]
-fn an_update_of_a_text_and_a_plain_field_undoes_an_earlier_removal() {
-    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
-        node.remove_record::<Card>((TEAM, 1)).await?;
-        sleep(Duration::from_secs(1)).await;
-        let change = |card: &mut Card| {
-            card.rank = 1;
-            card.text.push_str("minutes");
-        };
-        device.update_record((TEAM, 1), change).await.map(drop)
-    };
-    while_apart(calls, 1, &["agenda", "minutes"], 5);
-}

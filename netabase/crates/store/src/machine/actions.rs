@@ -161,6 +161,9 @@ impl MutableState<'_, '_> {
         {
             return Ok(Err(Refusal::Conflict));
         }
+        if self.versions.level() >= Level::FOURTH && removal::has_read_marked(self.draft, transaction)? {
+            return Ok(Err(Refusal::Locked));
+        }
         self.draft.begin();
         let mut budget = CascadeBudget::per_command();
         let mut outcome = Ok(Applied::new(log_position.round, false));

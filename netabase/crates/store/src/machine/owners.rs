@@ -84,7 +84,7 @@ fn page_loads_replace_no_client_and_no_invite_in_use() {
     let member = |number: usize| MemberId::new(number.to_be_bytes().to_vec());
     let hash = |number: usize| *blake3::hash(&number.to_be_bytes()).as_bytes();
     let invite = |number| MembershipChange::Invite { hash: hash(number), role: MemberRole::Client, expires_at_ms: 1 };
-    let [unused, earlier, backend, device, first_page] = [0, 1, 2, 3, 4];
+    let [unused, earlier, backend, device, first_page, second_invite] = [0, 1, 2, 3, 4, 9_999];
 
     let mut roster = Roster::founded([], SortedMap::new());
     let mut rounds = 1..;
@@ -98,6 +98,10 @@ fn page_loads_replace_no_client_and_no_invite_in_use() {
         if number == earlier {
             roster.keep_all_clients();
         }
+        if number == first_page {
+            apply(&mut roster, invite(second_invite));
+            apply(&mut roster, MembershipChange::Admit { hash: hash(second_invite), member: member(earlier) });
+        }
         if number % 100 == device {
             let connected = if number == device { device } else { backend };
             let connected = KeptClient { member: member(connected), user: None, is_lasting: number == device };
@@ -107,7 +111,8 @@ fn page_loads_replace_no_client_and_no_invite_in_use() {
     }
 
     let is_kept = |number| (roster.member(&member(number)).is_some(), roster.expires_at_ms(&hash(number)).is_some());
-    assert_eq!([earlier, backend, device].map(is_kept), [(true, true); 3]);
+    assert_eq!([backend, device].map(is_kept), [(true, true); 2]);
+    assert_eq!([earlier, second_invite].map(is_kept), [(true, false), (false, true)]);
     assert_eq!([unused, first_page].map(is_kept), [(false, true), (false, false)]);
 }
 
@@ -116,7 +121,7 @@ fn page_loads_replace_no_client_and_no_invite_in_use() {
 fn the_formats_with_owners_stay_valid() {
     let user = Some(OwnerId([1; 16]).tag());
     let session = SessionId { round: 1, position: 2 }.into_secret([3; 16], user);
-    assert_eq!(session, SessionId { round: 0, position: 0x0101_0101 });
+    assert_eq!(session, SessionId { round: 16_262_891_344_335_536_897, position: 0x0101_0101 });
 
     let logins = [[1; 16], [2; 16], [3; 16]].concat();
     let transaction = Transaction { name: Some(request(0, login(1, 2, 3))), ..Transaction::default() };
@@ -125,7 +130,10 @@ fn the_formats_with_owners_stay_valid() {
 
     let mut store = store_with(transaction.name);
     let (key, row) = store.view().scan_prefix(&[layout::SPACE_REQUEST]).unwrap().next().unwrap().unwrap();
-    assert_eq!(layout::split_request_key(&key).map(u128::from_be_bytes), Some(0));
+    assert_eq!(
+        layout::split_request_key(&key).map(u128::from_be_bytes),
+        Some(0x6266_d4ad_da30_d5f5_4c0e_18e3_efb8_0e84)
+    );
     assert_eq!(row, [&[0, 0, 0, 1, 0, 6][..], b"result", &[1], &logins].concat());
 
     let row = [&[0; 8][..], &[1, 1, 7, 1, 5], &[1, 1, 8], &[9; 32]].concat();

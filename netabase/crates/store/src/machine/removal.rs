@@ -15,12 +15,14 @@
 
 mod steps;
 
+use std::collections::BTreeSet;
+
 pub(super) use self::steps::{execute, next_step};
 use super::versions::Versions;
 use super::write_rules::WriteRules;
 use crate::Error;
-use crate::command::{RecordKey, Write};
-use crate::storage::{Doomed, Mark, PendingRemoval, RemovalPhase, Rows, WriteSet};
+use crate::command::{RangeRead, Read, RecordKey, Transaction, Write};
+use crate::storage::{Doomed, Mark, PendingRemoval, RemovalPhase, Rows, WriteSet, as_slice, layout};
 
 /// Returns whether a write with these changes must wait for the pending removal.
 pub(super) fn is_locked(rules: &WriteRules, rows: &dyn Rows, write: &Write, changes: &WriteSet) -> Result<bool, Error> {
@@ -38,6 +40,48 @@ pub(super) fn is_locked(rules: &WriteRules, rows: &dyn Rows, write: &Write, chan
     }
     for (record, key) in rules.targets(write.record(), write.value().unwrap_or_default()) {
         if Mark::Remove.is_on(rows, record, &key)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns whether a transaction writes to a type of which it has read a marked record. From protocol level 4 on, it must then wait.
+///
+/// Say the rule "the last admin stays" has allowed the removal of Ada, since Bob remains. It must not allow that of Bob because Ada is
+/// still there. The reads must be unchanged, which bounds their rows.
+pub(super) fn has_read_marked(rows: &dyn Rows, transaction: &Transaction) -> Result<bool, Error> {
+    let phase = PendingRemoval::load(rows)?.map(|pending| pending.phase);
+    if !matches!(phase, Some(RemovalPhase::Marking | RemovalPhase::Clearing)) {
+        return Ok(false);
+    }
+
+    let other_writes = transaction.writes.iter().filter(|write| !matches!(write, Write::RemoveMarked { .. }));
+    let written: BTreeSet<_> = other_writes.map(Write::record).collect();
+    for read in &transaction.reads {
+        let is_marked = match read {
+            Read::Record { record, key, .. } => written.contains(record) && Mark::Remove.is_on(rows, *record, key)?,
+            Read::Range(range) => written.contains(&range.record) && has_mark_in(rows, range)?,
+            Read::WholeType { record, .. } => written.contains(record),
+            Read::Hidden { .. } | Read::NextNumber { .. } => false,
+        };
+        if is_marked {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn has_mark_in(rows: &dyn Rows, range: &RangeRead) -> Result<bool, Error> {
+    for row in rows.scan(as_slice(&range.lower), as_slice(&range.upper), false)? {
+        let (row_key, row_value) = row?;
+        let key = match range.index {
+            None => layout::split_record_key(&row_key),
+            Some(_) => layout::split_index_row(&row_key, &row_value).map(|(_, key)| key),
+        };
+        if let Some(key) = key
+            && Mark::Remove.is_on(rows, range.record, &key)?
+        {
             return Ok(true);
         }
     }

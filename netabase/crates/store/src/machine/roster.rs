@@ -339,6 +339,7 @@ impl Roster {
         if let Some(invited) = self.invites.get_mut(hash) {
             invited.usage = InviteUsage::UsedBy(member.clone());
         }
+        self.keep_new_invite(hash, member, log_position);
         Ok(())
     }
 

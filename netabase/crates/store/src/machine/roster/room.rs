@@ -71,6 +71,16 @@ impl Roster {
         self.drop_surplus_clients();
     }
 
+    /// A lasting client presents this invite from now on, instead of its earlier one.
+    pub(super) fn keep_new_invite(&mut self, hash: &InviteHash, member: &MemberId, position: LogPosition) {
+        if self.is_lasting(member)
+            && let Some((invite, known)) = self.invites.get_mut(hash).zip(self.members.get_mut(member))
+        {
+            invite.given = position;
+            known.admitted = position;
+        }
+    }
+
     /// Nobody has reported the clients from before protocol level 4, so any of them may be an offline device.
     pub(in crate::machine) fn keep_all_clients(&mut self) {
         let clients = self.members.iter().filter(|(_, known)| !known.role.is_node());

@@ -128,8 +128,7 @@ pub(super) fn write_merged(
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
     let mut effect = Effect::of_plain(changes, &plain);
 
-    let writes_what_it_read = was_read_here || (is_update && !keeps_plain);
-    if (writes_what_it_read && contribution.is_some()) || beginning.as_ref().is_some_and(Beginning::has_base) {
+    if (was_read_here && contribution.is_some()) || beginning.as_ref().is_some_and(Beginning::has_base) {
         note_save(&mut parts.draft, record, &key, time);
     }
 
