@@ -108,10 +108,11 @@ pub(in crate::eventual::local_copy) fn restore_erased(
 
     // A record that was read after the erasure is closer to what has remained, however others have changed it since.
     let candidates = last.iter().enumerate().filter(|(_, it)| is_same(it)).filter_map(|(at, (_, it))| {
-        let to_erased = distance(&it.value);
-        (missing_in(&it.value) <= missing_now
-            && to_erased < distance(&remains(&it.kept, &stored.contributions, fields)))
-        .then_some((to_erased, at))
+        let remains = remains(&it.kept, &stored.contributions, fields);
+        let (to_erased, missing) = (distance(&it.value), missing_in(&it.value));
+        // The erased contributions may have grown much since the read. It is theirs all the same if nothing else has most of it.
+        let has_most_alone = stored.is_removed && 2 * missing < missing_now.min(missing_in(&remains));
+        (has_most_alone || (missing <= missing_now && to_erased < distance(&remains))).then_some((to_erased, at))
     });
     if let Some((number, erased)) = candidates.min().and_then(|(_, at)| last.remove(at)) {
         parts.draft.set_row(layout::erased_key(number), None);
@@ -125,6 +126,7 @@ pub(in crate::eventual::local_copy) fn restore_erased(
 struct LastRecord {
     contributions: Contributions,
     generation: Generation,
+    is_removed: bool,
 }
 
 impl LastRecord {
@@ -136,7 +138,11 @@ impl LastRecord {
         let removal = contributions.fate().standing_removals().next_back().filter(|_| is_removed);
         let undo = removal.map(|(time, removal)| contributions.undo(time, removal, time));
         contributions.add_fate(&undo.unwrap_or_default());
-        Ok(LastRecord { contributions, generation: current.map(|write| write.next_generation()).unwrap_or_default() })
+        Ok(LastRecord {
+            contributions,
+            is_removed,
+            generation: current.map(|write| write.next_generation()).unwrap_or_default(),
+        })
     }
 
     /// Returns the merged fields.
