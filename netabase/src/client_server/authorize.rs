@@ -12,7 +12,7 @@ use crate::cluster::CommandKey;
 use crate::cluster::client_message::ServerError;
 use crate::command::{
     Action, Command, EncodedCommand, NODE_NUMBER_MIN, NumbersCommand, NumbersStep, OwnerId, Read, Refusal,
-    RequestOwner, Transaction, Write, entry_bytes_max, single_command_body_bytes,
+    RequestOwner, Transaction, Write, entry_bytes_max, owned_entry_bytes_max, single_command_body_bytes,
 };
 use crate::level::Level;
 use crate::rights::{Access, Completion, GuardedTransaction};
@@ -32,8 +32,9 @@ impl Authorizer<'_> {
             EncodedCommand::open(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
         let name = self.name(&command).ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
         let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
-        let is_too_large = |command: &EncodedCommand| single_command_body_bytes(command.as_bytes().len()) > bytes_max;
-        if is_too_large(&encoded) {
+        let is_too_large =
+            |command: &EncodedCommand, bytes_max| single_command_body_bytes(command.as_bytes().len()) > bytes_max;
+        if is_too_large(&encoded, bytes_max) {
             return Err(ServerError::malformed("a command is too large for a log entry"));
         }
 
@@ -49,10 +50,15 @@ impl Authorizer<'_> {
 
         let record = command.writes().first().map_or(RecordId(0), Write::record);
         let authorized = self.authorize(command)?.map(|command| command.encode());
-        if authorized.as_ref().is_ok_and(is_too_large) {
+        let with_owner = if self.has_owners() { owned_entry_bytes_max(self.parts.record_bytes_max) } else { bytes_max };
+        if authorized.as_ref().is_ok_and(|command| is_too_large(command, with_owner)) {
             return Ok((name, Err(Refusal::TooLarge { record, bytes_max: bytes_max as u64 })));
         }
         Ok((name, authorized))
+    }
+
+    fn has_owners(&self) -> bool {
+        self.parts.replica.versions().level() >= Level::FOURTH
     }
 
     /// Returns `None` for a command that no handle sends.
@@ -68,15 +74,14 @@ impl Authorizer<'_> {
     /// Binds a new session or a request id to this client, whatever it has claimed. Returns whether the command has one.
     fn name_owner(&self, command: &mut Command) -> bool {
         let access = &self.client.access;
-        let has_owners = || self.parts.replica.versions().level() >= Level::FOURTH;
         match command {
-            Command::Open { nonce } if has_owners() => {
+            Command::Open { nonce } if self.has_owners() => {
                 *command = Command::OpenSecret { nonce: *nonce, user: access.user().map(OwnerId::tag) };
                 true
             }
             Command::Execute { action: Action::Transact(transaction), .. } => {
                 let Some(name) = &mut Arc::make_mut(transaction).name else { return false };
-                name.owner = if has_owners() { RequestOwner::of(access.login()) } else { RequestOwner::Unknown };
+                name.owner = if self.has_owners() { RequestOwner::of(access.login()) } else { RequestOwner::Unknown };
                 true
             }
             _ => false,

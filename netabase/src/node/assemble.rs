@@ -22,7 +22,7 @@ use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
 };
 use crate::collections::SortedMap;
-use crate::command::{EntryIds, MemberId, VoteLogId, entry_bytes_max};
+use crate::command::{EntryIds, MemberId, VoteLogId, owned_entry_bytes_max};
 use crate::consensus::{
     Addresses, ConsensusTask, ConsensusTaskParts, EpochConfig, EpochContext, IdentityStore, Installation, Log,
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
@@ -265,7 +265,7 @@ impl NodeParts {
             genesis: metadata.genesis.clone(),
             start: metadata.starts.last().copied().unwrap_or_default(),
             record_bytes_max,
-            entry_bytes_max: entry_bytes_max(record_bytes_max),
+            entry_bytes_max: owned_entry_bytes_max(record_bytes_max),
             vote_timeout: self.tuning.cluster.vote_timeout,
             write_buffer_bytes: self.tuning.cluster.write_buffer_bytes,
         };

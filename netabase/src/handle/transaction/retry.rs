@@ -17,7 +17,9 @@ use super::renewable::RenewableReads;
 use super::run::{Run, VIEW_LIFETIME, check_size};
 use crate::client::nesting::with_nesting;
 use crate::client::{PredictedRefusals, RunResult};
-use crate::command::{Action, Applied, IdempotentRequest, Login, Read, RecordKey, RequestId, Transaction};
+use crate::command::{
+    Action, Applied, IdempotentRequest, Login, Read, RecordKey, RequestId, RequestOwner, Transaction,
+};
 use crate::error::{Error, Result};
 use crate::handle::{Origin, Receipt};
 use crate::sync::lock;
@@ -119,16 +121,16 @@ async fn retry(origin: &Origin, options: TransactOptions<'_>, closure: Closure<'
             }
 
             if let Some(id) = request {
-                transaction.name = Some(IdempotentRequest {
-                    id,
-                    owner: origin.request_owner(login).await?,
-                    value: run.stored_result(),
-                });
+                transaction.name =
+                    Some(IdempotentRequest { id, owner: RequestOwner::Unknown, value: run.stored_result() });
             }
             transaction.set_hold_rounds(hold_rounds);
             hold_rounds = hold_rounds.saturating_mul(2);
             is_caused_by_upgrade = transaction.reads.iter().any(|read| matches!(read, Read::WholeType { .. }));
             check_size(origin, transaction.bytes())?;
+            if let Some(name) = &mut transaction.name {
+                name.owner = origin.request_owner(login).await?;
+            }
             if contended.is_none() {
                 contended = transaction.only_read();
                 if let Some(key) = &contended {

@@ -29,6 +29,11 @@ pub const fn entry_bytes_max(record_bytes_max: usize) -> usize {
     if alone > BATCH_BYTES { alone } else { BATCH_BYTES }
 }
 
+/// Like [`entry_bytes_max`], after a member has added the owner of a request id. It does that from protocol level 4 on.
+pub const fn owned_entry_bytes_max(record_bytes_max: usize) -> usize {
+    entry_bytes_max(record_bytes_max) + size_of::<super::Login>()
+}
+
 /// Returns the size of a body with a single command of this size.
 pub const fn single_command_body_bytes(command_bytes: usize) -> usize {
     1 + 4 + command_bytes

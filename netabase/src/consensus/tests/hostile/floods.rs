@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 
 use super::cluster::AttackedCluster;
-use crate::command::{COMMANDS_MAX, Command, SessionId, Write, entry_bytes_max};
+use crate::command::{COMMANDS_MAX, Command, SessionId, Write, owned_entry_bytes_max};
 use crate::consensus::message::{AcceptedRow, ForwardAnswer, ForwardRequest, SyncAnswer, SyncRequest};
 use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest, decode_body};
 use crate::network::Channel;
@@ -50,7 +50,7 @@ fn invalid_forwarded_commands_are_refused() {
     isolated_simulation(async || {
         let mut cluster = AttackedCluster::start().await;
         let session = SessionId { round: u64::MAX, position: u32::MAX };
-        let fits = entry_bytes_max(1 << 20);
+        let fits = owned_entry_bytes_max(1 << 20);
         let open = Command::Open { nonce: [1; 16] }.encode().as_bytes().clone();
         for (what, refused, commands) in [
             ("nothing", false, Vec::new()),
