@@ -94,7 +94,8 @@ pub use self::json::CheckedRecord;
 pub(crate) use self::json::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};
 #[cfg(feature = "json")]
 pub use self::json::{
-    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
+    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonTotals, JsonType, JsonWrite,
+    typescript,
 };
 pub use self::live::Live;
 pub(crate) use self::origin::Origin;

@@ -237,9 +237,9 @@ pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
 pub use schema::merge::Text;
 pub use schema::{
-    Agreed, AnyOf, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection, Key, KeyError,
-    Leading, LogEntry, Lowercase, Matching, Query, Record, RecordOf, Schema, Set, StartsWith, Then, Words, any_of,
-    leading, matching, starts_with,
+    Agreed, AnyOf, Between, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection, Key,
+    KeyError, Leading, LogEntry, Lowercase, Matching, Query, Record, RecordOf, Schema, Set, SortDirection, StartsWith,
+    Summable, Then, Totals, Words, any_of, between, leading, matching, starts_with,
 };
 
 #[cfg(feature = "handle")]
@@ -270,7 +270,8 @@ pub use crate::{
 
 #[cfg(all(feature = "handle", feature = "json"))]
 pub use crate::handle::{
-    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonType, JsonWrite, typescript,
+    JsonChange, JsonChanges, JsonEntry, JsonIndex, JsonLive, JsonQuery, JsonRecords, JsonTotals, JsonType, JsonWrite,
+    typescript,
 };
 #[cfg(feature = "discovery")]
 pub use crate::network::Discovery;

@@ -17,12 +17,15 @@ mod batch;
 #[cfg(target_family = "wasm")]
 mod browser;
 mod expire;
+#[cfg(test)]
+mod spellings;
 mod transaction;
 mod upgrade;
 
 use std::fmt;
 use std::iter;
 use std::marker::PhantomData;
+use std::ops::RangeFull;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -36,7 +39,8 @@ use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, verify};
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
 use crate::schema::{
-    Catalog, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, assert_no_merged_fields,
+    Catalog, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals, TotalsPlan,
+    assert_no_merged_fields,
 };
 use crate::storage::{self, Engine, MemoryEngine, Pages, RedbEngine, RowsExt, StoreError, StoreKind, View, Views};
 use crate::sync::lock;
@@ -198,15 +202,15 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// As for [`Store::get_record`]. An error ends the iterator.
     pub fn stream<R: RecordOf<S>>(&self, query: Query<R>) -> impl Iterator<Item = Result<R>> + use<S, R> {
-        let (store, mut pages) = (self.clone(), Pages::of(query.plan::<S>()));
+        let (store, mut pages) = (self.clone(), Pages::of(Pages::for_reading(query.plan::<S>())));
         let read_page = move || (!pages.is_finished()).then(|| pages.read(&store.view(), &R::__VTABLE));
         iter::from_fn(read_page).flatten().map(|row| R::__decode(&row?.value))
     }
 
     /// Returns the number of records that a query selects.
     ///
-    /// The count of all records takes constant time. Any other reads the records only if some have expired, the query has a
-    /// condition, or a record can occur twice in the selection.
+    /// The count of all records takes constant time. Any other reads the records only if some have expired, or if the rows of
+    /// the indexes do not decide its conditions.
     ///
     /// # Errors
     /// [`Error::Storage`] if the disk cannot be read.
@@ -220,6 +224,36 @@ impl<S: Schema> Store<S> {
     /// [`Error::InvalidCall`] if the index does not begin with a `K`, or if there are more than 10,000 groups.
     pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Result<Vec<(K, u64)>> {
         typed::count_by::<S, K, R>(&self.view(), &query)
+    }
+
+    /// Returns the count, sum, minimum and maximum of an index or a filter, over the records that a query selects. `V` is the type
+    /// that it contains.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the values are no `V`, or a record has several. Otherwise as for [`query`](Self::query).
+    pub fn totals<V: Key, R: RecordOf<S>>(
+        &self,
+        query: Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Result<Totals<V>> {
+        typed::totals::<R, _>(&self.view(), &TotalsPlan::of_all::<S, R>(&query, of)?)
+    }
+
+    /// Returns the [`totals`](Self::totals) for each value of the index or filter `by`, in the order of these values.
+    ///
+    /// `K` is the type that `by` contains, or that of its first fields. If a record may lack a value, make it an `Option`. A record
+    /// with several values counts once for each. `reverse`, `offset` and `limit` apply to the groups.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the groups are no `K` or more than 10,000, or if the query has a start or another order. Otherwise as
+    /// for [`totals`](Self::totals).
+    pub fn totals_by<K: Key, V: Key, R: RecordOf<S>>(
+        &self,
+        query: Query<R>,
+        by: impl FnOnce(RangeFull) -> Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Result<Vec<(K, Totals<V>)>> {
+        typed::totals::<R, _>(&self.view(), &TotalsPlan::of_groups::<S, R>(&query, by, of)?)
     }
 
     /// Returns the first page of a query, or with the token of a page the next one.

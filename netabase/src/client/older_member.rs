@@ -41,10 +41,14 @@ impl Shared {
         member: CurrentMember,
         request: &Request,
     ) -> Result<Option<Plan>, RequestFailure> {
-        let Some(plan) = request.plan().filter(|plan| plan.version.is_some() || !plan.conditions.is_empty()) else {
+        let Some(plan) = request
+            .plan()
+            .filter(|plan| plan.version.is_some() || !plan.conditions.is_empty() || plan.reading.is_some())
+        else {
             return Ok(None);
         };
-        let reads_versions = self.network().level_with(member.peer).ok_or(RequestFailure::NotSent)? >= Level::THIRD;
+        let level = self.network().level_with(member.peer).ok_or(RequestFailure::NotSent)?;
+        let reads_versions = level >= Level::THIRD;
 
         let mut translated = None;
         if let Some((ours, stored)) = self.newer_than_stored(plan) {
@@ -61,6 +65,9 @@ impl Shared {
             }
         }
 
+        if level < Level::FOURTH && plan.reading.is_some() {
+            translated.get_or_insert_with(|| plan.clone()).reading = None;
+        }
         if reads_versions {
             return Ok(translated);
         }
@@ -137,10 +144,10 @@ impl Shared {
             }
         }
 
-        let index = plan.index.map(|id| earlier_id(id, ours, version));
         let conditions = earlier_conditions(&plan.conditions, ours, version);
-        let order = plan.order.map(|id| earlier_id(id, ours, version));
-        Ok(Plan { index, order, conditions, version: Some(version), ..plan.clone() })
+        let mut earlier = Plan { conditions, version: Some(version), ..plan.clone() };
+        earlier.fields_mut().for_each(|id| *id = earlier_id(*id, ours, version));
+        Ok(earlier)
     }
 
     fn key_check(&self, record: RecordId, ours: &'static RecordVtable, version: u8) -> Arc<KeyCheck> {
@@ -176,6 +183,7 @@ fn earlier_conditions(conditions: &[Condition], ours: &RecordVtable, version: u8
         Condition::In(index, ranges) => Condition::In(index.map(|id| earlier_id(id, ours, version)), ranges.clone()),
         Condition::Refers(id, target) => Condition::Refers(earlier_id(*id, ours, version), target.clone()),
         Condition::Phrase(id, phrase) => Condition::Phrase(earlier_id(*id, ours, version), phrase.clone()),
+        Condition::ReferredBy(..) | Condition::Refused(_) => condition.clone(),
         Condition::Not(conditions) => Condition::Not(earlier_conditions(conditions, ours, version)),
         Condition::Layout(id, _) => match ours.counterpart(*id, version) {
             Some(counterpart) => Condition::Layout(counterpart.id(), (counterpart.index.form)().layout()),

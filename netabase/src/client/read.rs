@@ -25,8 +25,8 @@ use crate::level::Level;
 use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::read::{LoadPlan, LoadedValues};
-use crate::schema::{After, KeyForm, Plan, RecordId, codec};
-use crate::storage::{Explained, Group, PageKeys, groups_of_values};
+use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordId, codec};
+use crate::storage::{Explained, Group, PageKeys, Pages, groups_of_values, records_to_total, totals_of_values};
 use crate::tasks::time;
 
 /// How long a member may take to count or hash all rows.
@@ -217,6 +217,15 @@ impl MemberReader {
         groups_of_values(&values, &plan, vtable, &form)
     }
 
+    pub(crate) async fn totals(&self, plan: Plan) -> Result<EncodedGroups> {
+        let error = match self.read_plan(&plan, Read::Totals { plan: plan.clone() }).await {
+            Err(error) => error,
+            totals => return totals,
+        };
+        let Some(vtable) = self.shared.scannable(&plan, &error) else { return Err(error) };
+        totals_of_values(&self.scan_after(error, &records_to_total(&plan)).await?, &plan, vtable)
+    }
+
     /// Returns 0 if the member is below protocol level 3.
     pub(crate) async fn last_number(&self, record: RecordId) -> Result<u64> {
         if !self.shared.member_supports(Level::THIRD) {
@@ -360,7 +369,8 @@ impl ReadSnapshot {
         Ok(all)
     }
 
-    async fn query(&mut self, mut plan: Plan) -> Result<Vec<Bytes>, RequestFailure> {
+    async fn query(&mut self, plan: Plan) -> Result<Vec<Bytes>, RequestFailure> {
+        let mut plan = Pages::for_reading(plan);
         let mut all = Vec::new();
         loop {
             let Page { applied, values, next } = self.ask(Read::Page { plan: plan.clone() }).await?;

@@ -180,6 +180,11 @@ impl Shared {
 
     /// Fails if the protocol level of the member is too low for the plan.
     pub(super) fn check_plan(&self, plan: &Plan) -> Result<()> {
+        plan.check_parts()?;
+        if plan.needs_fourth_level() && !self.member_supports(Level::FOURTH) {
+            let reason = "the member lacks totals, `then_by` and `referred_by`: update the nodes first".to_owned();
+            return Err(Error::InvalidCall { call: "query", reason });
+        }
         if plan.needs_third_level() && !self.member_supports(Level::THIRD) {
             let reason =
                 "the member lacks `any_of`, `matching`, `order_by` and `offset`: update the nodes first".to_owned();

@@ -83,6 +83,9 @@ impl Reads {
                 send(reply, self.measure(self.page_with_targets(client, seen, plan, &links)).await)
             }
             Read::Explain { plan } => send(reply, self.read_plan(client, seen, plan, Reader::explain).await),
+            Read::Totals { plan } => {
+                send(reply, self.measure(self.read_plan(client, seen, plan, Reader::totals)).await)
+            }
             Read::Version { record } => send(reply, self.newest_version(record)),
             Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
             Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),

@@ -164,11 +164,13 @@ impl Router {
             }
             return reply.refuse(NOT_A_CLIENT);
         };
-        let Some((request, id)) = decode_request(&payload) else {
+        let Some((mut request, id)) = decode_request(&payload) else {
             self.parts.network.report_bad_message(&from, RefusalReason::Malformed);
             reply.refuse("not a valid request");
             return;
         };
+        request.find_referrers(&self.parts.catalog);
+
         // Before the limit below, since this is how a client gets under it again.
         if let Request::Release { leases } = &request {
             leases.iter().for_each(|id| self.release(peer, *id));

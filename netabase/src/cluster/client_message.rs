@@ -104,6 +104,7 @@ impl Request {
                     read: Read::Count { .. }
                         | Read::Groups { .. }
                         | Read::Explain { .. }
+                        | Read::Totals { .. }
                         | Read::Hash
                         | Read::Load { .. }
                         | Read::Page { .. }
@@ -207,6 +208,8 @@ pub(crate) enum Read {
     Load { plan: Plan, links: Vec<(IndexId, RecordId)> },
     /// Which rows a plan reads: `(Round, Explained)`. From protocol level 3 on.
     Explain { plan: Plan },
+    /// The totals that a plan names: `(Round, EncodedGroups)`. From protocol level 4 on.
+    Totals { plan: Plan },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

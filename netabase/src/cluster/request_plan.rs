@@ -11,7 +11,7 @@ macro_rules! with_plan {
         Request::Read { read: Read::Page { plan: $plan } | Read::Count { plan: $plan }, .. }
             | Request::Read { read: Read::Keys { plan: $plan } | Read::Removable { plan: $plan }, .. }
             | Request::Read { read: Read::Groups { plan: $plan, .. } | Read::Load { plan: $plan, .. }, .. }
-            | Request::Read { read: Read::Explain { plan: $plan }, .. }
+            | Request::Read { read: Read::Explain { plan: $plan } | Read::Totals { plan: $plan }, .. }
             | Request::Watch { plan: $plan, .. }
             | Request::Follow { watch: WatchRequest { plan: $plan, .. }, .. }
             | Request::Transact { step: Step::Page { plan: $plan }, .. }
@@ -24,6 +24,14 @@ macro_rules! with_plan {
 impl Request {
     pub(crate) fn plan(&self) -> Option<&Plan> {
         if let with_plan!(plan) = self { Some(plan) } else { None }
+    }
+
+    /// Completes a plan that has come over the network.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn find_referrers(&mut self, catalog: &crate::schema::Catalog) {
+        if let with_plan!(plan) = self {
+            crate::schema::Condition::find_referrers(&mut plan.conditions, &|record| catalog.record(record));
+        }
     }
 
     /// Keeps the plan if `other` is `None`.

@@ -120,9 +120,14 @@ fn request(bytes: &[u8]) {
                 let _ = view.select(&plan, vtable).and_then(|records| records.explain(&plan));
             }
         }
+        Request::Read { read: Read::Totals { plan }, .. } => {
+            if let Some(vtable) = vtable(&plan) {
+                let _ = crate::storage::totals(&view, &plan, vtable, None);
+            }
+        }
         Request::Read { read: Read::Groups { plan, form }, .. } => {
             if let Some(vtable) = vtable(&plan) {
-                let _ = crate::storage::groups(&view, (&plan, vtable), &form, |group| view.count(group, vtable));
+                let _ = crate::storage::groups(&view, (&plan, vtable), &form, None);
             }
         }
         Request::Read { read: Read::Get { record, keys } | Read::GetAsWritten { record, keys }, .. } => {

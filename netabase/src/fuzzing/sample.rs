@@ -246,6 +246,9 @@ fn read(view: &View) {
                 conditions: Vec::new(),
                 order: None,
                 offset: 0,
+                then_by: Vec::new(),
+                totals: None,
+                reading: None,
             };
             if let Ok(rows) = view.select(&plan, vtable) {
                 rows.flatten().for_each(|row| drop((vtable.rows)(&row.value)));

@@ -200,6 +200,9 @@ fn plan(index: Option<&str>) -> Plan {
         conditions: Vec::new(),
         order: None,
         offset: 0,
+        then_by: Vec::new(),
+        totals: None,
+        reading: None,
     }
 }
 

@@ -9,6 +9,7 @@ mod options;
 mod query;
 #[cfg(feature = "client")]
 mod scopes;
+mod totals;
 mod write;
 
 use std::borrow::Cow;
@@ -23,6 +24,7 @@ pub(crate) use self::caller::{Caller, CallerChanges, Condition, Operation, Opera
 pub use self::changes::{JsonChange, JsonChanges};
 pub use self::live::JsonLive;
 pub use self::query::JsonQuery;
+pub use self::totals::JsonTotals;
 #[cfg(feature = "tools")]
 pub use self::write::CheckedRecord;
 use super::backend::{Backend, RecordSource};

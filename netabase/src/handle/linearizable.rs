@@ -1,11 +1,12 @@
 //! Linearizable reads: local reads after this node has applied every write that any node acknowledged before the call.
 
+use std::ops::RangeFull;
 use std::time::Duration;
 
 use super::{Answer, Netabase, Page, PageToken, Records};
 use crate::Loaded;
 use crate::error::Error;
-use crate::schema::{Agreed, IntoKey, Key, Query, RecordOf, Schema};
+use crate::schema::{Agreed, IntoKey, Key, Query, RecordOf, Schema, Totals, TotalsPlan};
 use crate::tasks::time;
 
 /// The pause before a majority is asked again.
@@ -151,6 +152,33 @@ impl<S: Schema> Linearizable<S> {
     /// As for [`get_record`](Self::get_record) and [`Netabase::count_by`].
     pub fn count_by<K: Key, R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Vec<(K, u64)>> {
         self.read(move |db| db.count_by(query))
+    }
+
+    /// Returns the count, sum, minimum and maximum of an index or a filter, like [`Netabase::totals`].
+    ///
+    /// # Errors
+    /// As for that call, and for [`query`](Self::query).
+    pub fn totals<V: Key, R: RecordOf<S> + Agreed>(
+        &self,
+        query: Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Answer<Totals<V>> {
+        let read = TotalsPlan::of_all::<S, R>(&query, of);
+        self.read(move |db| super::typed::totals::<R, _>(db.origin.records(&R::__VTABLE), read))
+    }
+
+    /// Returns the totals for each value of another index or filter, like [`Netabase::totals_by`].
+    ///
+    /// # Errors
+    /// As for that call, and for [`query`](Self::query).
+    pub fn totals_by<K: Key, V: Key, R: RecordOf<S> + Agreed>(
+        &self,
+        query: Query<R>,
+        by: impl FnOnce(RangeFull) -> Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Answer<Vec<(K, Totals<V>)>> {
+        let read = TotalsPlan::of_groups::<S, R>(&query, by, of);
+        self.read(move |db| super::typed::totals::<R, _>(db.origin.records(&R::__VTABLE), read))
     }
 
     /// Returns the records that a query selects one after the other, like [`Netabase::stream`]. Each page includes

@@ -1,11 +1,14 @@
 //! Reads from the newest view: that of this node, or that of the member to which the client is connected.
 
+use std::ops::RangeFull;
 use std::time::Duration;
 
 use super::{Answer, Netabase, Origin, Page, PageToken, QueryPlan, typed};
 use crate::error::{Error, Result};
 use crate::read::{LoadPlan, Loaded};
-use crate::schema::{IntoKey, Key, Plan, Query, QueryInternal as _, RecordOf, RecordVtable, Schema};
+use crate::schema::{
+    IntoKey, Key, Plan, Query, QueryInternal as _, RecordOf, RecordVtable, Schema, Totals, TotalsPlan,
+};
 use crate::storage::Preparation;
 use crate::tasks::time;
 
@@ -211,6 +214,36 @@ impl<S: Schema> Netabase<S> {
     /// [`query`](Self::query).
     pub fn count_by<K: Key, R: RecordOf<S>>(&self, query: Query<R>) -> Answer<Vec<(K, u64)>> {
         typed::count_by::<S, K, R>(self.origin.records(&R::__VTABLE), &query)
+    }
+
+    /// Returns the count, sum, minimum and maximum of an index or a filter, over the records that a query selects. `V` is the type
+    /// that it contains. [Totals](crate::docs::lists#totals) has an example.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the values are no `V`, or a record has several. Otherwise as for [`query`](Self::query).
+    pub fn totals<V: Key, R: RecordOf<S>>(
+        &self,
+        query: Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Answer<Totals<V>> {
+        typed::totals::<R, _>(self.origin.records(&R::__VTABLE), TotalsPlan::of_all::<S, R>(&query, of))
+    }
+
+    /// Returns the [`totals`](Self::totals) for each value of the index or filter `by`, in the order of these values.
+    ///
+    /// `K` is the type that `by` contains, or that of its first fields. If a record may lack a value, make it an `Option`. A record
+    /// with several values counts once for each. `reverse`, `offset` and `limit` apply to the groups.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the groups are no `K` or more than 10,000, or if the query has a start or another order. Otherwise as
+    /// for [`totals`](Self::totals).
+    pub fn totals_by<K: Key, V: Key, R: RecordOf<S>>(
+        &self,
+        query: Query<R>,
+        by: impl FnOnce(RangeFull) -> Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Answer<Vec<(K, Totals<V>)>> {
+        typed::totals::<R, _>(self.origin.records(&R::__VTABLE), TotalsPlan::of_groups::<S, R>(&query, by, of))
     }
 
     /// Returns the first page of a query, or with the token of a page the next one.

@@ -5,6 +5,8 @@ mod agreed;
 mod eventual;
 #[cfg(feature = "client")]
 mod in_steps;
+#[cfg(feature = "client")]
+mod targets;
 
 use super::origin::Origin;
 use super::{Answer, Netabase};
@@ -50,13 +52,14 @@ impl<S: Schema> Netabase<S> {
     /// As for [`query`](Self::query) and [`remove_record`](Self::remove_record). If the call works in steps and has removed records
     /// before the failure, [`Error::Batch`] has the error and their number.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<u64> {
-        let (origin, plan) = (self.origin.clone(), query.plan::<S>());
+        let (origin, plan) = (self.origin.clone(), query.for_removal().plan::<S>());
         Answer::pending(async move { remove_all(&origin, plan, &R::__VTABLE).await })
     }
 }
 
 /// Returns the number of records that the plan has selected.
 pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Result<u64> {
+    plan.check_parts()?;
     #[cfg(feature = "client")]
     if !vtable.eventual {
         return agreed::remove_all(origin, plan, vtable).await;

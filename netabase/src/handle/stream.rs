@@ -19,6 +19,7 @@ use super::backend::Part;
 use super::origin::Origin;
 use crate::error::Result;
 use crate::schema::{Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema};
+use crate::storage::Pages;
 
 /// The records that a query selects, one after the other. Created by [`Netabase::stream`].
 ///
@@ -69,7 +70,7 @@ impl<S: Schema> Netabase<S> {
 
 impl<R: Record> Records<R> {
     pub(super) fn new(origin: &Origin, plan: Plan) -> Self {
-        let pages = pages(origin.clone(), plan, &R::__VTABLE);
+        let pages = pages(origin.clone(), Pages::for_reading(plan), &R::__VTABLE);
         Records { pages, page: VecDeque::new(), has_ended: false, record: PhantomData }
     }
 

@@ -11,6 +11,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::RangeFull;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,8 +27,8 @@ use crate::error::{Error, Result};
 use crate::read::{LoadPlan, Loaded, LoadedValues, StoredType};
 use crate::read::{Page, PageToken};
 use crate::schema::{
-    Agreed, Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, apply_change,
-    with_key,
+    Agreed, Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
+    TotalsPlan, apply_change, with_key,
 };
 
 /// The reads and writes of a running transaction. [`Netabase::transaction`](crate::Netabase::transaction) passes it to
@@ -124,6 +125,31 @@ impl<S: Schema> Tx<S> {
     /// As for [`Tx::query`] and [`Netabase::count_by`](crate::Netabase::count_by).
     pub fn count_by<K: Key, R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<Vec<(K, u64)>> {
         typed::count_by::<S, K, R>(&*self.run, &query)
+    }
+
+    /// Returns the count, sum, minimum and maximum of an index or a filter, like [`Netabase::totals`](crate::Netabase::totals).
+    ///
+    /// # Errors
+    /// As for that call, and for [`query`](Self::query).
+    pub fn totals<V: Key, R: RecordOf<S> + Agreed>(
+        &self,
+        query: Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Answer<Totals<V>> {
+        typed::totals::<R, _>(&*self.run, TotalsPlan::of_all::<S, R>(&query, of))
+    }
+
+    /// Returns the totals for each value of another index or filter, like [`Netabase::totals_by`](crate::Netabase::totals_by).
+    ///
+    /// # Errors
+    /// As for that call, and for [`query`](Self::query).
+    pub fn totals_by<K: Key, V: Key, R: RecordOf<S> + Agreed>(
+        &self,
+        query: Query<R>,
+        by: impl FnOnce(RangeFull) -> Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Answer<Vec<(K, Totals<V>)>> {
+        typed::totals::<R, _>(&*self.run, TotalsPlan::of_groups::<S, R>(&query, by, of))
     }
 
     /// Returns a page of the records that a query selects, like [`Netabase::page`](crate::Netabase::page). Tokens are valid
@@ -231,7 +257,7 @@ impl<S: Schema> Tx<S> {
     pub fn remove_records<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
         let run = Arc::clone(&self.run);
         let record = RecordId::of_member::<S, R>();
-        let found = run.query(query.plan::<S>(), &R::__VTABLE);
+        let found = run.query(query.for_removal().plan::<S>(), &R::__VTABLE);
         Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?).await })
     }
 

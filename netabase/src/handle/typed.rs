@@ -2,9 +2,10 @@
 
 use super::Answer;
 use super::backend::Reads;
+use crate::error::Result;
 use crate::read::typed::{decode_found, decode_values};
 use crate::read::{Page, PagePlan, PageToken, StoredType};
-use crate::schema::{IntoKey, Key, Query, QueryInternal as _, RecordOf, Schema};
+use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordOf, Schema, TotalsPlan};
 use crate::tasks;
 
 /// More records are decoded on another thread.
@@ -37,6 +38,13 @@ pub(super) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
 ) -> Answer<Vec<(K, u64)>> {
     match query.group_form::<K>() {
         Ok(form) => reads.groups(query.group_plan::<S>(), &R::__VTABLE, form).and_then(Query::<R>::decode_groups),
+        Err(error) => Answer::ready(Err(error)),
+    }
+}
+
+pub(super) fn totals<R: Record, T: Send + 'static>(reads: &dyn Reads, read: Result<TotalsPlan<T>>) -> Answer<T> {
+    match read {
+        Ok(read) => reads.totals(read.plan.clone(), &R::__VTABLE).and_then(move |groups| read.decode(groups)),
         Err(error) => Answer::ready(Err(error)),
     }
 }

@@ -59,6 +59,15 @@ struct IndexOrigin {
 impl IndexOrigin {
     fn of(plan: &Plan, vtable: &RecordVtable) -> IndexOrigin {
         let Some(index) = plan.sorted_by() else { return IndexOrigin::default() };
+        if !plan.then_by.is_empty() {
+            // The keys of any of its fields may have changed with the version.
+            let fields = codec::encode(&(index, &plan.then_by)).expect("plain data always encodes");
+            return IndexOrigin {
+                index: Some(IndexId::named(&BASE64URL_NOPAD.encode(&fields))),
+                keys_since: vtable.version,
+            };
+        }
+
         let mut origin = IndexOrigin { index: Some(index), keys_since: 0 };
         for earlier in vtable.versions().skip(1) {
             let Some(counterpart) = vtable.counterpart(index, earlier.version) else { break };
@@ -93,7 +102,8 @@ impl PageToken {
         let Position { order, after, keys_since } = self.decode()?;
         let origin = IndexOrigin::of(plan, vtable);
         // The releases up to 0.1.2 write the present name of the index.
-        if ![origin.index, plan.sorted_by()].iter().any(|index| order == (plan.record, *index, plan.reverse)) {
+        let present = if plan.then_by.is_empty() { plan.sorted_by() } else { origin.index };
+        if ![origin.index, present].iter().any(|index| order == (plan.record, *index, plan.reverse)) {
             return Err(invalid("the token belongs to a query with another order: start without a token"));
         }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{LoadPlan, Loaded, Page, PagePlan, PageToken};
 use crate::error::Result;
-use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema};
+use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema, TotalsPlan};
 use crate::storage::{RowsExt, groups};
 
 pub(crate) fn decode_found<R: Record>(value: Option<Bytes>) -> Result<Option<R>> {
@@ -38,8 +38,12 @@ pub(crate) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
 ) -> Result<Vec<(K, u64)>> {
     let vtable = &R::__VTABLE;
     let form = query.group_form::<K>()?;
-    let groups = groups(rows, (&query.group_plan::<S>(), vtable), &form, |group| rows.count(group, vtable))?;
+    let groups = groups(rows, (&query.group_plan::<S>(), vtable), &form, None)?;
     Query::<R>::decode_groups(groups)
+}
+
+pub(crate) fn totals<R: Record, T>(rows: &impl RowsExt, read: &TotalsPlan<T>) -> Result<T> {
+    read.decode(crate::storage::totals(rows, &read.plan, &R::__VTABLE, None)?)
 }
 
 pub(crate) fn page<S: Schema, R: RecordOf<S>>(

@@ -14,8 +14,11 @@ use crate::error::{Error, Result};
 use crate::eventual::{UserRights as _, check_not_stuck};
 use crate::machine::{Recorded, are_unchanged, last_number, recorded};
 use crate::read::long;
-use crate::schema::{After, Catalog, KeyForm, Plan, RecordId, RecordVtable};
-use crate::storage::{Explained, Group, PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, Select, View, as_written, groups};
+use crate::schema::{After, Catalog, EncodedGroups, KeyForm, Plan, RecordId, RecordVtable};
+use crate::storage::{
+    Explained, Group, MayRead, PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, Select, View, as_written, count, groups,
+    totals,
+};
 
 /// How a get returns an eventually consistent record of an earlier version.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,14 +129,15 @@ impl Reader {
     }
 
     pub(crate) fn count(&self, plan: &Plan, vtable: &RecordVtable) -> Result<u64> {
-        if self.access.is_unlimited() {
-            return self.view.count(plan, vtable);
-        }
-        self.select(plan, vtable, |records| records.map(|row| row.map(|_| 1)).sum())
+        self.with_rights(|may_read| count(&self.view, plan, vtable, may_read))
     }
 
     pub(crate) fn groups(&self, plan: &Plan, vtable: &RecordVtable, form: &KeyForm) -> Result<Vec<Group>> {
-        groups(&self.view, (plan, vtable), form, |group| self.count(group, vtable))
+        self.with_rights(|may_read| groups(&self.view, (plan, vtable), form, may_read))
+    }
+
+    pub(crate) fn totals(&self, plan: &Plan, vtable: &RecordVtable) -> Result<EncodedGroups> {
+        self.with_rights(|may_read| totals(&self.view, plan, vtable, may_read))
     }
 
     pub(crate) fn explain(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Explained> {
@@ -197,7 +201,11 @@ impl Reader {
         vtable: &RecordVtable,
         read: impl FnOnce(Select<'_, View>) -> Result<T>,
     ) -> Result<T> {
+        self.with_rights(|may_read| read(self.view.select(plan, vtable)?.readable(may_read)))
+    }
+
+    fn with_rights<T>(&self, read: impl FnOnce(Option<MayRead<'_>>) -> T) -> T {
         let may_read = |record, _: &[u8], value: &[u8]| self.access.may_read(record, value);
-        read(self.view.select(plan, vtable)?.readable((!self.access.is_unlimited()).then_some(&may_read)))
+        read((!self.access.is_unlimited()).then_some(&may_read))
     }
 }

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::RangeFull;
 
 use bytes::Bytes;
 
@@ -13,7 +14,8 @@ use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
 use crate::read::{Loaded, Page, PageToken, typed};
 use crate::schema::{
-    Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, apply_change, with_key,
+    Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals, TotalsPlan,
+    apply_change, with_key,
 };
 use crate::storage::{Draft, RowsExt};
 
@@ -116,6 +118,31 @@ impl<S: Schema> StoreTx<'_, S> {
         typed::count_by::<S, K, R>(&*self.draft.borrow(), &query)
     }
 
+    /// Returns the count, sum, minimum and maximum of an index or a filter, like [`Store::totals`].
+    ///
+    /// # Errors
+    /// As for that call, and for [`query`](Self::query).
+    pub fn totals<V: Key, R: RecordOf<S>>(
+        &self,
+        query: Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Result<Totals<V>> {
+        typed::totals::<R, _>(&*self.draft.borrow(), &TotalsPlan::of_all::<S, R>(&query, of)?)
+    }
+
+    /// Returns the totals for each value of another index or filter, like [`Store::totals_by`].
+    ///
+    /// # Errors
+    /// As for that call, and for [`query`](Self::query).
+    pub fn totals_by<K: Key, V: Key, R: RecordOf<S>>(
+        &self,
+        query: Query<R>,
+        by: impl FnOnce(RangeFull) -> Query<R>,
+        of: impl FnOnce(RangeFull) -> Query<R>,
+    ) -> Result<Vec<(K, Totals<V>)>> {
+        typed::totals::<R, _>(&*self.draft.borrow(), &TotalsPlan::of_groups::<S, R>(&query, by, of)?)
+    }
+
     /// Returns a page of the records that a query selects, like [`Store::page`].
     ///
     /// # Errors
@@ -188,7 +215,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::remove_record`]. A failed call changes nothing in the transaction.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        let plan = query.plan::<S>();
+        let plan = query.for_removal().plan::<S>();
         let keys: Vec<_> =
             self.draft.borrow().select(&plan, &R::__VTABLE)?.map(|row| Ok(row?.key)).collect::<Result<_>>()?;
         self.write(&Write::remove_all(plan.record, &keys))?;

@@ -14,8 +14,10 @@ use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
 use crate::read::{LoadPlan, LoadedValues, StoredType, long};
-use crate::schema::{After, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, ChangePosition, Explained, Group, PageKeys, Pages, RowsExt, View, as_written, groups};
+use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordVtable};
+use crate::storage::{
+    Change, ChangePosition, Explained, Group, PageKeys, Pages, RowsExt, View, as_written, groups, totals,
+};
 use crate::timing::Timer;
 
 /// The stores of a node, or the copy of a client.
@@ -94,8 +96,12 @@ impl<L: LocalRecords> Reads for L {
         query(self, vtable, move |view| view.count(&plan, vtable))
     }
 
+    fn totals(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<EncodedGroups> {
+        query(self, vtable, move |view| totals(view, &plan, vtable, None))
+    }
+
     fn groups(&self, plan: Plan, vtable: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
-        query(self, vtable, move |view| groups(view, (&plan, vtable), &form, |group| view.count(group, vtable)))
+        query(self, vtable, move |view| groups(view, (&plan, vtable), &form, None))
     }
 }
 

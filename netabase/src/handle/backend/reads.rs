@@ -7,8 +7,8 @@ use crate::error::Result;
 use crate::handle::Answer;
 use crate::handle::watch::StartWatch;
 use crate::read::{LoadPlan, LoadedValues, StoredType};
-use crate::schema::{After, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, Explained, Group, PageKeys, groups_of_values};
+use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordVtable};
+use crate::storage::{Change, Explained, Group, PageKeys, groups_of_values, records_to_total, totals_of_values};
 
 /// The reads of a view, of the member of a client, and of a transaction. Each call reads one moment.
 pub(crate) trait Reads: Send + Sync {
@@ -30,6 +30,11 @@ pub(crate) trait Reads: Send + Sync {
     fn groups(&self, plan: Plan, vtable: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
         let values = self.query(plan.whole(), vtable);
         values.and_then(move |values| groups_of_values(&values, &plan, vtable, &form))
+    }
+
+    fn totals(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<EncodedGroups> {
+        let values = self.query(records_to_total(&plan), vtable);
+        values.and_then(move |values| totals_of_values(&values, &plan, vtable))
     }
 }
 

@@ -1,20 +1,23 @@
 //! Queries whose values are JSON.
 
+mod nulls;
 mod plan;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(super) use self::plan::{form_or_key, stored_name};
+pub(super) use self::plan::{form_or_key, index_named, stored_name};
+use crate::schema::SortDirection;
 
 /// Which records to read, in which order, and how many. All fields are optional, also in JSON: `{"index": "city", "equals":
 /// "Paris", "limit": 10}`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[must_use = "a query reads nothing until you pass it to `records.query(..)`"]
 pub struct JsonQuery {
     pub(super) index: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     equals: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     starts_with: Option<String>,
     from: Option<Value>,
     below: Option<Value>,
@@ -43,6 +46,21 @@ pub struct JsonQuery {
     order_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<usize>,
+    /// A name with a `-` before it sorts in descending order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    then_by: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    referred_by: Option<Box<Referrers>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Referrers {
+    #[serde(rename = "type")]
+    record_type: String,
+    index: String,
+    #[serde(default)]
+    query: JsonQuery,
 }
 
 impl JsonQuery {
@@ -55,6 +73,13 @@ impl JsonQuery {
     /// can begin with `by_`, like its function.
     pub fn index(name: impl Into<String>) -> Self {
         JsonQuery { index: Some(name.into()), ..JsonQuery::default() }
+    }
+
+    /// Selects the records to which one of `referrers` refers, as [`Record::referred_by`](crate::Record::referred_by) does. In JSON:
+    /// `{"referred_by": {"type": "booking", "index": "member", "query": {}}}`.
+    pub fn referred_by(record_type: impl Into<String>, index: impl Into<String>, referrers: JsonQuery) -> Self {
+        let referrers = Referrers { record_type: record_type.into(), index: index.into(), query: referrers };
+        JsonQuery { referred_by: Some(referrers.into()), ..JsonQuery::default() }
     }
 
     /// Selects the records with this value in the index, or this key. An array can have the first fields of several. In an
@@ -108,12 +133,14 @@ impl JsonQuery {
 
     /// Keeps only the records that another query also selects, as [`Query::and`](crate::Query::and) does.
     pub fn and(mut self, other: JsonQuery) -> Self {
+        self.close_or();
         self.and.push(other);
         self
     }
 
     /// Keeps only the records that another query does not select.
     pub fn and_not(mut self, other: JsonQuery) -> Self {
+        self.close_or();
         self.and_not.push(other);
         self
     }
@@ -130,8 +157,12 @@ impl JsonQuery {
         self
     }
 
-    /// Also selects the records of another query, as [`Query::or`](crate::Query::or) does. It applies after all of `and` and `and_not`.
+    /// Also selects the records of another query, as [`Query::or`](crate::Query::or) does.
     pub fn or(mut self, other: JsonQuery) -> Self {
+        // A list alone would stand for its entries, and not for all records.
+        if self.or.is_none() && self.has_no_condition() {
+            self.or = Some(vec![JsonQuery::all()]);
+        }
         self.or.get_or_insert_default().push(other);
         self
     }
@@ -139,6 +170,13 @@ impl JsonQuery {
     /// Sorts by this index or filter, as [`Query::order_by`](crate::Query::order_by) does.
     pub fn order_by(mut self, name: impl Into<String>) -> Self {
         self.order_by = Some(name.into());
+        self
+    }
+
+    /// Sorts the records that are equal so far, as [`Query::then_by`](crate::Query::then_by) does. In JSON, `"then_by": ["due",
+    /// "-stars"]` sorts by ascending `due` and descending `stars`, with or without `reverse`.
+    pub fn then_by(mut self, name: &str, direction: SortDirection) -> Self {
+        self.then_by.push(if direction == SortDirection::Descending { format!("-{name}") } else { name.to_owned() });
         self
     }
 
@@ -150,7 +188,11 @@ impl JsonQuery {
 
     /// Reverses the order.
     pub fn reverse(mut self) -> Self {
-        self.reverse = true;
+        if !std::mem::replace(&mut self.reverse, true) {
+            for name in &mut self.then_by {
+                *name = name.strip_prefix('-').map_or_else(|| format!("-{name}"), str::to_owned);
+            }
+        }
         self
     }
 
@@ -164,6 +206,38 @@ impl JsonQuery {
     pub fn after(mut self, record: Value) -> Self {
         self.after = Some(record);
         self
+    }
+
+    /// Makes all conditions so far one condition, if they end in `or`. In one object, `or` applies after `and`.
+    fn close_or(&mut self) {
+        if self.or.is_some() {
+            let mut conditions = std::mem::take(self);
+            self.reverse = std::mem::take(&mut conditions.reverse);
+            self.order_by = conditions.order_by.take();
+            self.then_by = std::mem::take(&mut conditions.then_by);
+            (self.limit, self.offset, self.after) =
+                (conditions.limit.take(), conditions.offset.take(), conditions.after.take());
+            self.and.push(conditions);
+        }
+    }
+
+    /// Whether it selects by values of its index, or of the key.
+    fn has_values(&self) -> bool {
+        let values = [&self.equals, &self.from, &self.above, &self.below, &self.through, &self.leading];
+        values.iter().any(|value| value.is_some())
+            || self.starts_with.is_some()
+            || self.any_of.is_some()
+            || self.matching.is_some()
+            || self.missing
+    }
+
+    /// Apart from `or`.
+    fn has_no_condition(&self) -> bool {
+        self.index.is_none()
+            && !self.has_values()
+            && self.and.is_empty()
+            && self.and_not.is_empty()
+            && self.referred_by.is_none()
     }
 
     /// Lowers the limit to one record. A limit of 0 stays.

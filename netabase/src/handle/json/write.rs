@@ -93,8 +93,12 @@ impl JsonRecords {
     /// Those of [`Netabase::remove_records`] and of [`query`](Self::query).
     pub async fn remove_records(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
-        remove_all(&self.origin()?, query.plan(self, record_type, self.read_version(record_type)?)?, record_type.vtable)
-            .await
+        remove_all(
+            &self.origin()?,
+            query.removal_plan(self, record_type, self.read_version(record_type)?)?,
+            record_type.vtable,
+        )
+        .await
     }
 
     /// Stores many records, as [`Netabase::put_records`] does. A request id has no effect on this call.

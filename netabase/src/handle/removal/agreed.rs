@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::in_steps;
+use super::{in_steps, targets};
 use crate::cluster::{MarkedRemoval, Roots};
 use crate::command::{RecordKey, Write};
 use crate::error::{Error, Result};
@@ -18,7 +18,7 @@ use crate::handle::origin::Origin;
 use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::level::Level;
 use crate::machine::CascadeBudget;
-use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::schema::{Condition, Plan, RecordId, RecordVtable};
 
 /// After this many conflicts, a removal marks its records, which locks them.
 pub(in crate::handle) const CONFLICTS_MAX: u32 = 4;
@@ -44,9 +44,21 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static Rec
     }
 
     let cluster = origin.in_cluster("remove_records")?;
-    let decide = |write: Write, roots| async move { origin.submit(write.into()).await.map(|_| roots) };
-    let removed = remove_marked(origin, Roots::Query(plan), &|roots| cluster.mark_removal(roots), decide).await?;
-    Ok(removed.unwrap_or(0))
+    let mark: MarkRemoval<'_> = &|roots| cluster.mark_removal(roots);
+    if !plan.conditions.iter().any(Condition::crosses_reference) {
+        let decide = |write: Write, roots| async move { origin.submit(write.into()).await.map(|_| roots) };
+        return Ok(remove_marked(origin, Roots::Query(plan), ATTEMPTS_MAX, mark, decide).await?.unwrap_or(0));
+    }
+
+    for _ in 0..ATTEMPTS_MAX {
+        let (plan, named) = (&plan, &targets::named(origin, &plan).await?);
+        let decide = |write, roots| async move { targets::decide(origin, plan, named, &write).await.map(|()| roots) };
+        match remove_marked(origin, Roots::Query(named.clone()), 1, mark, decide).await {
+            Err(Error::Conflict) => {}
+            removed => return Ok(removed?.unwrap_or(0)),
+        }
+    }
+    Err(Error::Conflict)
 }
 
 /// Removes the records in a transaction. `None` if they are too many.
@@ -109,7 +121,7 @@ where
             Err(error)
         };
     }
-    match remove_marked(origin, Roots::Key(record, key.clone()), mark, |write, _| submit(write)).await? {
+    match remove_marked(origin, Roots::Key(record, key.clone()), ATTEMPTS_MAX, mark, |write, _| submit(write)).await? {
         Some(done) => Ok(done),
         // Another caller was faster. This one still needs its receipt.
         None => remove().await,
@@ -125,6 +137,7 @@ fn needs_marks(error: &Error) -> bool {
 async fn remove_marked<T, Fut>(
     origin: &Origin,
     roots: Roots,
+    attempts: u32,
     mark: MarkRemoval<'_>,
     decide: impl Fn(Write, u64) -> Fut,
 ) -> Result<Option<T>>
@@ -132,7 +145,7 @@ where
     Fut: Future<Output = Result<T>>,
 {
     let cluster = origin.in_cluster("write")?;
-    for _ in 0..ATTEMPTS_MAX {
+    for _ in 0..attempts {
         let (ticket, count) = match mark(roots.clone()).await {
             Ok(MarkedRemoval::Marked { ticket, roots }) => (ticket, roots),
             Ok(MarkedRemoval::Empty) => return Ok(None),

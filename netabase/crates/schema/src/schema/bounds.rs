@@ -43,6 +43,11 @@ impl Bounds {
     /// Inverted bounds such as `20..10` become an empty range, because ordered maps panic on them.
     pub fn between(lower: Bound<Vec<u8>>, upper: Bound<Vec<u8>>) -> Bounds {
         match (&lower, &upper) {
+            (Bound::Excluded(before), _) => match successor(before.clone()) {
+                // More fields may follow the excluded ones.
+                Bound::Excluded(first) => Bounds::between(Bound::Included(first), upper),
+                _ => Bounds { lower: Bound::Included(before.clone()), upper: Bound::Excluded(before.clone()) },
+            },
             (Bound::Included(low), Bound::Included(high) | Bound::Excluded(high)) if low > high => {
                 Bounds { lower: Bound::Included(high.clone()), upper: Bound::Excluded(high.clone()) }
             }
@@ -113,11 +118,14 @@ impl Bounds {
     pub fn and(&self, other: &Bounds) -> Bounds {
         let lower = std::cmp::max_by_key(&self.lower, &other.lower, |bound| lower_rank(bound));
         let upper = std::cmp::min_by_key(&self.upper, &other.upper, |bound| upper_rank(bound));
-        Bounds::between(lower.clone(), upper.clone())
+        match lower {
+            Bound::Excluded(_) => Bounds { lower: lower.clone(), upper: upper.clone() },
+            _ => Bounds::between(lower.clone(), upper.clone()),
+        }
     }
 
     /// Whether every key in the range begins with `prefix`.
-    pub(super) fn all_start_with(&self, prefix: &[u8]) -> bool {
+    pub fn all_start_with(&self, prefix: &[u8]) -> bool {
         self.and(&Bounds::starting_with(prefix.to_vec())) == *self
     }
 }

@@ -1,48 +1,100 @@
 //! The conditions of a plan with their indexes looked up, and whether a record meets them.
 
+use std::sync::Arc;
+
+use super::condition::{Condition, ReferrerType, Target};
 use super::lookup::{LazyKeys, Lookup};
 use super::plain_field::PlainField;
-use super::plan::{Condition, Plan, Target};
+use super::plan::Plan;
 use super::record::RecordVtable;
 use super::selector::{Selector, invalid};
-use super::{IndexId, Ranges};
+use super::{IndexId, IndexVtable, Ranges, RecordId, normal_form};
 use crate::error::{Error, Result};
 
 /// The most values in one `any_of`.
 const VALUES_MAX: usize = 10_000;
 
-#[derive(Clone, Debug)]
+/// A condition in its [normal form](super::normal_form).
+#[derive(Clone, Debug, PartialEq)]
 pub enum Check {
     /// A key in the index is in the ranges. Without an index, the key of the record is.
     Within(Option<Indexed>, Ranges),
-    Not(Vec<Check>),
+    /// No key in the index is in the ranges.
+    Outside(Indexed, Ranges),
     /// All checks of at least one of these lists are met.
     Any(Vec<Vec<Check>>),
-    Refers(Indexed, Box<TargetCheck>),
+    Linked(Arc<LinkCheck>),
     #[cfg(feature = "search")]
     Phrase(Lookup, String),
+    /// Of a link or a phrase.
+    Not(Box<Check>),
 }
 
 /// An index or a filter.
 #[derive(Clone, Copy, Debug)]
 pub struct Indexed {
     pub lookup: Lookup,
+    /// Whether no record has several keys, in any version.
+    pub has_one_key: bool,
+    /// Whether each record has exactly one.
+    pub is_dense: bool,
     field: Option<&'static PlainField>,
 }
 
-/// Selects the records to which another one must refer.
-#[derive(Clone, Debug)]
-pub struct TargetCheck {
+impl PartialEq for Indexed {
+    fn eq(&self, other: &Self) -> bool {
+        self.lookup == other.lookup
+    }
+}
+
+/// Selects the records at the other end of a reference, of which one must exist.
+#[derive(Debug)]
+pub struct LinkCheck {
+    pub reference: Indexed,
+    /// Whether the other records have the reference.
+    pub is_backward: bool,
     pub plan: Plan,
     pub selector: Selector,
 }
 
-/// Returns whether there is a record with this key that the check selects.
-pub type Follow<'f> = &'f dyn Fn(&TargetCheck, &[u8]) -> Result<bool>;
+impl PartialEq for LinkCheck {
+    fn eq(&self, other: &Self) -> bool {
+        (self.reference, self.is_backward, &self.plan) == (other.reference, other.is_backward, &other.plan)
+    }
+}
+
+/// Returns whether the check selects the record with this key, or backwards one that refers to it.
+pub type Follow<'f> = &'f dyn Fn(&LinkCheck, &[u8]) -> Result<bool>;
 
 impl Indexed {
-    pub(super) fn new(lookup: Lookup, vtable: &RecordVtable) -> Indexed {
-        Indexed { lookup, field: lookup.plain_field(vtable) }
+    pub fn new(lookup: Lookup, vtable: &RecordVtable) -> Indexed {
+        // A tool does not know how the indexes are declared.
+        let declared = lookup.declared(vtable).filter(|_| (vtable.format)().is_ok());
+        let holds = |test: fn(&IndexVtable) -> bool| {
+            let mut in_versions = vtable.versions().filter_map(|version| version.index_or_filter(lookup.id()));
+            declared.is_some_and(test) && (vtable.before.is_none() || in_versions.all(test))
+        };
+        Indexed {
+            lookup,
+            has_one_key: holds(|index| index.many.is_none()),
+            is_dense: holds(|index| index.is_dense),
+            field: lookup.plain_field(vtable),
+        }
+    }
+
+    /// Passes each key of a stored value to `visit`, in their order.
+    #[inline]
+    pub fn visit_keys(
+        &self,
+        vtable: &RecordVtable,
+        value: &[u8],
+        mut visit: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
+        if let Some(visited) = self.with_plain_key(value, |key| key.map_or(Ok(()), &mut visit)) {
+            return visited;
+        }
+        let keys = LazyKeys::new(vtable, value).take(self.lookup);
+        keys.map_err(|reason| undecodable(vtable.name, reason))?.iter().try_for_each(|key| visit(key))
     }
 
     /// Passes the only key of a value to `then`. Returns `None` if the value must be decoded for that.
@@ -62,7 +114,7 @@ impl Check {
         let indexed = |id: &IndexId| find(*id).map(|lookup| Indexed::new(lookup, vtable));
         let mut checks = Vec::with_capacity(conditions.len());
         for condition in conditions {
-            checks.push(match condition {
+            let check = match condition {
                 Condition::Layout(..) => continue,
                 Condition::Has(index, bounds) => {
                     Check::Within(index.as_ref().map(indexed).transpose()?, bounds.clone().into())
@@ -73,19 +125,27 @@ impl Check {
                     )));
                 }
                 Condition::In(index, ranges) => Check::Within(index.as_ref().map(indexed).transpose()?, ranges.clone()),
-                Condition::Not(conditions) => Check::not(Check::all(conditions, vtable, find)?),
-                Condition::Refers(id, target) => {
-                    Check::Refers(indexed(id)?, TargetCheck::new(vtable, *id, target)?.into())
+                Condition::Not(conditions) => {
+                    checks.extend(normal_form::not(Check::all(conditions, vtable, find)?));
+                    continue;
                 }
+                Condition::Refers(id, target) => {
+                    Check::Linked(LinkCheck::forward(vtable, indexed(id)?, target)?.into())
+                }
+                Condition::ReferredBy(id, target, referrer) => {
+                    Check::Linked(LinkCheck::backward(vtable, *id, target, *referrer)?.into())
+                }
+                Condition::Refused(reason) => return Err(invalid(reason.clone())),
                 #[cfg(feature = "search")]
                 Condition::Phrase(id, phrase) => Check::Phrase(find(*id)?, phrase.clone()),
                 #[cfg(not(feature = "search"))]
                 Condition::Phrase(..) => {
                     return Err(invalid("the node has no index of words: update the nodes first".to_owned()));
                 }
-            });
+            };
+            checks.push(check);
         }
-        Ok(checks)
+        Ok(normal_form::all(checks))
     }
 
     /// Returns `true` only if a record fails this check, and one field of its value shows that without decoding.
@@ -94,20 +154,11 @@ impl Check {
         let Check::Within(Some(index), ranges) = self else { return false };
         index.with_plain_key(value, |key| key.is_some_and(|key| ranges.contains(key))) == Some(false)
     }
-
-    /// Recognizes an `or`, for which there may be indexes.
-    fn not(checks: Vec<Check>) -> Check {
-        if checks.len() < 2 {
-            return Check::Not(checks);
-        }
-        let negated = |check| if let Check::Not(checks) = check { checks } else { vec![Check::Not(vec![check])] };
-        Check::Any(checks.into_iter().map(negated).collect())
-    }
 }
 
-impl TargetCheck {
-    fn new(vtable: &RecordVtable, index: IndexId, target: &Target) -> Result<TargetCheck> {
-        let declared = vtable.versions().find_map(|version| version.index_or_filter(index));
+impl LinkCheck {
+    fn forward(vtable: &RecordVtable, index: Indexed, target: &Target) -> Result<LinkCheck> {
+        let declared = vtable.versions().find_map(|version| version.index_or_filter(index.lookup.id()));
         let Some((reference, record)) = declared.and_then(|index| index.reference).zip(target.record) else {
             let name = declared.map_or("?", |index| index.name);
             return Err(invalid(format!(
@@ -116,21 +167,42 @@ impl TargetCheck {
             )));
         };
 
-        if target.is_cut {
-            let reason = "the query in `matching` cannot have a limit, an offset or a start: run it first, and pass its keys to `any_of`";
-            return Err(invalid(reason.to_owned()));
-        }
-
-        let vtable = (reference.vtable)();
-        if target.version > Some(vtable.version) {
-            return Err(invalid(format!(
-                "the node has an earlier version of `{}`: update the nodes first",
-                vtable.name
-            )));
-        }
-        let plan = Plan { conditions: target.conditions.clone(), version: target.version, ..Plan::all(record) };
-        Ok(TargetCheck { selector: Selector::new(&plan, vtable)?, plan })
+        let (plan, selector) = other_end(record, (reference.vtable)(), target, "matching")?;
+        Ok(LinkCheck { reference: index, is_backward: false, plan, selector })
     }
+
+    fn backward(vtable: &RecordVtable, index: IndexId, target: &Target, referrer: ReferrerType) -> Result<LinkCheck> {
+        let Some((record, referrer)) = target.record.zip(referrer.0) else {
+            return Err(invalid(
+                "the schema lacks the type in `referred_by`: add it, and update the nodes first".to_owned(),
+            ));
+        };
+        let (plan, selector) = other_end(record, referrer, target, "referred_by")?;
+
+        let leads_here = |lookup: &Lookup| {
+            lookup.declared(referrer).and_then(|it| it.reference).is_some_and(|it| it.leads_to(vtable))
+        };
+        let Some(lookup) = Lookup::find(referrer, &plan, None, index, None).filter(leads_here) else {
+            return Err(invalid(format!(
+                "the index of `{}` in `referred_by` does not refer to `{}`: pass the `by_…` function of a field with `references`",
+                referrer.name, vtable.name
+            )));
+        };
+        Ok(LinkCheck { reference: Indexed::new(lookup, referrer), is_backward: true, plan, selector })
+    }
+}
+
+fn other_end(record: RecordId, vtable: &RecordVtable, target: &Target, call: &str) -> Result<(Plan, Selector)> {
+    if target.is_cut {
+        return Err(invalid(format!(
+            "the query in `{call}` cannot have a limit, an offset or a start: run it first, and pass its keys to `any_of`"
+        )));
+    }
+    if target.version > Some(vtable.version) {
+        return Err(invalid(format!("the node has an earlier version of `{}`: update the nodes first", vtable.name)));
+    }
+    let plan = Plan { conditions: target.conditions.clone(), version: target.version, ..Plan::all(record) };
+    Selector::new(&plan, vtable).map(|selector| (plan, selector))
 }
 
 /// One record, while it is checked.
@@ -158,28 +230,35 @@ impl<'r> Checked<'r> {
     }
 
     fn meets_one(&mut self, check: &Check) -> Result<bool> {
-        let name = self.name;
-        let undecodable = |reason| Error::Codec { record: name.to_owned(), reason };
         match check {
             Check::Within(None, ranges) => Ok(ranges.contains(self.key)),
-            Check::Within(Some(index), ranges) => {
-                if let Some(is_within) =
-                    index.with_plain_key(self.value, |key| key.is_some_and(|key| ranges.contains(key)))
-                {
-                    return Ok(is_within);
-                }
-                Ok(self.keys.get(index.lookup).map_err(undecodable)?.iter().any(|key| ranges.contains(key)))
-            }
-            Check::Not(checks) => Ok(!self.meets(checks)?),
+            Check::Within(Some(index), ranges) => self.has_key(index, |key| Ok(ranges.contains(key))),
+            Check::Outside(index, ranges) => Ok(!self.has_key(index, |key| Ok(ranges.contains(key)))?),
+            Check::Not(check) => Ok(!self.meets_one(check)?),
             Check::Any(branches) => any(branches, |checks| self.meets(checks)),
-            Check::Refers(index, target) => {
+            Check::Linked(link) if link.is_backward => (self.follow)(link, self.key),
+            Check::Linked(link) => {
                 let follow = self.follow;
-                any(self.keys.get(index.lookup).map_err(undecodable)?, |key| follow(target, key))
+                self.has_key(&link.reference, |key| follow(link, key))
             }
             #[cfg(feature = "search")]
-            Check::Phrase(lookup, phrase) => self.keys.has_phrase(*lookup, phrase).map_err(undecodable),
+            Check::Phrase(lookup, phrase) => {
+                self.keys.has_phrase(*lookup, phrase).map_err(|reason| undecodable(self.name, reason))
+            }
         }
     }
+
+    #[inline]
+    fn has_key(&mut self, index: &Indexed, is_wanted: impl Fn(&[u8]) -> Result<bool>) -> Result<bool> {
+        if let Some(has_key) = index.with_plain_key(self.value, |key| key.map_or(Ok(false), &is_wanted)) {
+            return has_key;
+        }
+        any(self.keys.get(index.lookup).map_err(|reason| undecodable(self.name, reason))?, |key| is_wanted(key))
+    }
+}
+
+fn undecodable(record: &str, reason: String) -> Error {
+    Error::Codec { record: record.to_owned(), reason }
 }
 
 fn any<T>(items: &[T], mut holds: impl FnMut(&T) -> Result<bool>) -> Result<bool> {

@@ -34,7 +34,7 @@ pub struct IndexVtable {
     pub form: fn() -> KeyForm,
     /// The position of the last field in which the keys of one record can differ. `None` if it has at most one key.
     pub many: Option<usize>,
-    pub(crate) is_computed: bool,
+    pub is_computed: bool,
     pub reference: Option<Reference>,
     /// Says where the keys come from, if the struct has several versions. Equal definitions give equal keys.
     pub(super) definition: Option<&'static str>,
@@ -43,7 +43,6 @@ pub struct IndexVtable {
     /// Set if its key is a field of a standard type without attributes of serde.
     pub(super) field: Option<FieldPosition>,
     /// Set if it ends in words.
-    #[cfg_attr(not(feature = "search"), allow(dead_code, reason = "only a search reads the texts"))]
     pub(super) texts: Option<VisitTexts>,
 }
 

@@ -75,6 +75,10 @@ impl Lookup {
         newest.versions().take_while(|other| other.version >= floor).all(has_same_rows).then_some(index)
     }
 
+    pub fn version(&self) -> u8 {
+        self.version
+    }
+
     pub fn id(&self) -> IndexId {
         self.id
     }

@@ -12,6 +12,7 @@ mod bounds;
 mod catalog;
 mod check;
 pub mod codec;
+mod condition;
 mod descriptor;
 mod expiry;
 mod fingerprint;
@@ -25,6 +26,7 @@ mod lineage;
 mod log_entry;
 mod lookup;
 pub mod merge;
+mod normal_form;
 mod outline;
 mod plain_field;
 mod plan;
@@ -42,14 +44,17 @@ mod search;
 mod selection;
 mod selector;
 mod shape;
+mod sort_key;
 mod summary;
+mod totals;
 mod value;
 mod version_traits;
 
 pub use self::bounds::{Bounds, lower_rank, successor, upper_rank};
 pub use self::catalog::{Catalog, RECORD_TYPES_MAX};
-pub use self::check::{Check, Follow, Indexed, TargetCheck};
+pub use self::check::{Check, Follow, Indexed, LinkCheck};
 pub use self::codec::Encoding;
+pub use self::condition::{Condition, ReferrerType, Target};
 pub use self::descriptor::{Descriptor, describe, missing_version_remedy};
 #[cfg(any(test, feature = "json", feature = "testing"))]
 pub use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
@@ -77,8 +82,8 @@ pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
     with_merged_fields,
 };
-pub use self::plan::{After, Condition, Plan, Target};
-pub use self::query::{Query, QueryInternal};
+pub use self::plan::{After, Plan, Totalled};
+pub use self::query::{EncodedGroups, Query, QueryInternal, TotalsPlan};
 pub use self::question::Question;
 pub use self::ranges::Ranges;
 pub use self::record::{
@@ -89,15 +94,17 @@ pub use self::record_traits::{RecordClone, RecordSendSync, RecordSendSyncFor};
 pub use self::reference::{ClearElements, Link, OnRemoval, RefersTo, change_value};
 pub use self::schema_type::{Agreed, RecordOf, Schema, assert_no_merged_fields, cast};
 pub use self::scope::{IntoScope, ScopeVtable, scoped};
-pub use self::search::Search;
+pub use self::search::{Cuts, Search};
 pub use self::selection::{
-    AnyOf, IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, Matching, Selection, StartsWith, Then, any_of,
-    leading, matching, starts_with,
+    AnyOf, Between, IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, Matching, Selection, StartsWith, Then,
+    any_of, between, leading, matching, starts_with,
 };
 pub use self::selector::Selector;
 #[cfg(any(test, feature = "testing"))]
 pub use self::shape::{Form, Shape};
+pub use self::sort_key::{SortDirection, ThenBy};
 pub use self::summary::Summary;
+pub use self::totals::{EncodedTotals, Sum, Summable, Summand, Totals};
 pub use self::value::{
     Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, Writer, decode,
     encode, encode_with_loss, invisible_in,

@@ -4,7 +4,8 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Bounds, IndexId, Ranges, RecordId};
+use super::{Bounds, Condition, IndexId, KeyForm, RecordId, Summand, ThenBy};
+use crate::error::{Error, Result};
 
 /// The records to read, as bounds on the encoded key, or on the index key if `index` is set. The node may find them through other rows.
 ///
@@ -31,6 +32,27 @@ pub struct Plan {
     pub order: Option<IndexId>,
     /// How many of the selected records are left out at the start.
     pub offset: usize,
+    /// What sorts the records after `order`. From protocol level 4 on, like the next ones.
+    pub then_by: Vec<ThenBy>,
+    /// Only for a read of totals.
+    pub totals: Option<Box<Totalled>>,
+    /// A random number that the pages of one stream or snapshot share. The node then sorts once for all of them.
+    pub reading: Option<u64>,
+}
+
+/// The indexes or filters of a read of totals. `None` stands for the key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Totalled {
+    pub of: Option<IndexId>,
+    pub summand: Summand,
+    /// What divides the records into groups, and the layout of its first fields. The limit and the offset then count groups.
+    pub by: Option<(Option<IndexId>, KeyForm)>,
+}
+
+impl Totalled {
+    fn indexes(&self) -> impl Iterator<Item = IndexId> {
+        self.of.into_iter().chain(self.by.as_ref().and_then(|(index, _)| *index))
+    }
 }
 
 impl Plan {
@@ -52,6 +74,9 @@ impl Plan {
             version: None,
             order: None,
             offset: 0,
+            then_by: Vec::new(),
+            totals: None,
+            reading: None,
         }
     }
 
@@ -61,7 +86,30 @@ impl Plan {
 
     /// Returns the indexes and filters that the plan uses.
     pub fn indexes(&self) -> impl Iterator<Item = IndexId> {
-        self.index.into_iter().chain(self.order).chain(Condition::leaves(&self.conditions).into_iter().flatten())
+        let sorted = [self.index, self.order].into_iter().chain(self.then_by.iter().map(|then| then.index));
+        sorted
+            .chain(Condition::leaves(&self.conditions))
+            .flatten()
+            .chain(self.totals.iter().flat_map(|it| it.indexes()))
+    }
+
+    /// Returns those of them that it names outside of its conditions.
+    pub fn fields_mut(&mut self) -> impl Iterator<Item = &mut IndexId> {
+        let sorted =
+            [&mut self.index, &mut self.order].into_iter().chain(self.then_by.iter_mut().map(|then| &mut then.index));
+        let totalled = self
+            .totals
+            .as_deref_mut()
+            .into_iter()
+            .flat_map(|it| it.by.iter_mut().map(|(index, _)| index).chain([&mut it.of]));
+        sorted.chain(totalled).flatten()
+    }
+
+    /// `form` returns the layout of an index or a filter in this program.
+    #[must_use]
+    pub fn with_totals(mut self, totalled: Totalled, form: impl Fn(IndexId) -> KeyForm) -> Plan {
+        self.conditions.extend(totalled.indexes().map(|index| Condition::Layout(index, form(index).layout())));
+        Plan { totals: Some(totalled.into()), ..self }
     }
 
     /// Returns the index or filter whose keys are in the positions of the records.
@@ -78,13 +126,30 @@ impl Plan {
     /// Returns the plan without its order, its start and its end.
     #[must_use]
     pub fn whole(&self) -> Plan {
-        Plan { limit: None, reverse: false, after: None, order: None, offset: 0, ..self.clone() }
+        Plan { limit: None, reverse: false, after: None, order: None, offset: 0, then_by: Vec::new(), ..self.clone() }
+    }
+
+    /// Fails if a part of the query cannot take effect.
+    pub fn check_parts(&self) -> Result<()> {
+        match Condition::find(&self.conditions, &|condition| matches!(condition, Condition::Refused(_))) {
+            Some(Condition::Refused(reason)) => Err(Error::InvalidCall { call: "query", reason: reason.clone() }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`needs_third_level`](Self::needs_third_level).
+    pub fn needs_fourth_level(&self) -> bool {
+        !self.then_by.is_empty() || self.totals.is_some() || self.has_referrers()
+    }
+
+    pub fn has_referrers(&self) -> bool {
+        Condition::find(&self.conditions, &|condition| matches!(condition, Condition::ReferredBy(..))).is_some()
     }
 
     /// Returns whether the plan has a part that protocol level 2 lacks, and without which its result would be another one.
     pub fn needs_third_level(&self) -> bool {
         let is_new = |condition: &Condition| matches!(condition, Condition::In(..) | Condition::Refers(..));
-        self.order.is_some() || self.offset > 0 || self.conditions.iter().any(|condition| condition.has(&is_new))
+        self.order.is_some() || self.offset > 0 || Condition::find(&self.conditions, &is_new).is_some()
     }
 
     /// Returns the plans whose rows have the groups of this one, in its direction. If its first condition lists values of its
@@ -99,86 +164,6 @@ impl Plan {
         let whole = Plan { index: *listed, conditions: others.to_vec(), ..whole };
         let part = |range: &Bounds| Plan { lower: range.lower.clone(), upper: range.upper.clone(), ..whole.clone() };
         if self.reverse { ranges.iter().rev().map(part).collect() } else { ranges.iter().map(part).collect() }
-    }
-}
-
-/// A condition on a record, which the node that has the record evaluates.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Condition {
-    /// One of its keys in this index or filter is between the bounds. With `None`, its own key is.
-    Has(Option<IndexId>, Bounds),
-    /// At least one of these conditions is not met.
-    Not(Vec<Condition>),
-    /// Always met. The bounds for this index or filter are keys with this [`layout`](super::KeyForm::layout).
-    Layout(IndexId, u32),
-    /// Like `Has`, for any of several ranges. From protocol level 3 on, like the next ones.
-    In(Option<IndexId>, Ranges),
-    /// One of the records to which this index refers meets the conditions of the target.
-    Refers(IndexId, Target),
-    /// A text behind this index of words has these letters in a row.
-    Phrase(IndexId, String),
-}
-
-/// Conditions on the record at the other end of a reference.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Target {
-    /// `None` if the conditions are those of a type to which the index does not refer.
-    pub record: Option<RecordId>,
-    /// As in a [`Plan`].
-    pub version: Option<u8>,
-    pub conditions: Vec<Condition>,
-    /// Whether its query had a limit, an offset or a start. Without them, it would select more than the caller has meant.
-    pub is_cut: bool,
-}
-
-impl Condition {
-    /// Returns the number of steps in which a record is checked.
-    pub(super) fn steps(conditions: &[Condition]) -> usize {
-        let steps = |condition: &Condition| match condition {
-            Condition::Has(..) | Condition::In(..) | Condition::Phrase(..) => 1,
-            Condition::Not(conditions) | Condition::Refers(_, Target { conditions, .. }) => {
-                1 + Condition::steps(conditions)
-            }
-            Condition::Layout(..) => 0,
-        };
-        conditions.iter().map(steps).sum()
-    }
-
-    /// Returns the index of each comparison.
-    pub fn leaves(conditions: &[Condition]) -> Vec<Option<IndexId>> {
-        let leaves = |condition: &Condition| match condition {
-            Condition::Has(index, _) | Condition::In(index, _) => vec![*index],
-            Condition::Refers(index, _) | Condition::Phrase(index, _) => vec![Some(*index)],
-            Condition::Not(conditions) => Condition::leaves(conditions),
-            Condition::Layout(..) => Vec::new(),
-        };
-        conditions.iter().flat_map(leaves).collect()
-    }
-
-    /// Returns the record types to which these conditions lead.
-    pub fn targets(conditions: &[Condition]) -> Vec<RecordId> {
-        let targets = |condition: &Condition| match condition {
-            Condition::Not(conditions) => Condition::targets(conditions),
-            Condition::Refers(_, target) => {
-                target.record.into_iter().chain(Condition::targets(&target.conditions)).collect()
-            }
-            _ => Vec::new(),
-        };
-        conditions.iter().flat_map(targets).collect()
-    }
-
-    /// Returns whether this condition, or one inside it, is a wanted one.
-    pub fn has(&self, is_wanted: &dyn Fn(&Condition) -> bool) -> bool {
-        let inner = match self {
-            Condition::Not(conditions) | Condition::Refers(_, Target { conditions, .. }) => &conditions[..],
-            _ => &[],
-        };
-        is_wanted(self) || inner.iter().any(|condition| condition.has(is_wanted))
-    }
-
-    /// Returns whether the result depends on other records.
-    pub fn crosses_reference(&self) -> bool {
-        self.has(&|condition| matches!(condition, Condition::Refers(..)))
     }
 }
 
@@ -231,13 +216,22 @@ enum Rest {
         order: Option<IndexId>,
         offset: usize,
     },
+    Extended {
+        earlier: (Option<After>, Vec<Condition>, Option<u8>, Option<IndexId>, usize),
+        then_by: Vec<ThenBy>,
+        totals: Option<Box<Totalled>>,
+        reading: Option<u64>,
+    },
 }
 
 impl From<Plan> for SentPlan {
-    fn from(
-        Plan { record, index, lower, upper, limit, reverse, after, conditions, version, order, offset }: Plan,
-    ) -> Self {
+    fn from(plan: Plan) -> Self {
+        let Plan { record, index, lower, upper, limit, reverse, after, conditions, version, order, offset, .. } = plan;
+        let Plan { then_by, totals, reading, .. } = plan;
         let rest = match version {
+            _ if !then_by.is_empty() || totals.is_some() || reading.is_some() => {
+                Rest::Extended { earlier: (after, conditions, version, order, offset), then_by, totals, reading }
+            }
             _ if order.is_some() || offset > 0 => Rest::Arranged { after, conditions, version, order, offset },
             Some(version) => Rest::Versioned(after, conditions, version),
             None if conditions.is_empty() => after.map_or(Rest::None, Rest::After),
@@ -257,6 +251,9 @@ impl From<SentPlan> for Plan {
             Rest::Versioned(after, conditions, version) => Plan { after, conditions, version: Some(version), ..plan },
             Rest::Arranged { after, conditions, version, order, offset } => {
                 Plan { after, conditions, version, order, offset, ..plan }
+            }
+            Rest::Extended { earlier: (after, conditions, version, order, offset), then_by, totals, reading } => {
+                Plan { after, conditions, version, order, offset, then_by, totals, reading, ..plan }
             }
         }
     }

@@ -1,5 +1,7 @@
 //! `Query<R>`: which records to read, in which order, and how many.
 
+mod totals;
+
 use std::any::TypeId;
 use std::fmt;
 use std::marker::PhantomData;
@@ -7,13 +9,15 @@ use std::ops::{Bound, RangeFull};
 
 use bytes::Bytes;
 
+pub use self::totals::{EncodedGroups, TotalsPlan};
+use super::condition::{Condition, ReferrerType, Target};
 use super::key::{Key, KeyForm, decode_all};
-use super::plan::{After, Condition, Plan, Target};
+use super::plan::{After, Plan};
 use super::record::{Record, RecordVtable, all_rows};
 use super::reference::Link;
 use super::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Selection};
 use super::selector::counted_key;
-use super::{Bounds, IndexId, IndexKeys, RecordId, Search};
+use super::{Bounds, Cuts, IndexId, IndexKeys, RecordId, Search, SortDirection, ThenBy, sort_key};
 use super::{RecordOf, Schema};
 use crate::error::{Error, Result};
 
@@ -29,6 +33,7 @@ pub struct Query<R: Record> {
     /// Whether `or` has replaced the order of the index with which it begins.
     is_union: bool,
     order: Option<Order>,
+    then_by: Vec<ThenBy>,
     offset: usize,
     /// The Rust types of the records that `load` returns, too.
     included: Vec<(TypeId, &'static str)>,
@@ -60,6 +65,7 @@ impl<R: Record> Query<R> {
             scanned: None,
             is_union: false,
             order: None,
+            then_by: Vec::new(),
             offset: 0,
             included: Vec::new(),
             limit: None,
@@ -77,6 +83,13 @@ impl<R: Record> Query<R> {
         Query::new(Search::new(None, prefix.into_prefix()))
     }
 
+    pub(crate) fn referred_by<T: Record>(reference: &Query<T>, referrers: Query<T>) -> Self {
+        match reference.as_field() {
+            Ok(Some(index)) => Query::new(Search::referred_by(index, referrers.into_target(), &T::__VTABLE)),
+            _ => Query::all().refused("`referred_by` needs the `by_…` function of a field with `references`"),
+        }
+    }
+
     /// Creates the query that a generated `by_…` function returns.
     #[doc(hidden)]
     pub fn __index<P>(index: &'static str, selection: impl IntoSelection<P>) -> Self {
@@ -88,22 +101,45 @@ impl<R: Record> Query<R> {
     /// Returns only the records that another query also selects: `Issue::by_project(7).and(Issue::by_priority(3..))`.
     ///
     /// The first query gives the order. The node chooses the index that it reads. A `limit` counts only the records that remain.
-    /// That of `other` has no effect, nor has its order.
+    /// That of `other` has no effect on a read, nor has its order. A removal refuses that limit, and each call refuses
+    /// an offset or a start in `other`.
     pub fn and(self, other: Query<R>) -> Self {
-        Query { search: self.search.and(other.search), ..self }
+        self.joined(other, Search::and)
     }
 
     /// Returns only the records that another query does not select. Works like [`and`](Self::and).
     pub fn and_not(self, other: Query<R>) -> Self {
-        Query { search: self.search.and_not(other.search), ..self }
+        self.joined(other, Search::and_not)
     }
 
     /// Also returns the records that another query selects: `Issue::by_assignee(7).or(Issue::by_reporter(7))`.
     ///
     /// The records come in the order of their keys, and each one once. `a.and(b).or(c)` means `(a and b) or c`. The query scans
-    /// unless each side has an index. The order and the limit of `other` have no effect.
+    /// unless each side has an index. `other` is only a condition, as in [`and`](Self::and).
     pub fn or(self, other: Query<R>) -> Self {
-        Query { search: self.search.or(other.search), scanned: None, is_union: true, ..self }
+        Query { scanned: None, is_union: true, ..self.joined(other, Search::or) }
+    }
+
+    fn joined(mut self, other: Query<R>, join: fn(Search, Search) -> Search) -> Self {
+        self.included.extend(&other.included);
+        let cuts = other.cuts();
+        Query { search: join(self.search, other.search.for_condition(cuts)), ..self }
+    }
+
+    fn cuts(&self) -> Cuts {
+        Cuts { has_limit: self.limit.is_some(), has_start: self.offset > 0 || self.start.is_some() }
+    }
+
+    fn refused(self, reason: &str) -> Self {
+        Query { search: self.search.refused(reason), ..self }
+    }
+
+    /// Returns the index or the filter that the result of a `by_…` function stands for, or `None` for the key.
+    fn as_field(&self) -> Result<Option<IndexId>, &'static str> {
+        if self.reverse || self.order.is_some() || self.cuts() != Cuts::default() {
+            return Err("a function that names a field cannot reverse, sort or limit: pass the `by_…` function itself");
+        }
+        Ok(self.search.index.or(self.scanned))
     }
 
     /// Sorts the records by another index or filter, and then by their keys: `.order_by(Article::by_created)`. Pass `Article::range`
@@ -113,11 +149,27 @@ impl<R: Record> Query<R> {
     /// an index in its order, or sorts in memory. Then `offset` and `limit` together, or else the selected records, must not exceed
     /// 100,000.
     pub fn order_by(self, by: impl FnOnce(RangeFull) -> Query<R>) -> Self {
-        let other = by(..);
-        Query { order: Some(other.search.index.or(other.scanned).map_or(Order::Key, Order::Index)), ..self }
+        match by(..).as_field() {
+            Ok(index) => Query { order: Some(index.map_or(Order::Key, Order::Index)), ..self },
+            Err(reason) => self.refused(reason),
+        }
     }
 
-    /// Leaves out the first records. The node still reads them, so the token of a `page` is faster for late pages.
+    /// Sorts the records that are equal so far: `.order_by(Task::by_priority).reverse().then_by(Task::by_due, SortDirection::Ascending)`.
+    ///
+    /// The query needs an [`order_by`](Self::order_by), and sorts in memory. If `reverse` comes after this call, it turns this
+    /// direction, too.
+    pub fn then_by(mut self, by: impl FnOnce(RangeFull) -> Query<R>, direction: SortDirection) -> Self {
+        match by(..).as_field() {
+            Ok(index) => self
+                .then_by
+                .push(ThenBy { index, is_opposite: self.reverse != (direction == SortDirection::Descending) }),
+            Err(reason) => return self.refused(reason),
+        }
+        self
+    }
+
+    /// Leaves out the first records. The node still passes their rows, so the token of a `page` is faster for late pages.
     pub fn offset(self, records: usize) -> Self {
         Query { offset: records, ..self }
     }
@@ -164,24 +216,25 @@ impl<R: Record> Query<R> {
 
     pub(super) fn into_target(self) -> Target {
         let vtable = &R::__VTABLE;
-        let is_cut = self.limit.is_some() || self.offset > 0 || self.start.is_some();
-        Target {
-            is_cut,
-            ..self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), |id| form_in(vtable, id))
-        }
+        let cuts = self.cuts();
+        self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), cuts, |id| form_in(vtable, id))
     }
 
     /// Converts the query to byte bounds for the record type with this id.
     pub(super) fn plan_of(&self, record: RecordId) -> Plan {
         let vtable = &R::__VTABLE;
+        let has_words = |id| vtable.index(id).is_some_and(|index| index.texts.is_some());
         let (search, order) = match self.order {
             Some(Order::Key) => (self.search.clone().in_key_order(), None),
-            Some(Order::Index(id)) if Some(id) != self.search.index => (self.search.clone(), Some(id)),
+            Some(Order::Index(id)) if Some(id) != self.search.index || !self.then_by.is_empty() || has_words(id) => {
+                (self.search.clone(), Some(id))
+            }
             _ => (self.search.clone(), None),
         };
 
         let mut plan = Plan {
             order,
+            then_by: self.then_by.clone(),
             offset: self.offset,
             reverse: self.reverse,
             ..search.into_plan(record, |id| form_in(vtable, id))
@@ -203,9 +256,19 @@ impl Start {
         };
         let Some(id) = plan.sorted_by() else { return Some(After::Key(key)) };
 
-        let mut indexes = vtable.indexes.iter().chain(vtable.filters).zip(all_keys);
-        let keys = indexes.find(|(index, _)| IndexId::named(index.name) == id)?.1.clone();
+        let keys_in = |id: Option<IndexId>| {
+            let mut indexes = vtable.indexes.iter().chain(vtable.filters).zip(all_keys);
+            indexes.find(|(index, _)| Some(IndexId::named(index.name)) == id).map(|(_, keys)| keys.clone())
+        };
+        let keys = keys_in(Some(id))?;
         let index_key = match plan.order {
+            Some(_) if !plan.then_by.is_empty() => {
+                let later = plan
+                    .then_by
+                    .iter()
+                    .map(|then| (keys_in(then.index).unwrap_or_else(|| vec![key.clone()]), then.is_opposite));
+                sort_key::joined([(keys, false)].into_iter().chain(later), plan.reverse)
+            }
             Some(_) => counted_key(keys, &Bounds::everything(), plan.reverse).unwrap_or_default(),
             None => counted_key(keys, &plan.bounds(), plan.reverse)?,
         };
@@ -234,7 +297,7 @@ fn search_in(vtable: &RecordVtable, id: IndexId, mut selection: Selection) -> Se
 }
 
 /// Gives the targets of conditions the names under which a schema with these record types stores them.
-fn name_targets(conditions: &mut [Condition], vtable: &RecordVtable, records: &[RecordVtable]) {
+fn name_targets(conditions: &mut [Condition], vtable: &RecordVtable, records: &'static [RecordVtable]) {
     for condition in conditions {
         match condition {
             Condition::Not(conditions) => name_targets(conditions, vtable, records),
@@ -242,6 +305,13 @@ fn name_targets(conditions: &mut [Condition], vtable: &RecordVtable, records: &[
                 let Some(reference) = vtable.index(*id).and_then(|index| index.reference) else { continue };
                 target.record = target.record.map(|_| reference.target_in(records));
                 name_targets(&mut target.conditions, (reference.vtable)(), records);
+            }
+            Condition::ReferredBy(_, target, ReferrerType(Some(referrer))) => {
+                let rust_type = |vtable: &RecordVtable| (vtable.format)().ok().map(|format| format.id);
+                let stored = records.iter().find(|known| rust_type(known) == rust_type(referrer));
+                target.record = stored.map(|known| RecordId::named(known.name));
+                *referrer = stored.unwrap_or(referrer);
+                name_targets(&mut target.conditions, referrer, records);
             }
             _ => {}
         }
@@ -255,6 +325,9 @@ pub trait QueryInternal<R: Record>: Sized {
 
     /// Lowers the limit to one record. A limit of 0 stays.
     fn only_first(self) -> Self;
+
+    /// See [`Search::for_removal`].
+    fn for_removal(self) -> Self;
 
     /// Returns the layout of an index or a filter, or else that of the key.
     fn form(index: Option<IndexId>) -> KeyForm;
@@ -286,6 +359,10 @@ impl<R: Record> QueryInternal<R> for Query<R> {
     fn only_first(self) -> Self {
         let limit = self.limit.unwrap_or(1).min(1);
         self.limit(limit)
+    }
+
+    fn for_removal(self) -> Self {
+        Query { search: self.search.for_removal(), ..self }
     }
 
     fn form(index: Option<IndexId>) -> KeyForm {
@@ -340,7 +417,7 @@ impl<R: Record> QueryInternal<R> for Query<R> {
         R: RecordOf<S>,
     {
         let listed = self.search.grouped_by().filter(|_| self.search.index.is_none());
-        Query { order: listed.map(Order::Index), ..self.clone() }.plan::<S>()
+        Query { order: listed.map(Order::Index), then_by: Vec::new(), ..self.clone() }.plan::<S>()
     }
 
     fn links<S: Schema>(&self) -> Result<Vec<Link>> {
@@ -367,7 +444,13 @@ impl<R: Record> QueryInternal<R> for Query<R> {
 
 impl<R: Record> Clone for Query<R> {
     fn clone(&self) -> Self {
-        Query { search: self.search.clone(), start: self.start.clone(), included: self.included.clone(), ..*self }
+        Query {
+            search: self.search.clone(),
+            start: self.start.clone(),
+            included: self.included.clone(),
+            then_by: self.then_by.clone(),
+            ..*self
+        }
     }
 }
 

@@ -25,6 +25,44 @@ impl Ranges {
         };
         self.get(self.partition_point(ends_before_key)).is_some_and(|range| range.contains(key))
     }
+
+    /// Returns the smallest range that has all of these.
+    pub fn hull(&self) -> Bounds {
+        let ends = self.first().zip(self.last());
+        ends.map_or_else(Bounds::nothing, |(first, last)| Bounds {
+            lower: first.lower.clone(),
+            upper: last.upper.clone(),
+        })
+    }
+
+    #[must_use]
+    pub fn and(&self, other: &Ranges) -> Ranges {
+        let (mut ours, mut theirs) = (&self[..], &other[..]);
+        let mut both = Vec::new();
+        while let Some((one, other)) = ours.first().zip(theirs.first()) {
+            both.push(one.and(other));
+            let ended = if upper_rank(&one.upper) < upper_rank(&other.upper) { &mut ours } else { &mut theirs };
+            *ended = &ended[1..];
+        }
+        both.into()
+    }
+
+    pub(super) fn or(&self, other: &Ranges) -> Ranges {
+        [&self[..], other].concat().into()
+    }
+
+    /// Returns the keys that are in none of the ranges.
+    pub(super) fn others(&self) -> Ranges {
+        let beyond = |bound: &Bound<Vec<u8>>| match bound {
+            Bound::Included(key) => Some(Bound::Excluded(key.clone())),
+            Bound::Excluded(key) => Some(Bound::Included(key.clone())),
+            Bound::Unbounded => None,
+        };
+        let ranges = || self.iter().filter(|range| !range.is_empty());
+        let starts = [Some(Bound::Unbounded)].into_iter().chain(ranges().map(|range| beyond(&range.upper)));
+        let ends = ranges().map(|range| beyond(&range.lower)).chain([Some(Bound::Unbounded)]);
+        Vec::from_iter(starts.zip(ends).filter_map(|(lower, upper)| Some(Bounds::between(lower?, upper?)))).into()
+    }
 }
 
 impl Deref for Ranges {
@@ -81,6 +119,8 @@ mod tests {
             for key in (0..12).map(|byte| [byte]) {
                 let is_given = given.iter().any(|range| range.contains(&key));
                 prop_assert_eq!(ranges.contains(&key), is_given);
+                prop_assert_eq!(ranges.others().contains(&key), !is_given);
+                prop_assert!(!ranges.and(&ranges.others()).contains(&key));
                 prop_assert_eq!(ranges.iter().filter(|range| range.contains(&key)).count(), usize::from(is_given));
             }
         }

@@ -6,9 +6,10 @@ mod words;
 
 use std::collections::BTreeSet;
 
-use super::plan::{Condition, Plan, Target};
+use super::condition::{Condition, ReferrerType, Target};
+use super::plan::Plan;
 use super::selection::Selection;
-use super::{Bounds, IndexId, KeyForm, RecordId};
+use super::{Bounds, IndexId, KeyForm, RecordId, RecordVtable};
 
 #[derive(Clone, Debug)]
 pub struct Search {
@@ -17,11 +18,21 @@ pub struct Search {
     pub(super) conditions: Vec<Condition>,
     /// The index of the values that the first condition lists, if the search has begun with them.
     listed: Option<IndexId>,
+    /// Whether one of its conditions was a query with a limit.
+    ignores_limit: bool,
+}
+
+/// The parts of a query that make its result depend on its order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cuts {
+    pub has_limit: bool,
+    /// An offset, or a position to start after.
+    pub has_start: bool,
 }
 
 impl Search {
     pub fn new(index: Option<IndexId>, bounds: Bounds) -> Search {
-        Search { index, bounds, conditions: Vec::new(), listed: None }
+        Search { index, bounds, conditions: Vec::new(), listed: None, ignores_limit: false }
     }
 
     /// `words` is the layout of the index, if that may end in words.
@@ -52,7 +63,40 @@ impl Search {
     }
 
     pub fn referring(index: IndexId, target: Target) -> Search {
-        Search::meeting(Condition::Refers(index, target))
+        Search { ignores_limit: target.ignores_limit, ..Search::meeting(Condition::Refers(index, target)) }
+    }
+
+    pub fn referred_by(index: IndexId, referrers: Target, vtable: &'static RecordVtable) -> Search {
+        let ignores_limit = referrers.ignores_limit;
+        Search { ignores_limit, ..Search::meeting(Condition::ReferredBy(index, referrers, ReferrerType(Some(vtable)))) }
+    }
+
+    /// Makes the query fail.
+    #[must_use]
+    pub fn refused(mut self, reason: &str) -> Search {
+        self.conditions.push(Condition::Refused(reason.to_owned()));
+        self
+    }
+
+    /// Prepares a query with these cuts as a condition of another one.
+    #[must_use]
+    pub fn for_condition(mut self, cuts: Cuts) -> Search {
+        self.ignores_limit |= cuts.has_limit;
+        if !cuts.has_start {
+            return self;
+        }
+        self.refused(
+            "a query in `and`, `and_not` or `or` cannot have an offset or a start: move that to the outer query",
+        )
+    }
+
+    /// Reads ignore the limit of a condition, as released programs expect. A removal would then take more than its caller has meant.
+    #[must_use]
+    pub fn for_removal(self) -> Search {
+        if !self.ignores_limit {
+            return self;
+        }
+        self.refused("in a removal, a query in `and`, `and_not` or `or` cannot have a limit: run it first, and pass its keys to `any_of`")
     }
 
     /// Selects the records without a key in this index. They have no rows, so this scans.
@@ -76,12 +120,14 @@ impl Search {
 
     #[must_use]
     pub fn and(mut self, other: Search) -> Search {
+        self.ignores_limit |= other.ignores_limit;
         self.conditions.extend(other.into_conditions());
         self
     }
 
     #[must_use]
     pub fn and_not(mut self, other: Search) -> Search {
+        self.ignores_limit |= other.ignores_limit;
         self.conditions.push(Condition::Not(other.into_conditions()));
         self
     }
@@ -96,7 +142,8 @@ impl Search {
                 _ => vec![Condition::Not(conditions)],
             }
         };
-        Search::meeting(Condition::Not([negated(self), negated(other)].concat()))
+        let ignores_limit = self.ignores_limit || other.ignores_limit;
+        Search { ignores_limit, ..Search::meeting(Condition::Not([negated(self), negated(other)].concat())) }
     }
 
     /// Returns the index by whose values the records can be grouped.
@@ -124,10 +171,18 @@ impl Search {
         self,
         record: RecordId,
         version: Option<u8>,
+        cuts: Cuts,
         form: impl Fn(IndexId) -> Option<KeyForm>,
     ) -> Target {
+        let ignores_limit = self.ignores_limit;
         let plan = Search::new(None, Bounds::everything()).and(self).into_plan(record, form);
-        Target { record: Some(record), version, conditions: plan.conditions, is_cut: false }
+        Target {
+            record: Some(record),
+            version,
+            conditions: plan.conditions,
+            is_cut: cuts != Cuts::default(),
+            ignores_limit,
+        }
     }
 
     #[cfg(not(feature = "search"))]

@@ -10,8 +10,8 @@ use std::ops::{Bound, Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, Rang
 
 pub use self::several::{AnyOf, Matching, any_of, matching};
 use super::bounds::Bounds;
+use super::condition::Target;
 use super::key::{IntoField, Key, KeyParts, KeyValue, Text, escape};
-use super::plan::Target;
 
 /// What the argument of a query selects.
 #[doc(hidden)]
@@ -97,7 +97,7 @@ pub trait IntoPrefix<K> {
     fn into_prefix(self) -> Bounds;
 }
 
-fn between<T>((lower, upper): (Bound<T>, Bound<T>), bytes: impl Fn(T) -> Vec<u8>) -> Bounds {
+fn encoded<T>((lower, upper): (Bound<T>, Bound<T>), bytes: impl Fn(T) -> Vec<u8>) -> Bounds {
     Bounds::between(lower.map(&bytes), upper.map(&bytes))
 }
 
@@ -106,20 +106,21 @@ macro_rules! ranges {
         impl<K: Key, T: IntoKey<K>> IntoRange<K> for $t {
             fn into_range(self) -> Selection {
                 let $range = self;
-                Selection::Range(between($ends, |value: T| value.into_key().to_bytes()))
+                Selection::Range(encoded($ends, |value: T| value.into_key().to_bytes()))
             }
         }
         #[diagnostic::do_not_recommend]
         impl<P: Key, T: IntoField<P>> IntoSelection<P> for $t {
             fn into_selection(self) -> Selection {
                 let $range = self;
-                Selection::Range(between($ends, |value: T| value.into_field().to_bytes()))
+                Selection::Range(encoded($ends, |value: T| value.into_field().to_bytes()))
             }
         }
     )* };
 }
 
 ranges! {
+    Between<T>, range => (range.0, range.1);
     Range<T>, range => (Bound::Included(range.start), Bound::Excluded(range.end));
     RangeFrom<T>, range => (Bound::Included(range.start), Bound::Unbounded);
     RangeTo<T>, range => (Bound::Unbounded, Bound::Excluded(range.end));
@@ -128,6 +129,15 @@ ranges! {
         let (first, last) = range.into_inner();
         (Bound::Included(first), Bound::Included(last))
     };
+}
+
+/// A range with any kind of ends. Created by [`between`].
+#[derive(Clone, Debug)]
+pub struct Between<T>(Bound<T>, Bound<T>);
+
+/// Selects a range whose ends are included, excluded or open: `Order::by_total(between(Bound::Excluded(10), Bound::Unbounded))`.
+pub fn between<T>(lower: Bound<T>, upper: Bound<T>) -> Between<T> {
+    Between(lower, upper)
 }
 
 impl<K> IntoRange<K> for RangeFull {

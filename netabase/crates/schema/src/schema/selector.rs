@@ -5,17 +5,21 @@
 
 use std::ops::Bound;
 
-use super::check::{Check, Checked, Follow, Indexed, TargetCheck};
+use super::check::{Check, Checked, Follow, Indexed, LinkCheck};
+use super::condition::Condition;
 use super::index::{IndexKeys, IndexVtable};
 use super::key::length_of;
 use super::lookup::{LazyKeys, Lookup};
-use super::plan::{Condition, Plan};
+use super::plan::Plan;
 use super::record::RecordVtable;
-use super::{Bounds, IndexId};
+use super::{Bounds, IndexId, normal_form, sort_key};
 use crate::error::{Error, Result};
 
 /// The most conditions of a query. Each word of a search is one.
 const CONDITIONS_MAX: usize = 64;
+/// Each `or` adds up to three negations to them.
+const NODES_MAX: usize = 4 * CONDITIONS_MAX;
+const THEN_BY_MAX: usize = 8;
 
 /// A plan with its indexes looked up.
 #[derive(Clone, Debug)]
@@ -30,6 +34,8 @@ pub struct Selector {
     /// Whether a record without a key in the index has an empty one.
     keeps_keyless: bool,
     sort_field: Option<Indexed>,
+    /// `None` stands for the key. Each has whether it runs against the direction of the plan.
+    then_by: Vec<(Option<Lookup>, bool)>,
     checks: Vec<Check>,
 }
 
@@ -41,17 +47,12 @@ impl Selector {
 
     /// A plan without a version selects earlier records by their keys in the `active` one.
     pub fn with_active(plan: &Plan, vtable: &RecordVtable, active: Option<u8>) -> Result<Selector> {
-        if Condition::steps(&plan.conditions) > CONDITIONS_MAX {
+        if Condition::comparisons(&plan.conditions) > CONDITIONS_MAX || Condition::nodes(&plan.conditions) > NODES_MAX {
             return Err(invalid(format!("it has more than {CONDITIONS_MAX} conditions and words: use fewer")));
         }
 
-        let find = |id: IndexId| {
-            let layout = plan.conditions.iter().find_map(|condition| match condition {
-                Condition::Layout(index, layout) if *index == id => Some(*layout),
-                _ => None,
-            });
-            Lookup::find(vtable, plan, active, id, layout).ok_or_else(|| unknown_index(vtable))
-        };
+        let find = |id| Selector::find(plan, vtable, active, id);
+        let find_order = |id| find(id).and_then(|lookup| as_order(lookup, vtable));
         let mut checks = Check::all(&plan.conditions, vtable, &find)?;
 
         // The vtable of a tool lacks the indexes that have changed.
@@ -60,12 +61,20 @@ impl Selector {
             .map(|id| Lookup::find(vtable, plan, active, id, None).unwrap_or_else(|| Lookup::new(vtable, id)));
         let mut bounds = plan.bounds();
         if let Some(order) = plan.order {
-            let selected = index.replace(find(order)?).map(|lookup| Indexed::new(lookup, vtable));
+            let selected = index.replace(find_order(order)?).map(|lookup| Indexed::new(lookup, vtable));
             if selected.is_some() || bounds != Bounds::everything() {
-                checks.insert(0, Check::Within(selected, bounds.into()));
+                checks = normal_form::all(checks.into_iter().chain([Check::Within(selected, bounds.into())]));
             }
             bounds = Bounds::everything();
         }
+
+        if plan.then_by.len() > plan.order.map_or(0, |_| THEN_BY_MAX) {
+            return Err(invalid(format!(
+                "`then_by` can follow an `order_by` with an index or a filter, up to {THEN_BY_MAX} times"
+            )));
+        }
+        let then_by = plan.then_by.iter().map(|then| Ok((then.index.map(find_order).transpose()?, then.is_opposite)));
+        let then_by = then_by.collect::<Result<_>>()?;
 
         let has_repeats =
             index.and_then(|index| index.declared(vtable)).is_some_and(|index| has_repeats(index, &bounds));
@@ -81,12 +90,35 @@ impl Selector {
             has_repeats,
             keeps_keyless,
             sort_field,
+            then_by,
             checks,
         })
     }
 
     pub fn checks(&self) -> &[Check] {
         &self.checks
+    }
+
+    /// Returns the checks together with the bounds. These are the same whichever condition a query begins with.
+    pub fn all_checks(&self) -> Vec<Check> {
+        if self.keeps_keyless || (self.index.is_none() && self.bounds == Bounds::everything()) {
+            return self.checks.clone();
+        }
+        let bounds = Check::Within(self.sorted_by(), self.bounds.clone().into());
+        normal_form::all(self.checks.iter().cloned().chain([bounds]))
+    }
+
+    pub fn sorted_by(&self) -> Option<Indexed> {
+        self.sort_field.or_else(|| self.index.map(|lookup| Indexed::new(lookup, &self.vtable)))
+    }
+
+    /// Finds an index or a filter that a plan names.
+    pub fn find(plan: &Plan, vtable: &RecordVtable, active: Option<u8>, id: IndexId) -> Result<Lookup> {
+        let layout = plan.conditions.iter().find_map(|condition| match condition {
+            Condition::Layout(index, layout) if *index == id => Some(*layout),
+            _ => None,
+        });
+        Lookup::find(vtable, plan, active, id, layout).ok_or_else(|| unknown_index(vtable))
     }
 
     pub fn has_conditions(&self) -> bool {
@@ -117,11 +149,27 @@ impl Selector {
         if self.index.is_none() {
             return Ok(None);
         }
+        if !self.then_by.is_empty() {
+            return self.joined_key(value).map(Some);
+        }
         let key = match self.sort_field.and_then(|field| field.with_plain_key(value, |key| key.map(<[u8]>::to_vec))) {
             Some(key) => key,
             None => counted_key(self.sort_keys(value)?, &self.bounds, self.reverse),
         };
         Ok(key.or_else(|| self.keeps_keyless.then(Vec::new)))
+    }
+
+    fn joined_key(&self, value: &[u8]) -> Result<Vec<u8>> {
+        let mut keys = LazyKeys::new(&self.vtable, value);
+        let mut fields = Vec::new();
+        for &(index, is_opposite) in [(self.index, false)].iter().chain(&self.then_by) {
+            let keys = match index {
+                Some(index) => keys.get(index).map_err(|reason| self.codec_error(reason))?.clone(),
+                None => vec![self.key_of(value)?],
+            };
+            fields.push((keys, is_opposite));
+        }
+        Ok(sort_key::joined(fields, self.reverse))
     }
 
     /// Returns the index key at which a record is between the bounds, which is empty without an index. Ignores the conditions.
@@ -135,7 +183,7 @@ impl Selector {
     /// The same, but `None` unless the record meets the conditions. Fails if one of them crosses a reference.
     pub fn position(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
         let position = self.position_in_bounds(key, value)?;
-        let follow = |_: &TargetCheck, _: &[u8]| {
+        let follow = |_: &LinkCheck, _: &[u8]| {
             Err(invalid("`matching` needs the other records: update the nodes first".to_owned()))
         };
         Ok(if position.is_some() && self.meets_conditions(key, value, &follow)? { position } else { None })
@@ -152,6 +200,14 @@ pub(super) fn counted_key(mut keys: IndexKeys, bounds: &Bounds, reverse: bool) -
         keys.retain(|key| bounds.contains(key));
     }
     if reverse { keys.pop() } else { keys.into_iter().next() }
+}
+
+fn as_order(lookup: Lookup, vtable: &RecordVtable) -> Result<Lookup> {
+    let Some(words) = lookup.declared(vtable).filter(|index| index.texts.is_some()) else { return Ok(lookup) };
+    Err(invalid(format!(
+        "`{}` has the words of a text, which give it no order: add a `filter` with another `name` to the field, and sort by that",
+        words.name
+    )))
 }
 
 fn has_repeats(index: &IndexVtable, bounds: &Bounds) -> bool {

@@ -24,7 +24,9 @@ impl Filter {
             );
         }
         if plan.conditions.iter().any(Condition::crosses_reference) {
-            return refused("a write to another record could change what `matching` selects: use `live`");
+            return refused(
+                "a write to another record could change what `matching` or `referred_by` selects: use `live`",
+            );
         }
 
         Ok(Filter {

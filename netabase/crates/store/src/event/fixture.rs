@@ -73,6 +73,9 @@ pub(super) fn plan(record: RecordId) -> Plan {
         conditions: Vec::new(),
         order: None,
         offset: 0,
+        then_by: Vec::new(),
+        totals: None,
+        reading: None,
     }
 }
 

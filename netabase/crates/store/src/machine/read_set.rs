@@ -23,8 +23,8 @@ use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, R
 use crate::level::Level;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
 use crate::storage::{
-    Doomed, Lifetimes, MayRead, MixedIndex, ReadRange, Rows, RowsExt, RowsRead, TransactionView, as_slice, layout,
-    own_range,
+    Doomed, Followed, Lifetimes, MayRead, MixedIndex, ReadRange, Rows, RowsExt, RowsRead, TransactionView, as_slice,
+    layout, own_range,
 };
 
 /// The reads of a transaction so far.
@@ -114,7 +114,11 @@ impl ReadSet {
         let is_whole = self.whole_types.contains_key(&plan.record);
 
         let targets = RefCell::new(BTreeSet::new());
-        let on_follow = |record, key: &[u8]| _ = targets.borrow_mut().insert((record, Bytes::copy_from_slice(key)));
+        let references = RefCell::new(Vec::new());
+        let on_follow = |followed| match followed {
+            Followed::Target(record, key) => _ = targets.borrow_mut().insert((record, key)),
+            Followed::References(range) => references.borrow_mut().push(range),
+        };
         // No range may end at a skipped row, whose key a client may not know. More skipped rows than this exceed the budget.
         let skipped_max = if is_whole { usize::MAX } else { (RANGE_ROWS_MAX + HIDDEN_ROWS_MAX) as usize + 1 };
         let rows = branch.select(plan, vtable)?.readable(extent.may_read).reporting_targets(&on_follow);
@@ -132,7 +136,7 @@ impl ReadSet {
                 break;
             }
         }
-        if rows.cut().is_some() || targets.borrow().len() as u64 > RANGE_ROWS_MAX {
+        if rows.cut().is_some() || (targets.borrow().len() + references.borrow().len()) as u64 > RANGE_ROWS_MAX {
             return Err(too_many_rows());
         }
 
@@ -140,7 +144,10 @@ impl ReadSet {
         // The rows after this one were not read.
         let end = last.filter(|_| is_over || values.len() == extent.records_max || bytes >= extent.bytes_max);
         let RowsRead { chosen, of_targets } = rows.rows_read(end.as_ref());
-        of_targets.into_iter().try_for_each(|range| self.add_range(branch, Range::of(range, None)))?;
+        of_targets
+            .into_iter()
+            .chain(references.take())
+            .try_for_each(|range| self.add_range(branch, Range::of(range, None)))?;
         for (record, key) in targets.borrow().iter() {
             self.add_record(branch, *record, None, key)?;
         }

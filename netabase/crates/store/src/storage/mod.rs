@@ -97,8 +97,8 @@ pub use self::redb::{CACHE_BYTES, RedbEngine, UncheckedDatabase, file_backend, o
 pub use self::scan::Scan;
 pub use self::scrub::{Scrubbed, ScrubbedEngine};
 pub use self::select::{
-    Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, Select, groups,
-    groups_of_values, not_in_index, not_ready,
+    Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, Select, count, groups,
+    groups_of_values, not_in_index, not_ready, records_to_total, totals, totals_of_values,
 };
 #[cfg(feature = "sled")]
 pub use self::sled::SledEngine;
@@ -119,5 +119,5 @@ pub(crate) use self::preparation::{
 };
 #[cfg(test)]
 pub(crate) use self::select::PAGE_SKIPPED_MAX;
-pub(crate) use self::select::{ReadRange, RowsRead, as_slice, own_range};
+pub(crate) use self::select::{Followed, ReadRange, RowsRead, as_slice, own_range};
 pub(crate) use self::transaction_view::TransactionView;

@@ -2,16 +2,18 @@
 //!
 //! ```text
 //! plan ─▶ planner ─┬─ its own range, in its order ─────────┐
-//!                  ├─ other rows, merged by their keys ────┼─▶ judge ─▶ offset, limit ─▶ records
+//!                  ├─ other rows, merged in its order ─────┼─▶ judge ─▶ offset, limit ─▶ records
 //!                  └─ other rows, sorted in memory ────────┘
 //! ```
 //! Invariant: the records, their order and their positions follow from the plan alone, whichever rows are read.
 
+mod candidates;
 mod count;
 mod cover;
 mod explain;
 mod groups;
 mod judge;
+mod links;
 mod merged;
 mod mixed;
 mod own_rows;
@@ -19,23 +21,31 @@ mod pages;
 mod planner;
 mod probes;
 mod race;
+mod readings;
 mod records;
 mod row_bounds;
 mod sorted;
+mod tally;
+mod totals;
+mod unsorted;
 
 use bytes::{Buf as _, Bytes};
 
+pub use self::count::count;
 pub use self::explain::Explained;
 pub use self::groups::{Group, groups, groups_of_values};
 pub use self::judge::MayRead;
+pub(crate) use self::links::Followed;
 pub use self::mixed::MixedIndex;
 use self::mixed::PlanRows;
 pub(crate) use self::pages::PAGE_SKIPPED_MAX;
 pub use self::pages::{PAGE_BYTES, PAGE_ROWS, PageKeys, Pages};
+pub(super) use self::readings::Readings;
 pub(crate) use self::records::RowsRead;
 pub use self::records::Select;
 pub(super) use self::row_bounds::from_successor;
 pub(crate) use self::row_bounds::{ReadRange, RowBounds, as_slice};
+pub use self::totals::{records_to_total, totals, totals_of_values};
 use super::as_written::{EarlierReader, as_written};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
@@ -52,7 +62,7 @@ const ROWS_PER_SEEK: usize = 12;
 const RUN_ROWS_MAX: usize = 256;
 
 /// A record that a plan selected, in encoded form.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
     pub key: Bytes,
     /// The index key by which the record is sorted; `None` if the plan is in the order of the keys.
@@ -136,7 +146,7 @@ pub trait RowsExt: Rows {
 
     /// Returns how many records the plan selects. Does not read the records if every row counts.
     fn count(&self, plan: &Plan, vtable: &RecordVtable) -> Result<u64, Error> {
-        count::count(self, plan, vtable)
+        count(self, plan, vtable, None)
     }
 
     /// Scans the rows that the plan names: those of the record type, or of its index.
@@ -189,6 +199,12 @@ pub trait RowsExt: Rows {
         let row = self.get(&layout::version_key(record))?;
         row.map(|row| layout::split_versions(&row).ok_or_else(|| damaged("a record type's versions are damaged")))
             .transpose()
+    }
+
+    /// Returns the oldest version that a stored record may have.
+    fn floor_of(&self, record: RecordId, vtable: &RecordVtable) -> Result<u8, Error> {
+        let versions = if vtable.before.is_some() { self.versions_of(record)? } else { None };
+        Ok(versions.map_or(vtable.version, |(floor, _)| floor))
     }
 
     /// Returns the position after which the plan starts. It has an index key if the plan is sorted by one.

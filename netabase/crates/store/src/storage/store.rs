@@ -71,6 +71,7 @@ impl Store {
             counts: Arc::clone(&durable_counts),
             has_removal,
             corrections: Arc::default(),
+            readings: Arc::default(),
             taken_at_ms: None,
             pace: None,
         });
@@ -102,6 +103,7 @@ impl Store {
             layers,
             has_removal,
             corrections,
+            readings: Arc::default(),
             applied: self.durable,
             sum: self.durable_sum,
             counts: Arc::clone(&self.durable_counts),

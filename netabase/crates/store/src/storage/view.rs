@@ -18,6 +18,7 @@ use super::counts::RecordCounts;
 use super::engine::{Engine, Snapshot, StoreError};
 use super::layout;
 use super::scan::Scan;
+use super::select::Readings;
 use super::sum::Sum;
 use crate::{Error, clock};
 
@@ -174,6 +175,7 @@ pub struct View {
     pub(super) counts: Arc<RecordCounts>,
     pub(super) has_removal: bool,
     pub(super) corrections: Arc<CorrectionCache>,
+    pub(super) readings: Arc<Readings>,
     /// When a reader took the view.
     pub(super) taken_at_ms: Option<u64>,
     pub(super) pace: Option<Pace>,

@@ -16,7 +16,7 @@ use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
 use crate::read::{LoadPlan, LoadedValues, StoredType};
-use crate::schema::{After, KeyForm, Plan, RecordVtable};
+use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordVtable};
 use crate::storage::{Change, ChangePosition, Explained, Group, PageKeys};
 use crate::sync::lock;
 
@@ -43,6 +43,11 @@ impl Reads for RemoteRecords {
     fn count(&self, plan: Plan, _: &'static RecordVtable) -> Answer<u64> {
         let reader = self.0.clone();
         Answer::pending(async move { reader.count(plan).await })
+    }
+
+    fn totals(&self, plan: Plan, _: &'static RecordVtable) -> Answer<EncodedGroups> {
+        let reader = self.0.clone();
+        Answer::pending(async move { reader.totals(plan).await })
     }
 
     fn groups(&self, plan: Plan, _: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {

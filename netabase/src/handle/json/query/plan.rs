@@ -4,12 +4,12 @@ use std::ops::Bound;
 
 use serde_json::Value;
 
-use super::JsonQuery;
+use super::{JsonQuery, Referrers};
 use crate::error::Result;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::schema::{
-    After, Bounds, IndexDescriptor, IndexId, KeyForm, Plan, Question, Search, Selection, Selector, Target,
-    VersionDescriptor, key_from_json, successor, text_prefix,
+    After, Bounds, Cuts, IndexDescriptor, IndexId, KeyForm, Plan, Question, Search, Selection, Selector, Target,
+    ThenBy, VersionDescriptor, is_same_word, key_from_json, successor, text_prefix,
 };
 
 impl JsonQuery {
@@ -19,12 +19,29 @@ impl JsonQuery {
         record_type: RecordType<'_>,
         version: &VersionDescriptor,
     ) -> Result<Plan> {
-        let search = self.search(records, record_type, version)?;
-        let order = self.order_by.as_deref().map(|name| stored_name(version, name));
-        record_type.form(version, order)?;
+        self.arranged(self.search(records, record_type, version)?, record_type, version)
+    }
 
+    pub(in crate::handle::json) fn removal_plan(
+        &self,
+        records: &JsonRecords,
+        record_type: RecordType<'_>,
+        version: &VersionDescriptor,
+    ) -> Result<Plan> {
+        self.arranged(self.search(records, record_type, version)?.for_removal(), record_type, version)
+    }
+
+    fn arranged(&self, search: Search, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
         let mut plan = search.into_plan(record_type.id, |id| form_in(version, id).cloned());
-        plan.order = order.map(IndexId::named).filter(|order| Some(*order) != plan.index);
+        for name in &self.then_by {
+            let descending = name.strip_prefix('-');
+            let index = Some(index_named(record_type, version, descending.unwrap_or(name))?);
+            plan.then_by.push(ThenBy { index, is_opposite: descending.is_some() != self.reverse });
+        }
+
+        let order = self.order_by.as_deref().map(|name| index_named(record_type, version, name)).transpose()?;
+        let has_words = form_or_key(version, order).fields().last().is_some_and(|last| last.is_words());
+        plan.order = order.filter(|_| order != plan.index || has_words || !plan.then_by.is_empty());
         plan.offset = self.offset.unwrap_or(0);
         plan.limit = self.limit;
         plan.reverse = self.reverse;
@@ -47,7 +64,10 @@ impl JsonQuery {
         }
 
         let plan = self.plan(records, record_type, version)?;
-        Ok((Plan { order: index.filter(|_| plan.index.is_none()), ..plan }, form_or_key(version, index)))
+        Ok((
+            Plan { order: index.filter(|_| plan.index.is_none()), then_by: Vec::new(), ..plan },
+            form_or_key(version, index),
+        ))
     }
 
     fn search(
@@ -66,7 +86,7 @@ impl JsonQuery {
             (false, None, _) => Search::of(index, selection, Some(form)),
             (true, None, Some(_)) => Search::of(index, Selection::Missing, None),
             (true, ..) => return Err(invalid("`missing` needs an `index`, and excludes its values".to_owned())),
-            (false, Some(targets), Some(name)) => targets.referred_by(records, version, name)?,
+            (false, Some(targets), Some(name)) => targets.referring(records, version, name)?,
             (false, Some(_), None) => {
                 return Err(invalid("`matching` needs an `index`, and excludes its values".to_owned()));
             }
@@ -75,34 +95,65 @@ impl JsonQuery {
             search = search.in_key_order();
         }
 
-        if self.or.is_some() && selects_all && name.is_none() && self.and.is_empty() && self.and_not.is_empty() {
+        if let Some(Referrers { record_type, index, query }) = self.referred_by.as_deref() {
+            let referrer = records.record_type(record_type)?;
+            let index = index_named(referrer, records.read_version(referrer)?, index)?;
+            search = search.and(Search::referred_by(index, query.target(records, referrer)?, referrer.vtable));
+        }
+
+        let condition =
+            |other: &JsonQuery| other.search(records, record_type, version).map(|it| it.for_condition(other.cuts()));
+        for other in &self.and {
+            search = search.and(condition(other)?);
+        }
+        for other in &self.and_not {
+            search = search.and_not(condition(other)?);
+        }
+
+        let Some(sides) = &self.or else { return Ok(search) };
+        self.check_sides(sides, version)?;
+        let first = (!self.has_no_condition()).then_some(Ok(search));
+        let sides = first.into_iter().chain(sides.iter().map(condition)).collect::<Result<Vec<_>>>()?;
+        let any = sides.into_iter().reduce(Search::or).unwrap_or_else(|| Search::new(None, Bounds::nothing()));
+        Ok(if self.has_no_condition() { any.in_key_order() } else { any })
+    }
+
+    /// Refuses an `or` that selects far more than it seems to.
+    fn check_sides(&self, sides: &[JsonQuery], version: &VersionDescriptor) -> Result<()> {
+        if self.has_no_condition() && sides.iter().any(|side| side.has_no_condition() && side.or.is_none()) {
             return Err(invalid(
-                "`or` adds to a query that selects all records: move its first condition out of the list".to_owned(),
+                "`or` adds to a query that selects all records: begin with its first condition".to_owned(),
             ));
         }
 
-        let or = self.or.as_deref().unwrap_or_default();
-        let combinations: [(_, fn(_, _) -> _); 3] =
-            [(&self.and[..], Search::and), (&self.and_not, Search::and_not), (or, Search::or)];
-        for (others, combine) in combinations {
-            for other in others {
-                search = combine(search, other.search(records, record_type, version)?);
-            }
+        let is_bare = !self.has_values() && self.and.is_empty() && self.and_not.is_empty();
+        let Some(index) = self.index.as_deref().filter(|_| is_bare) else { return Ok(()) };
+        let is_same = |other: &str| stored_name(version, other) == stored_name(version, index);
+        if sides.is_empty()
+            || sides.iter().any(|side| side.has_values() && !side.missing && side.index.as_deref().is_none_or(is_same))
+        {
+            return Err(invalid(format!(
+                "`or` adds to all records in `{index}`: use `any_of`, or move `index` into each entry of the list"
+            )));
         }
-        Ok(search)
+        Ok(())
+    }
+
+    fn cuts(&self) -> Cuts {
+        Cuts { has_limit: self.limit.is_some(), has_start: self.offset > Some(0) || self.after.is_some() }
     }
 
     /// Selects the records of this version whose index refers to the records of this query.
-    fn referred_by(&self, records: &JsonRecords, referrer: &VersionDescriptor, index: &str) -> Result<Search> {
+    fn referring(&self, records: &JsonRecords, referrer: &VersionDescriptor, index: &str) -> Result<Search> {
         let target = referrer.indexes.iter().find(|known| known.name == index).and_then(|index| index.target());
         let target = target.ok_or_else(|| invalid(format!("`matching` needs a reference, but `{index}` is none")))?;
-        let record_type = records.record_type(target)?;
-        let version = records.read_version(record_type)?;
+        Ok(Search::referring(IndexId::named(index), self.target(records, records.record_type(target)?)?))
+    }
 
+    fn target(&self, records: &JsonRecords, record_type: RecordType<'_>) -> Result<Target> {
+        let version = records.read_version(record_type)?;
         let search = self.search(records, record_type, version)?;
-        let target = search.into_target(record_type.id, None, |id| form_in(version, id).cloned());
-        let is_cut = self.limit.is_some() || self.offset.is_some() || self.after.is_some();
-        Ok(Search::referring(IndexId::named(index), Target { is_cut, ..target }))
+        Ok(search.into_target(record_type.id, None, self.cuts(), |id| form_in(version, id).cloned()))
     }
 
     fn selection(&self, form: &KeyForm) -> Result<Selection> {
@@ -159,14 +210,7 @@ impl JsonQuery {
         let lower = match (&self.from, &self.above) {
             (Some(_), Some(_)) => return both("`from` and `above`"),
             (Some(value), None) => Bound::Included(bytes("from", form, value)?),
-            (None, Some(value)) => {
-                let excluded = bytes("above", form, value)?;
-                let Bound::Excluded(next) = successor(excluded.clone()) else {
-                    // Nothing is above the greatest value.
-                    return Ok(Bounds::between(Bound::Included(excluded.clone()), Bound::Excluded(excluded)));
-                };
-                Bound::Included(next)
-            }
+            (None, Some(value)) => Bound::Excluded(bytes("above", form, value)?),
             (None, None) => Bound::Unbounded,
         };
         Ok(Bounds::between(lower, upper))
@@ -204,10 +248,24 @@ pub(in crate::handle::json) fn form_or_key(version: &VersionDescriptor, index: O
     index.and_then(|id| form_in(version, id)).unwrap_or(&version.key)
 }
 
-/// Returns the name of an index or a filter without the `by_` of its function in Rust.
-pub(in crate::handle::json) fn stored_name<'n>(version: &VersionDescriptor, name: &'n str) -> &'n str {
-    let exists = |name: &str| version.indexes.iter().chain(&version.for_tools.filters).any(|index| index.name == name);
-    name.strip_prefix("by_").filter(|stored| exists(stored) && !exists(name)).unwrap_or(name)
+/// Returns the name of an index or a filter. A caller may add the `by_` of its function, or spell it as serde's `rename_all` does.
+pub(in crate::handle::json) fn stored_name<'n>(version: &'n VersionDescriptor, name: &'n str) -> &'n str {
+    let names = || version.indexes.iter().chain(&version.for_tools.filters).map(|index| &index.name[..]);
+    let exact = names()
+        .find(|stored| *stored == name)
+        .or_else(|| names().find(|stored| Some(*stored) == name.strip_prefix("by_")));
+    let mut respelled = names().filter(|stored| is_same_word(stored, name));
+    exact.or_else(|| respelled.next().filter(|_| respelled.next().is_none())).unwrap_or(name)
+}
+
+/// Fails if the record type has no such index or filter.
+pub(in crate::handle::json) fn index_named(
+    record_type: RecordType<'_>,
+    version: &VersionDescriptor,
+    name: &str,
+) -> Result<IndexId> {
+    let name = stored_name(version, name);
+    record_type.form(version, Some(name)).map(|_| IndexId::named(name))
 }
 
 fn bytes(option: &str, form: &KeyForm, value: &Value) -> Result<Vec<u8>> {

@@ -10,10 +10,19 @@ use ::rust_decimal::Decimal;
 use super::converted::converted_keys;
 use super::spelling::DECIMAL_DIGITS;
 use super::{Spelling, native_key};
+use crate::schema::totals::{Sum, Summable};
 
 converted_keys! {
     native_key, Display::fmt;
     Decimal: (i128, i128) as Spelling::Decimal { is_text: true }, parts, decimal;
+}
+
+impl Summable for Decimal {
+    type Sum = Decimal;
+
+    fn __sum(sum: Sum) -> Option<Decimal> {
+        if let Sum::Decimal(whole, fraction) = sum { decimal((whole, fraction)) } else { None }
+    }
 }
 
 fn parts(decimal: &Decimal) -> (i128, i128) {

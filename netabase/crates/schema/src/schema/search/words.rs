@@ -3,9 +3,9 @@
 use std::ops::Bound;
 
 use super::Search;
+use crate::schema::condition::Condition;
 use crate::schema::key::words::{self, Searched};
 use crate::schema::key::{Key, escape, length_of};
-use crate::schema::plan::Condition;
 use crate::schema::{Bounds, KeyForm};
 
 /// Each letter of a script without spaces is a word. These many find few enough records to check them for the whole phrase.

@@ -47,6 +47,9 @@ fn people(reverse: bool) -> Plan {
         conditions: Vec::new(),
         order: None,
         offset: 0,
+        then_by: Vec::new(),
+        totals: None,
+        reading: None,
     }
 }
 
@@ -272,6 +275,9 @@ fn run(write_rules: &WriteRules, view: View, steps: &[Step]) -> (Vec<String>, Tr
                     conditions: Vec::new(),
                     order: None,
                     offset: 0,
+                    then_by: Vec::new(),
+                    totals: None,
+                    reading: None,
                 };
                 let (found, _) = read_set.query(&branch, &plan, vtable, Extent::ALL).expect("few rows");
                 seen.push(format!("{found:?}"));

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::RowsExt;
-use super::cover::Cover;
+use super::count::count;
+use super::cover::{Cover, Part};
 use super::judge::Judge;
 use crate::error::Result;
-use crate::schema::{Bounds, IndexId, Plan};
+use crate::schema::{Bounds, Condition, IndexId, Plan};
 use crate::storage::Rows;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,16 +45,14 @@ impl Explained {
         sorts: bool,
     ) -> Result<Explained> {
         let vtable = &judge.selector.vtable;
-        let count = |rows: &Plan| match judge.caller.may_read {
-            None => judge.source.count(rows, vtable),
-            may_read => judge.source.select(rows, vtable)?.readable(may_read).map(|row| row.map(|_| 1)).sum(),
-        };
+        let count = |rows: &Plan| count(judge.source, rows, vtable, judge.caller.may_read);
 
         let ranges: Vec<Plan> = match chosen {
             Some(cover) => {
-                let range = |(index, bounds): (_, &Bounds)| Plan {
+                let range = |(part, bounds): (&Part, &Bounds)| Plan {
                     version: plan.version,
-                    ..Plan::of(plan.record, index, bounds.clone())
+                    conditions: part.keys.iter().map(|keys| Condition::Has(None, keys.clone())).collect(),
+                    ..Plan::of(plan.record, part.index, bounds.clone())
                 };
                 cover.ranges().map(range).collect()
             }

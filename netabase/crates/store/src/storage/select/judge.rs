@@ -2,18 +2,19 @@
 
 use bytes::Bytes;
 
+use super::links::{Followed, follow};
 use super::probes::Probes;
-use super::{RowsExt, damaged};
+use super::{ROWS_PER_SEEK, Row, RowsExt, Step, damaged};
 use crate::error::Result;
-use crate::schema::{Plan, RecordId, Selector, TargetCheck};
+use crate::schema::{Plan, RecordId, Selector};
 use crate::storage::as_written::{EarlierReader, as_written};
-use crate::storage::{Doomed, Lifetimes, Rows};
+use crate::storage::{Doomed, Lifetimes, Rows, layout};
 
 /// Returns whether the reader may know of a record with this type, key and value.
 pub type MayRead<'a> = &'a dyn Fn(RecordId, &[u8], &[u8]) -> bool;
 
-/// Gets the type and the key of each record that a condition has looked up through a reference.
-pub(crate) type OnFollow<'a> = &'a dyn Fn(RecordId, &[u8]);
+/// Gets everything that a condition has read through a reference.
+pub(crate) type OnFollow<'a> = &'a dyn Fn(Followed);
 
 /// The one for whom a query runs.
 #[derive(Clone, Copy, Default)]
@@ -23,7 +24,7 @@ pub(super) struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    fn may_read(self, record: RecordId, key: &[u8], value: &[u8]) -> bool {
+    pub(super) fn may_read(self, record: RecordId, key: &[u8], value: &[u8]) -> bool {
         self.may_read.is_none_or(|may_read| may_read(record, key, value))
     }
 }
@@ -35,8 +36,10 @@ pub(super) struct Judge<'a, R: ?Sized> {
     pub(super) caller: Caller<'a>,
     pub(super) doomed: Doomed,
     pub(super) probes: Probes,
-    /// Otherwise the keys in each [`Row`](super::Row) are empty.
+    /// Otherwise the keys in each [`Row`] are empty.
     pub(super) copies_keys: bool,
+    /// Set while records are only counted, and index rows decide. A selected [`Row`] may then be empty.
+    pub(super) skips_records: bool,
     /// With the time of the read, if expired records are still stored and must be hidden.
     expiry: Option<Box<(Lifetimes, u64)>>,
     reader: Option<EarlierReader>,
@@ -57,6 +60,7 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
             doomed: Doomed::of(source)?,
             probes: Probes::default(),
             copies_keys: true,
+            skips_records: false,
             expiry,
             reader: EarlierReader::of(plan, vtable),
             crosses_reference: plan.conditions.iter().any(|condition| condition.crosses_reference()),
@@ -66,7 +70,10 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
 
     /// Returns whether each stored record exists for the reader.
     pub(super) fn hides_none(&self) -> bool {
-        self.expiry.is_none() && !self.reader.is_some_and(EarlierReader::may_lack_records) && !self.doomed.may_exist()
+        self.caller.may_read.is_none()
+            && self.expiry.is_none()
+            && !self.reader.is_some_and(EarlierReader::may_lack_records)
+            && !self.doomed.may_exist()
     }
 
     /// Returns whether the reader gets other values than those in the rows of the records.
@@ -81,11 +88,16 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
 
     /// Returns the round and the value of a record that has a row.
     pub(super) fn look_up(&self, key: &[u8]) -> Result<(u64, Bytes)> {
-        let stored = self.source.stored(self.record, key)?;
-        let (round, value) = stored.ok_or_else(|| damaged("an index row refers to a missing record"))?;
-        match self.reader {
-            Some(_) => Ok((round, as_written(self.source, self.record, &self.selector.vtable, key, value)?)),
-            None => Ok((round, value)),
+        self.find(key)?.ok_or_else(|| damaged("an index row refers to a missing record"))
+    }
+
+    #[inline]
+    pub(super) fn find(&self, key: &[u8]) -> Result<Option<(u64, Bytes)>> {
+        match self.source.stored(self.record, key)? {
+            Some((round, value)) if self.reader.is_some() => {
+                Ok(Some((round, as_written(self.source, self.record, &self.selector.vtable, key, value)?)))
+            }
+            stored => Ok(stored),
         }
     }
 
@@ -107,7 +119,8 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
     #[inline]
     pub(super) fn accepts(&self, key: &[u8], value: &[u8]) -> Result<bool> {
         let may_read = || self.caller.may_read(self.record, key, value);
-        let meets = || self.selector.meets_conditions(key, value, &|target, key| self.follow(target, key));
+        let meets =
+            || self.selector.meets_conditions(key, value, &|link, key| follow(self.source, self.caller, link, key));
         // A rule costs more than a condition. But the notes of a transaction must not show to what a hidden record refers.
         if self.crosses_reference && !may_read() {
             return Ok(false);
@@ -115,13 +128,26 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
         Ok(meets()? && (self.crosses_reference || may_read()))
     }
 
-    /// No target has a `ttl` or is eventually consistent.
-    fn follow(&self, TargetCheck { plan, selector }: &TargetCheck, key: &[u8]) -> Result<bool> {
-        self.source.on_rows(super::ROWS_PER_SEEK)?;
-        self.caller.on_follow.inspect(|on_follow| on_follow(plan.record, key));
+    /// For a record that other rows than the plan's own have named.
+    pub(super) fn is_in_bounds(&self, row: &Row) -> Result<bool> {
+        let is_decided = self.skips_records && row.value.is_empty();
+        Ok(is_decided || self.selector.position_in_bounds(&row.key, &row.value)?.is_some())
+    }
 
-        let Some((_, value)) = self.source.undoomed(plan.record, key)? else { return Ok(false) };
-        Ok(self.caller.may_read(plan.record, key, &value)
-            && selector.meets_conditions(key, &value, &|target, key| self.follow(target, key))?)
+    /// Returns `true` only if the row of a record fails a condition, and one field shows that without decoding.
+    #[inline]
+    pub(super) fn plainly_rejects(&self, row_value: &[u8]) -> bool {
+        let value = row_value.get(layout::ROUND_BYTES..).unwrap_or_default();
+        !self.needs_written_values() && self.selector.checks().iter().any(|check| check.plainly_rejects(value))
+    }
+
+    /// Returns what the indexes say about the record with a key that an index row has named. `None` if it must be read.
+    #[inline]
+    pub(super) fn without_record(&self, key: &[u8]) -> Result<Option<Step>> {
+        self.source.on_rows(ROWS_PER_SEEK)?;
+        if self.probes.exclude(self.source, key, self.skips_records)? {
+            return Ok(Some(Step::Skipped));
+        }
+        Ok(self.skips_records.then(|| Step::Selected(Row::default())))
     }
 }

@@ -1,98 +1,102 @@
-//! Merges the ranges of a cover by the keys of their records: the articles of 500 authors, the newest first.
+//! Merges the ranges of a cover in the order of the result: the articles of 500 authors, the newest first.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
-use bytes::Bytes;
-
-use super::cover::Cover;
+use super::cover::{Cover, Places, Stretch};
 use super::judge::Judge;
-use super::own_rows::{index_row, record_key, step_at_key};
-use super::{ROWS_PER_SEEK, Row, Step, as_slice};
+use super::own_rows::{step_at_key, step_at_record};
+use super::{Row, Step};
 use crate::error::Result;
-use crate::schema::{After, Bounds};
+use crate::schema::After;
 use crate::storage::{Rows, Scan};
+
+/// A sort key and a key.
+type Position = (Vec<u8>, Vec<u8>);
 
 pub(super) struct Merged<'a> {
     /// The ranges that have more rows, the next one on top.
     heads: BinaryHeap<Head<'a>>,
-    /// The one index key that all records of the result have, if the plan has an index.
-    index_key: Option<Bytes>,
-    last: Option<Vec<u8>>,
+    has_sort_keys: bool,
+    last: Option<Position>,
 }
 
 impl<'a> Merged<'a> {
-    pub(super) fn new<R: Rows + ?Sized>(
-        judge: &Judge<'a, R>,
-        cover: &Cover,
-        keys: &Bounds,
-        index_key: Option<Bytes>,
-        reverse: bool,
-    ) -> Result<Self> {
+    pub(super) fn new<R: Rows + ?Sized>(judge: &Judge<'a, R>, cover: &Cover, stretch: Stretch<'_>) -> Result<Self> {
         let mut heads = Vec::with_capacity(cover.len());
-        for range in cover.all_rows(judge.record, Some(keys)) {
-            judge.source.on_rows(ROWS_PER_SEEK)?;
-            let rows = Box::new(judge.source.scan(as_slice(&range.rows.0), as_slice(&range.rows.1), reverse)?);
-            let mut head = Head { key: Vec::new(), rows, over_index: range.index.is_some(), reverse };
+        for (part, bounds) in cover.ranges() {
+            let Some(range) = part.rows(judge.record, bounds, stretch) else { continue };
+            let rows = Box::new((range.scan(judge.source, stretch.reverse)?, part.places(bounds)));
+            let mut head = Head { position: Position::default(), rows, reverse: stretch.reverse };
             if head.advance()? {
                 heads.push(head);
             }
         }
-        Ok(Merged { heads: heads.into(), index_key, last: None })
+        Ok(Merged { heads: heads.into(), has_sort_keys: judge.selector.index.is_some(), last: None })
     }
 
     pub(super) fn step<R: Rows + ?Sized>(&mut self, judge: &Judge<'a, R>) -> Result<Step> {
         let Some(next) = self.heads.peek() else { return Ok(Step::End) };
-        let key = self.last.get_or_insert_default();
-        key.clone_from(&next.key);
+        let last = self.last.get_or_insert_default();
+        last.0.clone_from(&next.position.0);
+        last.1.clone_from(&next.position.1);
+        let (sort_key, key) = &*last;
+
+        let (rows, places) = &*next.rows;
+        let (step, is_placed) = match rows.row().filter(|_| !places.over_index) {
+            Some((row_key, row_value)) => (step_at_record(judge, row_key, row_value)?, false),
+            None => (step_at_key(judge, key)?, judge.skips_records),
+        };
 
         // Several ranges may have the same record.
-        while let Some(mut head) = self.heads.peek_mut().filter(|head| head.key == *key) {
+        while let Some(mut head) = self.heads.peek_mut().filter(|head| head.position == *last) {
             if !head.advance()? {
                 PeekMut::pop(head);
             }
         }
 
-        Ok(match step_at_key(judge, key)? {
-            Step::Selected(row) if judge.selector.position_in_bounds(key, &row.value)?.is_some() => {
-                Step::Selected(Row { index_key: self.index_key.clone(), ..row })
-            }
-            _ => Step::Skipped,
-        })
+        let Step::Selected(row) = step else { return Ok(step) };
+        if !is_placed && judge.selector.position_in_bounds(key, &row.value)?.as_ref() != Some(sort_key) {
+            return Ok(Step::Skipped);
+        }
+        Ok(Step::Selected(Row { index_key: self.has_sort_keys.then(|| judge.copy_of_key(sort_key)), ..row }))
+    }
+
+    /// Returns whether it scans for the records that the index of the order lacks.
+    pub(super) fn seeks_keyless(&self) -> bool {
+        self.has_sort_keys && self.last.as_ref().is_some_and(|(sort_key, _)| sort_key.is_empty())
     }
 
     /// Returns the position of the last record, if a step has looked at one.
     pub(super) fn position(&self) -> Option<After> {
-        let key = self.last.clone()?;
-        Some(match &self.index_key {
-            Some(index_key) => After::Row { index_key: index_key.to_vec(), key },
-            None => After::Key(key),
-        })
+        let (index_key, key) = self.last.clone()?;
+        Some(if self.has_sort_keys { After::Row { index_key, key } } else { After::Key(key) })
     }
 }
 
-/// A range, and the key of its next record.
+/// A range, and the position of its next record.
 struct Head<'a> {
-    key: Vec<u8>,
-    rows: Box<Scan<'a>>,
-    over_index: bool,
+    position: Position,
+    rows: Box<(Scan<'a>, Places)>,
     reverse: bool,
 }
 
 impl Head<'_> {
     /// Returns `false` at the end.
     fn advance(&mut self) -> Result<bool> {
-        let Some((row_key, row_value)) = self.rows.advance()? else { return Ok(false) };
-        let key = if self.over_index { index_row(row_key, row_value)?.1 } else { record_key(row_key)? };
-        key.clone_into(&mut self.key);
+        let (rows, places) = &mut *self.rows;
+        let Some(row) = rows.advance()? else { return Ok(false) };
+        let (sort_key, key) = places.of(row)?;
+        sort_key.clone_into(&mut self.position.0);
+        key.clone_into(&mut self.position.1);
         Ok(true)
     }
 }
 
 impl Ord for Head<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
-        if self.reverse { self.key.cmp(&other.key) } else { other.key.cmp(&self.key) }
+        if self.reverse { self.position.cmp(&other.position) } else { other.position.cmp(&self.position) }
     }
 }
 
@@ -104,7 +108,7 @@ impl PartialOrd for Head<'_> {
 
 impl PartialEq for Head<'_> {
     fn eq(&self, other: &Self) -> bool {
-        self.key == other.key
+        self.position == other.position
     }
 }
 

@@ -29,11 +29,7 @@ impl<'a, R: Rows + ?Sized> OwnRows<'a, R> {
     /// Moves to the next row that needs a `step`. Returns how many it has skipped before that one.
     #[inline]
     pub(super) fn advance(&mut self, judge: &Judge<'a, R>, skipped_max: usize) -> Result<usize> {
-        let checks = if self.over_index || judge.needs_written_values() { &[] } else { judge.selector.checks() };
-        let skipped = self.rows.advance_past(skipped_max, |row| {
-            let value = row.get(layout::ROUND_BYTES..).unwrap_or_default();
-            checks.iter().any(|check| check.plainly_rejects(value))
-        })?;
+        let skipped = self.rows.advance_past(skipped_max, |row| !self.over_index && judge.plainly_rejects(row))?;
         if skipped > 0 {
             judge.source.on_rows(skipped)?;
         }
@@ -48,10 +44,9 @@ impl<'a, R: Rows + ?Sized> OwnRows<'a, R> {
             return step_at_record(judge, row_key, row_value);
         }
 
-        judge.source.on_rows(ROWS_PER_SEEK)?;
         let (index_key, key) = index_row(row_key, row_value)?;
-        if judge.probes.exclude(judge.source, key)? {
-            return Ok(Step::Skipped);
+        if let Some(step) = judge.without_record(key)? {
+            return Ok(step);
         }
 
         let (round, value) = judge.look_up(key)?;
@@ -78,7 +73,8 @@ impl<'a, R: Rows + ?Sized> OwnRows<'a, R> {
 pub(super) fn step_at_record<R: Rows + ?Sized>(judge: &Judge<'_, R>, row_key: &[u8], row_value: &[u8]) -> Result<Step> {
     let key = record_key(row_key)?;
     if judge.needs_written_values() {
-        return step_at_key(judge, key);
+        judge.source.on_rows(ROWS_PER_SEEK)?;
+        return read_and_judge(judge, key);
     }
 
     judge.source.on_rows(1)?;
@@ -96,11 +92,10 @@ pub(super) fn step_at_record<R: Rows + ?Sized>(judge: &Judge<'_, R>, row_key: &[
 
 /// Judges the record with a key that some row has named.
 pub(super) fn step_at_key<R: Rows + ?Sized>(judge: &Judge<'_, R>, key: &[u8]) -> Result<Step> {
-    judge.source.on_rows(ROWS_PER_SEEK)?;
-    if judge.probes.exclude(judge.source, key)? {
-        return Ok(Step::Skipped);
-    }
+    judge.without_record(key)?.map_or_else(|| read_and_judge(judge, key), Ok)
+}
 
+fn read_and_judge<R: Rows + ?Sized>(judge: &Judge<'_, R>, key: &[u8]) -> Result<Step> {
     let (round, value) = judge.look_up(key)?;
     if !judge.exists(key, &value)? || !judge.accepts(key, &value)? {
         return Ok(Step::Skipped);

@@ -32,6 +32,13 @@ pub struct Pages {
 }
 
 impl Pages {
+    /// Gives a plan whose pages need not show later writes its [`reading`](Plan::reading), if it may have to be sorted.
+    pub fn for_reading(plan: Plan) -> Plan {
+        let may_sort = plan.order.is_some() || !plan.conditions.is_empty();
+        let has_pages = plan.limit.is_none_or(|limit| limit > batch_size(PAGE_ROWS));
+        Plan { reading: (may_sort && has_pages).then(|| u64::from_be_bytes(crate::entropy::bytes())), ..plan }
+    }
+
     pub fn of(plan: Plan) -> Pages {
         let left = plan.limit.unwrap_or(usize::MAX);
         Pages { plan, left, ended: left == 0 }

@@ -3,27 +3,27 @@
 //! A query begins with rows that are in its order, because its limit may end it soon. Each row that it skips pays for a step of the
 //! `race`. It changes to the winner if that has fewer rows than it expects to read otherwise. Without a limit, the race comes first.
 //!
-//! `by_state("open").and(by_customer(7)).limit(20)`, with 200,000 open orders and 100 of that customer, skips a dozen orders. The
-//! rows of the customer have ended by then, and the query continues among them.
+//! `by_state("open").and(by_customer(7)).limit(20)`, with 200,000 open orders and 100 of that customer, skips two orders. The rows
+//! of the customer have got much further by then, and the query continues among them.
 
-use std::ops::Bound;
-
-use bytes::Bytes;
-
-use super::cover::{Cover, StoredIndexes};
+use super::candidates::{Candidates, Order, StoredIndexes};
+use super::cover::{CheckSet, Cover, Stretch};
 use super::judge::Judge;
 use super::probes::Probes;
-use super::race::{Course, INDEX_ROW_COST, Race, Runner, Winner};
+use super::race::{Course, INDEX_ROW_COST, Race, Winner};
 use super::row_bounds::ReadRange;
 use super::sorted::SORTED_MAX;
+use super::unsorted::REMEMBERED_KEYS_MAX;
 use super::{PAGE_SKIPPED_MAX, ROWS_PER_SEEK, RowsExt};
 use crate::batch_size::batch_size;
 use crate::error::Result;
-use crate::schema::{After, Bounds, Check, Plan};
+use crate::schema::{After, Bounds, Plan};
 use crate::storage::Rows;
 
 /// A merge must begin before a page ends for its skipped rows, since the next page starts over.
 const SCANNED_BEFORE_MERGE_MAX: usize = PAGE_SKIPPED_MAX / 2;
+/// A query begins with a merge of this many ranges at once.
+const FREE_RANGES: usize = 2;
 
 /// How far a query has got.
 #[derive(Clone, Copy)]
@@ -34,32 +34,29 @@ pub(super) struct Progress {
     pub(super) needed: usize,
     /// Whether it reads the rows of the records themselves, and so looks none up.
     pub(super) is_scan: bool,
-}
-
-/// A result that is in the order of the keys.
-pub(super) struct KeyOrder {
-    /// The keys that it can have.
-    pub(super) keys: Bounds,
-    /// The only value of its index, if it has one.
-    pub(super) index_key: Option<Bytes>,
+    pub(super) needs_order: bool,
 }
 
 pub(super) struct Planner<'a, R: ?Sized> {
     pub(super) start: Option<After>,
-    pub(super) key_order: Option<KeyOrder>,
-    /// The rows that are in the order of the result. `None` if there are none, so that it must be sorted.
+    /// Whether no rows are in the order of the result.
+    pub(super) must_sort: bool,
+    reverse: bool,
+    order: Order,
+    floor: u8,
+    candidates: Candidates,
+    /// The rows that the plan names, or else those of its order. `None` if they lack some records.
     pub(super) own: Option<ReadRange>,
+    /// The candidate that has the same rows.
+    own_cover: Option<Cover>,
     /// What is read instead of those now.
     pub(super) chosen: Option<Cover>,
-    /// The rows from which the targets were selected, if `chosen` has the references to them.
+    /// The rows from which the records at the other end were selected, if `chosen` follows from references.
     pub(super) target_rows: Vec<ReadRange>,
-    floor: u8,
-    /// Those of the conditions.
-    covers: Vec<Cover>,
-    /// `None` before the first step.
-    race: Option<Race<'a, R>>,
-    /// It replaces a scan once that has cost as much as finding all its ranges.
+    /// It replaces the first rows once those have cost as much as finding all its ranges.
     merge: Option<Cover>,
+    /// `None` before the first skipped row.
+    race: Option<Race<'a, R>>,
     winner: Option<Winner>,
 }
 
@@ -68,142 +65,164 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
         let selector = &judge.selector;
         let vtable = &selector.vtable;
         let start = judge.source.start_of(plan, vtable)?;
-        let versions = if vtable.before.is_some() { judge.source.versions_of(plan.record)? } else { None };
-        let floor = versions.map_or(vtable.version, |(floor, _)| floor);
+        let floor = judge.source.floor_of(plan.record, vtable)?;
+        let checks = selector.all_checks();
+        let order = Order::of(plan, selector, &checks);
+        let indexes = StoredIndexes { vtable, floor, order: &order };
+        let candidates = indexes.candidates(&checks, &[]);
 
-        let has_rows_in_order = plan.order.is_none()
-            || selector.index.and_then(|order| order.complete_index(vtable, floor)).is_some_and(|index| index.is_dense);
-        let own = has_rows_in_order
+        let sorting_index = selector.index.map(|index| index.complete_index(vtable, floor));
+        let has_own =
+            plan.order.is_none() || (plan.then_by.is_empty() && sorting_index.flatten().is_some_and(|it| it.is_dense));
+        let own = has_own
             .then(|| ReadRange::of(plan.record, plan.sorted_by(), &selector.bounds, start.as_ref(), plan.reverse));
+        let is_own = |cover: &&Cover| {
+            cover.only_range().is_some_and(|(part, bounds)| {
+                let has_all_keys = part.keys.as_ref().is_none_or(|keys| *keys == Bounds::everything());
+                has_own && has_all_keys && part.index == plan.sorted_by() && *bounds == selector.bounds
+            })
+        };
+        let own_cover = candidates.covers.iter().find(is_own).cloned();
+
+        // During an upgrade, the plan's own rows may be no candidate. Only a race can then show that others are fewer.
+        let is_comparable = !has_own || !matches!(sorting_index, Some(None));
+        let narrower = |than: Option<&Cover>, ranges_max| {
+            let is_narrower = |cover: &Cover| than.is_none_or(|than| cover.fields > than.fields) || cover.len() == 0;
+            candidates
+                .likely(|it| is_comparable && it.is_ordered() && it.len() <= ranges_max && is_narrower(it))
+                .cloned()
+        };
+        let mut chosen = narrower(own_cover.as_ref(), FREE_RANGES);
+        let mut merge = narrower(chosen.as_ref().or(own_cover.as_ref()), usize::MAX).filter(|it| it.len() > 0);
+        if !has_own && chosen.is_none() {
+            chosen = merge.take().or_else(|| indexes.with_keyless());
+        }
+
         Ok(Planner {
-            key_order: KeyOrder::of(judge, start.as_ref(), plan.reverse),
             start,
-            own,
-            chosen: None,
-            target_rows: Vec::new(),
+            must_sort: !has_own && chosen.is_none(),
+            reverse: plan.reverse,
+            order,
             floor,
-            covers: selector.checks().iter().filter_map(|check| StoredIndexes { vtable, floor }.cover(check)).collect(),
+            candidates,
+            own,
+            own_cover,
+            chosen,
+            target_rows: Vec::new(),
+            merge,
             race: None,
-            merge: None,
             winner: None,
         })
     }
 
-    /// Returns whether the query should now change to the rows in `chosen`. Without `own` rows, it must do so at the first call.
+    /// Returns whether the query should now change to the rows in `chosen`. Without rows in its order, it must do so at the first call.
     #[inline]
     pub(super) fn chooses(&mut self, judge: &Judge<'a, R>, progress: Progress) -> Result<bool> {
-        if self.race.is_none() {
-            self.race = Some(self.line_up(judge)?);
+        let has_rows = self.own.is_some() || self.chosen.is_some();
+        let reads_all = progress.needed == usize::MAX || !has_rows;
+        if !reads_all && progress.skipped == 0 {
+            return Ok(false);
         }
-        let reads_all = progress.needed == usize::MAX || self.own.is_none();
-        let is_due = |merge: &mut Cover| {
-            reads_all
-                || progress.skipped
-                    >= (merge.len().saturating_sub(2) * ROWS_PER_SEEK).min(batch_size(SCANNED_BEFORE_MERGE_MAX))
-        };
-        if let Some(merge) = self.merge.take_if(is_due) {
-            self.chosen = Some(merge);
-            return Ok(true);
-        }
+
+        let merge = self.merge.take_if(|merge| reads_all || is_due(merge, progress));
+        let mut has_changed = merge.map(|merge| self.chosen = Some(merge)).is_some();
 
         let cost_per_row = if progress.is_scan { INDEX_ROW_COST } else { 8 * INDEX_ROW_COST };
         let cost = if reads_all { usize::MAX } else { progress.skipped.saturating_mul(cost_per_row) };
-        if let Some(race) = self.race.as_mut().filter(|race| !race.runners.is_empty()) {
-            let keys = self.key_order.as_ref().map(|order| &order.keys);
-            let indexes = StoredIndexes { vtable: &judge.selector.vtable, floor: self.floor };
-            self.winner = race
-                .run(&Course { judge, indexes, keys }, cost)?
-                .filter(|winner| winner.cover.is_some() && winner.cover != self.chosen);
+        if self.race.as_ref().is_none_or(|race| race.can_run(cost)) {
+            has_changed |= self.run_race(judge, cost)?;
         }
 
-        let merges = |cover: &Cover| cover.is_in_key_order && self.key_order.is_some();
-        let is_better = |winner: &mut Winner| {
-            self.own.is_none() || winner.cover.as_ref().is_some_and(merges) || is_worth_sorting(winner, progress)
+        let Some(winner) = self.winner.take_if(|winner| !has_rows || is_better(winner, progress)) else {
+            return Ok(has_changed);
         };
-        let Some(winner) = self.winner.take_if(is_better) else { return Ok(false) };
         self.merge = None;
         self.chosen = winner.cover;
         self.target_rows = winner.target_rows;
         Ok(true)
     }
 
-    /// Returns the probes for the equalities whose rows the query does not read now.
+    /// Returns a cover whose rows are those of the result, and no others.
+    pub(super) fn exact_cover(&self) -> Option<&Cover> {
+        let exact = self.candidates.covers.iter().filter(|cover| cover.meets == self.candidates.all_checks);
+        exact.min_by_key(|cover| (cover.has_repeats(), cover.len()))
+    }
+
+    /// Returns the probes for the equalities that the rows which the query reads now do not decide.
     pub(super) fn probes(&self, judge: &Judge<'a, R>) -> Probes {
-        let selector = &judge.selector;
-        let indexes = StoredIndexes { vtable: &selector.vtable, floor: self.floor };
-        let left_index = selector.index.filter(|_| self.chosen.is_some());
-        let own = left_index.and_then(|index| indexes.within(index, selector.bounds.clone().into()));
-        Probes::in_all(
-            judge.record,
-            self.covers.iter().chain(&own).filter(|cover| Some(*cover) != self.chosen.as_ref()),
-        )
+        let met = self.current().map_or(CheckSet::default(), |cover| cover.meets);
+        Probes::new(judge.record, &self.candidates, met)
+    }
+
+    fn current(&self) -> Option<&Cover> {
+        self.chosen.as_ref().or(self.own_cover.as_ref())
+    }
+
+    /// Returns whether it has chosen a runner that is ahead.
+    fn run_race(&mut self, judge: &Judge<'a, R>, cost: usize) -> Result<bool> {
+        let mut race = self.race.take().map_or_else(|| self.line_up(judge), Ok)?;
+        let turns = race.turns();
+        let stretch = Stretch { after: self.start.as_ref(), through: None, reverse: self.reverse };
+        if let Some(winner) = race.run(&Course { judge, indexes: self.indexes(judge), stretch }, cost)? {
+            self.winner =
+                Some(winner).filter(|winner| winner.cover.is_some() && winner.cover.as_ref() != self.current());
+        }
+
+        // Two runners that are about equal must not take turns all the time.
+        let may_change = race.turns() > turns && race.turns().is_power_of_two();
+        let leader = self.current().filter(|_| may_change).and_then(|current| race.ahead_of(current, self.reverse));
+        self.race = Some(race);
+        Ok(leader.map(|leader| self.chosen = Some(leader)).is_some())
     }
 
     fn line_up(&mut self, judge: &Judge<'a, R>) -> Result<Race<'a, R>> {
-        let mut covers = self.covers.clone();
-        let mut runners = Vec::new();
-        for check in judge.selector.checks() {
-            if let Check::Refers(index, target) = check {
-                runners.push(Runner::through(judge, *index, target)?);
-            }
+        let mut runners = self.candidates.clone();
+        runners.covers.retain(|cover| !self.candidates.covers.iter().any(|other| outruns(other, cover)));
+
+        // Rows in the order of the result are among the own ones, or have replaced them.
+        let has_ordered = self.merge.is_some() || self.current().is_some_and(|it| it.is_ordered() && it.fields > 0);
+        let own = self.own.clone().filter(|_| !has_ordered);
+        if own.is_some() {
+            runners.covers.retain(|cover| Some(cover) != self.own_cover.as_ref());
+        } else if !has_ordered {
+            let all = || self.indexes(judge).part(None, Bounds::everything().into()).map(Cover::of);
+            runners.covers.extend(self.chosen.clone().or_else(all));
         }
 
-        // A merge never reads more rows than a scan of the same keys.
-        if self.own.as_ref().is_some_and(|own| own.index.is_none()) {
-            self.merge = covers.iter().filter(|cover| cover.is_in_key_order).min_by_key(|cover| cover.len()).cloned();
+        if runners.len() + usize::from(own.is_some()) > 1 {
+            return Race::new(judge, own, runners);
         }
-        match &self.own {
-            Some(_) if self.merge.is_some() => {}
-            Some(own) => runners.insert(0, Runner::own(own.clone())),
-            None => covers.push(Cover::of_keys(Bounds::everything().into())),
+        if self.must_sort {
+            self.winner = Some(Winner { cover: runners.covers.pop(), rows: 0, target_rows: Vec::new() });
         }
-
-        if runners.len() + covers.len() == 1 {
-            // The only runner is the merge, the own range, or else all records.
-            self.winner = covers.pop().filter(|_| self.own.is_none()).map(|cover| Winner {
-                cover: Some(cover),
-                rows: 0,
-                target_rows: Vec::new(),
-            });
-            return Ok(Race::new(Vec::new()));
-        }
-        runners.extend(covers.into_iter().map(Runner::of));
-        Ok(Race::new(runners))
+        Race::new(judge, None, Candidates::default())
     }
+
+    fn indexes<'v>(&'v self, judge: &'v Judge<'a, R>) -> StoredIndexes<'v> {
+        StoredIndexes { vtable: &judge.selector.vtable, floor: self.floor, order: &self.order }
+    }
+}
+
+/// Whether one cover has a part of the records of the other, and is as easy to read.
+fn outruns(one: &Cover, other: &Cover) -> bool {
+    let is_within = other.parts.len() == 1 && one.meets != other.meets && one.meets.includes(other.meets);
+    is_within && one.fields > other.fields && one.len() <= other.len() && (one.is_ordered() || !other.is_ordered())
+}
+
+fn is_due(merge: &Cover, Progress { skipped, is_scan, .. }: Progress) -> bool {
+    let rows = merge.len().saturating_sub(FREE_RANGES) * if is_scan { ROWS_PER_SEEK } else { 1 };
+    skipped >= rows.min(batch_size(SCANNED_BEFORE_MERGE_MAX))
 }
 
 /// Compares all rows of the winner with those that the query will read if its records stay as frequent as they were so far.
-fn is_worth_sorting(winner: &Winner, Progress { skipped, selected, needed, is_scan }: Progress) -> bool {
-    let expected_rows = needed.saturating_mul(skipped + selected + 1) / (selected + 1);
-    let cost = if is_scan { winner.rows * INDEX_ROW_COST } else { winner.rows };
-    expected_rows > cost && winner.rows.min(needed) <= SORTED_MAX
-}
-
-impl KeyOrder {
-    fn of<R: ?Sized>(judge: &Judge<'_, R>, start: Option<&After>, reverse: bool) -> Option<KeyOrder> {
-        let selector = &judge.selector;
-        let mut order = KeyOrder { keys: selector.bounds.clone(), index_key: None };
-        if let Some(index) = selector.index {
-            let index_key = selector.bounds.single_key(&(index.declared(&selector.vtable)?.form)())?;
-            // A token may come from a query with another value.
-            if start.is_some_and(|start| start.keys().0 != index_key) {
-                return None;
-            }
-            order = KeyOrder { keys: Bounds::everything(), index_key: Some(Bytes::copy_from_slice(index_key)) };
+fn is_better(winner: &Winner, Progress { skipped, selected, needed, is_scan, needs_order }: Progress) -> bool {
+    match &winner.cover {
+        Some(cover) if cover.is_ordered() => true,
+        Some(cover) if !needs_order => !cover.has_repeats() || winner.rows <= REMEMBERED_KEYS_MAX,
+        _ => {
+            let expected_rows = needed.saturating_mul(skipped + selected + 1) / (selected + 1);
+            let cost = if is_scan { winner.rows * INDEX_ROW_COST } else { winner.rows };
+            expected_rows > cost && winner.rows.min(needed) <= SORTED_MAX
         }
-
-        order.keys = order.keys_between(start, None, reverse);
-        Some(order)
-    }
-
-    /// Returns its keys after one position, and up to another one.
-    pub(super) fn keys_between(&self, after: Option<&After>, through: Option<&After>, reverse: bool) -> Bounds {
-        let first = after.map_or(Bound::Unbounded, |after| Bound::Excluded(after.key().to_vec()));
-        let last = through.map_or(Bound::Unbounded, |last| Bound::Included(last.key().to_vec()));
-        self.keys.and(&if reverse {
-            Bounds { lower: last, upper: first }
-        } else {
-            Bounds { lower: first, upper: last }
-        })
     }
 }

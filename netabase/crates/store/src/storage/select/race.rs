@@ -2,30 +2,33 @@
 //!
 //! Only the rows are read, and not their records. So the race costs a small part of reading the winner.
 
-use super::cover::{Cover, StoredIndexes};
+use std::sync::Arc;
+
+use super::candidates::{Candidates, StoredIndexes};
+use super::cover::{CheckSet, Cover, Stretch};
 use super::judge::Judge;
 use super::records::Select;
 use super::row_bounds::ReadRange;
-use super::{ROWS_PER_SEEK, Step, as_slice};
+use super::{ROWS_PER_SEEK, Step};
 use crate::error::Result;
-use crate::schema::{Bounds, Indexed, TargetCheck};
+use crate::schema::{Bounds, LinkCheck};
 use crate::storage::{Rows, Scan};
 
 /// The price of an index row. It is higher than that of a record's own row, since the query would have to look the record up.
 pub(super) const INDEX_ROW_COST: usize = 4;
 /// How far each runner gets in its turn.
 const TURN_COST: usize = 16 * INDEX_ROW_COST;
-/// A reference is not read backwards from more targets.
+/// A reference is not followed from more keys at its other end.
 const TARGETS_MAX: usize = 10_000;
 
-pub(super) struct Runner<'a, R: ?Sized> {
+struct Runner<'a, R: ?Sized> {
     track: Track<'a, R>,
     scan: Option<(Scan<'a>, usize)>,
     /// The number of ranges that were begun.
     ranges: usize,
     rows: usize,
     cost: usize,
-    /// The rows from which the targets of a reference were selected.
+    /// The rows from which the records at the other end of a reference were selected.
     target_rows: Vec<ReadRange>,
 }
 
@@ -33,8 +36,14 @@ enum Track<'a, R: ?Sized> {
     /// The range that the plan itself names.
     Own(ReadRange),
     Cover(Cover),
-    /// The keys that are found so far become the values of this index.
-    Targets(Indexed, Box<Select<'a, R>>, Vec<Bounds>),
+    /// Collects the keys that become a cover.
+    Link(Arc<LinkCheck>, Box<Select<'a, R>>, Vec<Bounds>),
+    /// Each side of an `or` has its own race, one after the other.
+    Union {
+        sides: Vec<Race<'a, R>>,
+        won: Vec<(Cover, CheckSet)>,
+        meets: CheckSet,
+    },
     GivenUp,
 }
 
@@ -46,31 +55,15 @@ pub(super) struct Winner {
 }
 
 /// What all runners of a query share.
-#[derive(Clone, Copy)]
 pub(super) struct Course<'c, 'a, R: ?Sized> {
     pub(super) judge: &'c Judge<'a, R>,
     pub(super) indexes: StoredIndexes<'c>,
-    /// The keys of the result, if it is in their order.
-    pub(super) keys: Option<&'c Bounds>,
+    pub(super) stretch: Stretch<'c>,
 }
 
 impl<'a, R: Rows + ?Sized> Runner<'a, R> {
     fn on(track: Track<'a, R>) -> Self {
         Runner { track, scan: None, ranges: 0, rows: 0, cost: 0, target_rows: Vec::new() }
-    }
-
-    pub(super) fn own(range: ReadRange) -> Self {
-        Runner::on(Track::Own(range))
-    }
-
-    pub(super) fn of(cover: Cover) -> Self {
-        Runner::on(Track::Cover(cover))
-    }
-
-    pub(super) fn through(judge: &Judge<'a, R>, index: Indexed, target: &TargetCheck) -> Result<Self> {
-        let targets = Select::new(judge.source, &target.plan, target.selector.clone())?;
-        let targets = targets.for_caller(judge.caller).at_most(TARGETS_MAX + 1);
-        Ok(Runner::on(Track::Targets(index, Box::new(targets), Vec::new())))
     }
 
     /// Runs until it has had this cost. Returns whether it has ended.
@@ -87,59 +80,127 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
                 self.scan = None;
             }
 
-            self.cost += ROWS_PER_SEEK;
             let range = match &self.track {
-                Track::Own(range) => (self.ranges == 0).then(|| range.clone()),
-                Track::Cover(cover) => cover.rows(course.judge.record, self.ranges, course.keys),
-                Track::Targets(..) => {
-                    self.find_target(course)?;
+                Track::Own(_) if self.ranges > 0 => return Ok(true),
+                Track::Own(range) => Some(range.clone()),
+                Track::Cover(cover) => {
+                    let Some((part, bounds)) = cover.range(self.ranges) else { return Ok(true) };
+                    part.rows(course.judge.record, bounds, course.stretch)
+                }
+                Track::Link(..) => {
+                    self.find_key(course)?;
+                    continue;
+                }
+                Track::Union { .. } => {
+                    self.run_side(course)?;
                     continue;
                 }
                 Track::GivenUp => return Ok(false),
             };
-            let Some(ReadRange { index, rows: (lower, upper), .. }) = range else { return Ok(true) };
 
-            source.on_rows(ROWS_PER_SEEK)?;
-            let row_cost = if index.is_some() { INDEX_ROW_COST } else { 1 };
-            self.scan = Some((source.scan(as_slice(&lower), as_slice(&upper), false)?, row_cost));
+            self.cost += ROWS_PER_SEEK;
             self.ranges += 1;
+            if let Some(range) = range {
+                let row_cost = if range.index.is_some() { INDEX_ROW_COST } else { 1 };
+                self.scan = Some((range.scan(source, course.stretch.reverse)?, row_cost));
+            }
         }
         Ok(false)
     }
 
-    fn find_target(&mut self, course: &Course<'_, 'a, R>) -> Result<()> {
-        let Track::Targets(index, targets, keys) = &mut self.track else { return Ok(()) };
-        match targets.step()? {
-            Step::Selected(_) if keys.len() == TARGETS_MAX => self.track = Track::GivenUp,
+    fn find_key(&mut self, course: &Course<'_, 'a, R>) -> Result<()> {
+        let Track::Link(link, others, keys) = &mut self.track else { return Ok(()) };
+        self.cost += ROWS_PER_SEEK;
+        match others.step()? {
+            Step::Selected(_) if others.selected.max(keys.len()) > TARGETS_MAX => self.track = Track::GivenUp,
+            Step::Selected(referrer) if link.is_backward => {
+                link.reference.visit_keys(&link.selector.vtable, &referrer.value, |key| {
+                    keys.push(Bounds::only(key.to_vec()));
+                    Ok(())
+                })?
+            }
             Step::Selected(target) => keys.push(Bounds::only(target.key.into())),
             Step::Skipped => {}
             Step::End => {
-                self.target_rows = targets.rows_read(None).all();
-                self.track = course
-                    .indexes
-                    .within(index.lookup, std::mem::take(keys).into())
-                    .map_or(Track::GivenUp, Track::Cover);
+                let read = others.rows_read(None);
+                let all = || vec![ReadRange::of(link.plan.record, None, &Bounds::everything(), None, false)];
+                self.target_rows = [read.chosen.unwrap_or_else(all), read.of_targets].concat();
+
+                let index = (!link.is_backward).then_some(link.reference.lookup);
+                let part = course.indexes.part(index, std::mem::take(keys).into());
+                self.track = part.map(Cover::of).map_or(Track::GivenUp, Track::Cover);
             }
         }
         Ok(())
     }
+
+    fn run_side(&mut self, course: &Course<'_, 'a, R>) -> Result<()> {
+        let Track::Union { sides, won, meets } = &mut self.track else { return Ok(()) };
+        let Some(side) = sides.get_mut(won.len()) else {
+            let union = Cover::union(std::mem::take(won), *meets);
+            self.ranges = union.len();
+            self.track = Track::Cover(union);
+            return Ok(());
+        };
+
+        match side.run(course, side.cost + TURN_COST)? {
+            Some(Winner { cover, rows, target_rows }) => {
+                won.extend(cover.map(|cover| (cover, side.all_checks)));
+                self.rows += rows;
+                self.target_rows.extend(target_rows);
+                self.cost += ROWS_PER_SEEK;
+            }
+            None => self.cost += TURN_COST,
+        }
+        Ok(())
+    }
+
+    /// Returns its cover and how far it has got in the result, if its rows show that.
+    fn place(&self) -> Option<(&Cover, [Vec<u8>; 2])> {
+        let Track::Cover(cover) = &self.track else { return None };
+        let (part, bounds) = cover.only_range().filter(|_| cover.is_ordered() && self.target_rows.is_empty())?;
+        let places = part.places(bounds);
+        let (sort_key, key) = places.of(self.scan.as_ref()?.0.row()?).ok()?;
+        Some((cover, [sort_key.to_vec(), key.to_vec()]))
+    }
 }
 
 pub(super) struct Race<'a, R: ?Sized> {
-    pub(super) runners: Vec<Runner<'a, R>>,
+    runners: Vec<Runner<'a, R>>,
+    all_checks: CheckSet,
     cost: usize,
 }
 
 impl<'a, R: Rows + ?Sized> Race<'a, R> {
-    /// At least one runner must not depend on a reference, so that the race has an end.
-    pub(super) fn new(runners: Vec<Runner<'a, R>>) -> Self {
-        Race { runners, cost: 0 }
+    /// A race whose runners all depend on a reference may have no end.
+    pub(super) fn new(judge: &Judge<'a, R>, own: Option<ReadRange>, candidates: Candidates) -> Result<Self> {
+        let mut tracks = Vec::from_iter(own.map(Track::Own));
+        tracks.extend(candidates.covers.into_iter().map(Track::Cover));
+        for link in candidates.links {
+            let others = Select::new(judge.source, &link.plan, link.selector.clone())?;
+            let others = others.for_caller(judge.caller).at_most(TARGETS_MAX + 1);
+            tracks.push(Track::Link(link, Box::new(others), Vec::new()));
+        }
+        for (sides, meets) in candidates.unions {
+            let sides = sides.into_iter().map(|side| Race::new(judge, None, side)).collect::<Result<_>>()?;
+            tracks.push(Track::Union { sides, won: Vec::new(), meets });
+        }
+        Ok(Race { runners: tracks.into_iter().map(Runner::on).collect(), all_checks: candidates.all_checks, cost: 0 })
+    }
+
+    /// Returns whether this cost pays for another turn.
+    #[inline]
+    pub(super) fn can_run(&self, cost: usize) -> bool {
+        !self.runners.is_empty() && self.cost + TURN_COST <= cost
+    }
+
+    pub(super) fn turns(&self) -> usize {
+        self.cost / TURN_COST
     }
 
     /// Continues until each runner has had this cost. A winner ends the race.
-    #[inline]
     pub(super) fn run(&mut self, course: &Course<'_, 'a, R>, cost: usize) -> Result<Option<Winner>> {
-        while !self.runners.is_empty() && self.cost + TURN_COST <= cost {
+        while self.can_run(cost) {
             self.cost += TURN_COST;
             let mut ended = Vec::new();
             for (position, runner) in self.runners.iter_mut().enumerate() {
@@ -155,5 +216,14 @@ impl<'a, R: Rows + ?Sized> Race<'a, R> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the cover that has got furthest in the result, if that is further than `current`.
+    pub(super) fn ahead_of(&self, current: &Cover, reverse: bool) -> Option<Cover> {
+        let places = Vec::from_iter(self.runners.iter().filter_map(Runner::place));
+        let (_, reached) = places.iter().find(|(cover, _)| *cover == current)?;
+        let (leader, furthest) =
+            if reverse { places.iter().min_by_key(|it| &it.1)? } else { places.iter().max_by_key(|it| &it.1)? };
+        (furthest != reached).then(|| (*leader).clone())
     }
 }

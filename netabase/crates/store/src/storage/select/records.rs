@@ -2,18 +2,21 @@
 
 use bytes::Bytes;
 
+use super::cover::Stretch;
 use super::explain::Explained;
 use super::judge::{Caller, Judge, MayRead, OnFollow};
 use super::merged::Merged;
 use super::mixed::PlanRows;
 use super::own_rows::OwnRows;
 use super::planner::{Planner, Progress};
+use super::readings::Resumed;
 use super::row_bounds::ReadRange;
 use super::sorted::{Needed, Sorted};
-use super::{PAGE_SKIPPED_MAX, RUN_ROWS_MAX, Row, RowsExt, Step, as_slice};
+use super::unsorted::Unsorted;
+use super::{PAGE_SKIPPED_MAX, RUN_ROWS_MAX, Row, RowsExt, Step};
 use crate::batch_size::batch_size;
 use crate::error::Result;
-use crate::schema::{After, Plan, Selector};
+use crate::schema::{After, Plan, RecordVtable, Selector};
 use crate::storage::{Doomed, Rows};
 
 const RESERVED_VALUES_MAX: usize = 32;
@@ -23,14 +26,17 @@ pub struct Select<'a, R: ?Sized> {
     pub(super) judge: Judge<'a, R>,
     pub(super) feed: Feed<'a, R>,
     /// `None` if the plan leaves no choice.
-    planner: Option<Box<Planner<'a, R>>>,
+    pub(super) planner: Option<Box<Planner<'a, R>>>,
     reverse: bool,
+    needs_order: bool,
+    /// See [`Plan::reading`].
+    reading: Option<u64>,
     /// How many more records it leaves out, and how many it then returns.
     offset: usize,
     left: usize,
     /// The limit of the plan, which may be read in several pages.
     limit: usize,
-    selected: usize,
+    pub(super) selected: usize,
     skipped: usize,
     skipped_max: usize,
     cut: Option<After>,
@@ -41,7 +47,9 @@ pub(super) enum Feed<'a, R: ?Sized> {
     Own(OwnRows<'a, R>),
     Merged(Merged<'a>),
     Sorted(Sorted),
-    /// No rows are in the order of the plan, and the planner has yet to choose those to sort.
+    Resumed(Resumed<'a>),
+    Unsorted(Unsorted<'a>),
+    /// The first step begins with the rows that the planner chooses.
     Unchosen,
 }
 
@@ -52,31 +60,44 @@ pub(crate) struct RowsRead {
     pub(crate) of_targets: Vec<ReadRange>,
 }
 
-impl RowsRead {
-    pub(super) fn all(self) -> Vec<ReadRange> {
-        self.chosen.into_iter().flatten().chain(self.of_targets).collect()
-    }
-}
-
 impl<'a, R: Rows + ?Sized> Select<'a, R> {
     pub(super) fn new(source: &'a R, plan: &Plan, selector: Selector) -> Result<Self> {
+        Select::start(source, plan, selector, true)
+    }
+
+    /// Returns the same records without their index keys. They are sorted only if that decides which they are.
+    pub(super) fn in_any_order(source: &'a R, plan: &Plan, vtable: &RecordVtable) -> Result<Self> {
+        if plan.limit.is_some() || plan.offset > 0 || plan.after.is_some() {
+            return source.select(plan, vtable);
+        }
+        let whole = plan.whole();
+        Select::start(source, &whole, source.selector(&whole, vtable)?, false)
+    }
+
+    fn start(source: &'a R, plan: &Plan, selector: Selector, needs_order: bool) -> Result<Self> {
         let mut judge = Judge::new(source, plan, selector)?;
-        let vtable = &judge.selector.vtable;
+        let selector = &judge.selector;
+        // The read set of a transaction needs the rows of a planner.
+        let reading = plan.reading.filter(|_| source.pending().is_none());
+        let resumed =
+            reading.and_then(|id| source.view_below()?.readings.resume(id, plan.after.as_ref()?, plan.reverse));
+
         // A tool that reads a directory cannot compute the positions of records.
-        let has_choice = (plan.order.is_some() || judge.selector.has_conditions()) && (vtable.format)().is_ok();
-        let planner = has_choice.then(|| Planner::new(&judge, plan).map(Box::new)).transpose()?;
+        let has_choice = plan.order.is_some() || selector.has_conditions() || (!needs_order && selector.has_repeats());
+        let plans = has_choice && resumed.is_none() && (selector.vtable.format)().is_ok();
+        let planner = plans.then(|| Planner::new(&judge, plan).map(Box::new)).transpose()?;
 
         let own = |rows| Feed::Own(OwnRows::new(rows, plan.sorted_by().is_some(), plan.after.is_none()));
-        let feed = match planner.as_ref().and_then(|planner| planner.own.as_ref()) {
-            _ if plan.order.is_none() => own(source.scan_plan(plan, vtable)?),
-            Some(ReadRange { rows: (lower, upper), .. }) => {
-                own(PlanRows::Stored(source.scan(as_slice(lower), as_slice(upper), plan.reverse)?))
-            }
-            None => Feed::Unchosen,
+        let feed = match (resumed, planner.as_deref()) {
+            (Some(resumed), _) => Feed::Resumed(resumed),
+            (_, Some(Planner { chosen: Some(_), .. })) => Feed::Unchosen,
+            _ if plan.order.is_none() => own(source.scan_plan(plan, &selector.vtable)?),
+            (_, Some(Planner { own: Some(range), .. })) => own(PlanRows::Stored(range.scan(source, plan.reverse)?)),
+            _ => Feed::Unchosen,
         };
-
-        if let Some(planner) = &planner {
-            judge.probes = planner.probes(&judge);
+        match &planner {
+            Some(planner) if matches!(feed, Feed::Own(_)) => judge.probes = planner.probes(&judge),
+            _ => judge.probes.decide = !judge.selector.has_conditions(),
         }
 
         let limit = plan.limit.unwrap_or(usize::MAX);
@@ -85,6 +106,8 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             feed,
             planner,
             reverse: plan.reverse,
+            needs_order,
+            reading,
             offset: plan.offset,
             left: limit,
             limit,
@@ -153,8 +176,8 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         let Some(planner) = &self.planner else { return RowsRead { chosen: None, of_targets: Vec::new() } };
         let chosen = match &planner.chosen {
             Some(cover) => {
-                let keys = planner.key_order.as_ref().map(|order| order.keys_between(None, last, self.reverse));
-                cover.all_rows(self.judge.record, keys.as_ref()).collect()
+                let stretch = Stretch { after: planner.start.as_ref(), through: last, reverse: self.reverse };
+                cover.rows(self.judge.record, stretch).collect()
             }
             None => {
                 let mut own = Vec::from_iter(planner.own.clone());
@@ -185,12 +208,18 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         if let Some(planner) = &mut self.planner {
             let is_scan = matches!(&self.feed, Feed::Own(own) if !own.over_index);
             let needed = self.left.saturating_add(self.offset);
-            if planner
-                .chooses(&self.judge, Progress { skipped: self.skipped, selected: self.selected, needed, is_scan })?
-            {
+            let progress = Progress {
+                skipped: self.skipped,
+                selected: self.selected,
+                needed,
+                is_scan,
+                needs_order: self.needs_order,
+            };
+            if planner.chooses(&self.judge, progress)? || matches!(self.feed, Feed::Unchosen) {
                 self.change_feed()?;
             }
         }
+        self.judge.skips_records = self.offset > 0 && self.rows_decide();
 
         let step = match &mut self.feed {
             Feed::Own(own) => {
@@ -201,6 +230,11 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             }
             Feed::Merged(merged) => merged.step(&self.judge)?,
             Feed::Sorted(sorted) => sorted.step(&self.judge)?,
+            Feed::Resumed(resumed) => resumed.step(&self.judge)?,
+            Feed::Unsorted(unsorted) => match unsorted.step(&self.judge)? {
+                Step::Selected(row) if !self.judge.is_in_bounds(&row)? => Step::Skipped,
+                step => step,
+            },
             Feed::Unchosen => Step::End,
         };
         match step {
@@ -221,32 +255,66 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         let start = position.as_ref().or(planner.start.as_ref());
         self.judge.probes = planner.probes(&self.judge);
 
-        self.feed = match planner.key_order.as_ref().filter(|_| cover.is_in_key_order) {
-            Some(order) => {
-                let keys = order.keys_between(start, None, self.reverse);
-                Feed::Merged(Merged::new(&self.judge, cover, &keys, order.index_key.clone(), self.reverse)?)
-            }
-            None => {
-                self.judge.copies_keys = true;
-                let records = self.left.saturating_add(self.offset);
-                // Otherwise the planner has made sure that they are few enough.
-                let records_in_all = if planner.own.is_none() { self.limit.saturating_add(self.offset) } else { 0 };
-                Feed::Sorted(Sorted::new(
-                    &self.judge,
-                    cover,
-                    Needed { start, reverse: self.reverse, records, records_in_all },
-                )?)
-            }
+        self.judge.skips_records = false;
+
+        let stretch = Stretch { after: start, through: None, reverse: self.reverse };
+        let sorting_index = self.judge.selector.index.map(|index| index.id());
+        let is_own_index = cover.only_range().is_some_and(|(part, _)| {
+            part.index == sorting_index && self.judge.selector.sorted_by().is_none_or(|it| it.has_one_key)
+        });
+        let own_range = (cover.is_ordered() && is_own_index && cover.parts.len() == 1 && cover.fields > 0)
+            .then(|| cover.rows(self.judge.record, stretch).next());
+
+        self.feed = if let Some(range) = own_range.flatten() {
+            let rows = PlanRows::Stored(range.scan(self.judge.source, self.reverse)?);
+            Feed::Own(OwnRows::new(rows, range.index.is_some(), false))
+        } else if cover.is_ordered() && (self.needs_order || cover.has_repeats()) {
+            Feed::Merged(Merged::new(&self.judge, cover, stretch)?)
+        } else if self.needs_order {
+            self.judge.copies_keys = true;
+            let records = self.left.saturating_add(self.offset);
+            // Otherwise the planner has made sure that they are few enough.
+            let records_in_all = if planner.must_sort { self.limit.saturating_add(self.offset) } else { 0 };
+            let needed = Needed { start, reverse: self.reverse, records, records_in_all, reading: self.reading };
+            Feed::Sorted(Sorted::new(&self.judge, cover, needed)?)
+        } else {
+            self.judge.copies_keys |= sorting_index.is_none();
+            Feed::Unsorted(Unsorted::distinct(&self.judge, cover))
         };
         Ok(())
     }
 
-    /// Returns the position of the last row. A sorted feed skips none, and is never replaced.
+    /// Returns whether the rows that it reads now and the probes show which records it selects.
+    fn rows_decide(&self) -> bool {
+        let has_repeats = matches!(self.feed, Feed::Own(_)) && self.judge.selector.has_repeats();
+        self.judge.probes.decide && !has_repeats && self.judge.hides_none()
+    }
+
+    /// Counts the records by leaving all of them out.
+    pub(super) fn count_records(mut self) -> Result<u64> {
+        self.judge.copies_keys = false;
+        self.offset = std::mem::take(&mut self.left);
+        while self.offset > 0 {
+            match self.step()? {
+                Step::Selected(_) => self.offset -= usize::from(self.offset < usize::MAX),
+                Step::Skipped => {}
+                Step::End => break,
+            }
+        }
+        Ok(self.selected as u64)
+    }
+
+    /// Most records have a key in the index of an order, so the pages of a search for the others would all be empty.
+    fn may_cut(&self) -> bool {
+        self.offset == 0 && !matches!(&self.feed, Feed::Merged(merged) if merged.seeks_keyless())
+    }
+
+    /// Returns the position of the last row. The other feeds are never cut or replaced.
     fn last_position(&self) -> Result<Option<After>> {
         match &self.feed {
             Feed::Own(own) => own.position(),
             Feed::Merged(merged) => Ok(merged.position()),
-            Feed::Sorted(_) | Feed::Unchosen => Ok(None),
+            Feed::Sorted(_) | Feed::Resumed(_) | Feed::Unsorted(_) | Feed::Unchosen => Ok(None),
         }
     }
 
@@ -259,7 +327,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
                     self.left -= usize::from(self.left < usize::MAX);
                     return Ok(Some(row));
                 }
-                Step::Skipped if self.skipped >= self.skipped_max && self.offset == 0 => {
+                Step::Skipped if self.skipped >= self.skipped_max && self.may_cut() => {
                     self.cut = self.last_position()?;
                     break;
                 }

@@ -7,8 +7,10 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::ROWS_PER_SEEK;
+use crate::error::Result;
 use crate::schema::{After, Bounds, IndexId, RecordId};
-use crate::storage::layout;
+use crate::storage::{Rows, Scan, layout};
 
 /// The bounds of a scan.
 pub(crate) type RowBounds = (Bound<Bytes>, Bound<Bytes>);
@@ -52,16 +54,18 @@ pub(in crate::storage) fn from_successor(prefix: &[u8]) -> Bound<Bytes> {
     }
 }
 
-/// Makes the scan start after `row`, unless it starts later anyway.
-pub(super) fn start_after(row: Bytes, reverse: bool, (lower, upper): &mut RowBounds) {
-    let bound = if reverse { upper } else { lower };
+/// Moves the lower or the upper bound to `new`, unless that would add rows.
+pub(super) fn narrow((lower, upper): &mut RowBounds, new: Bound<Bytes>, is_upper: bool) {
+    let (Bound::Included(row) | Bound::Excluded(row)) = &new else { return };
+    let bound = if is_upper { upper } else { lower };
     let moves = match &*bound {
         Bound::Unbounded => true,
-        Bound::Included(at) | Bound::Excluded(at) if reverse => row <= *at,
-        Bound::Included(at) | Bound::Excluded(at) => row >= *at,
+        Bound::Included(at) if row == at => true,
+        Bound::Included(at) | Bound::Excluded(at) if is_upper => row < at,
+        Bound::Included(at) | Bound::Excluded(at) => row > at,
     };
     if moves {
-        *bound = Bound::Excluded(row);
+        *bound = new;
     }
 }
 
@@ -92,9 +96,15 @@ impl ReadRange {
         };
         let mut range = ReadRange { record, index, rows };
         if let Some(start) = start {
-            start_after(range.row_at(start), reverse, &mut range.rows);
+            let row = range.row_at(start);
+            narrow(&mut range.rows, Bound::Excluded(row), reverse);
         }
         range
+    }
+
+    pub(super) fn scan<'a, R: Rows + ?Sized>(&self, source: &'a R, reverse: bool) -> Result<Scan<'a>> {
+        source.on_rows(ROWS_PER_SEEK)?;
+        source.scan(as_slice(&self.rows.0), as_slice(&self.rows.1), reverse)
     }
 
     /// Leaves out the rows after a position.

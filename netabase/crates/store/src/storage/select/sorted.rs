@@ -6,9 +6,8 @@ use bytes::Bytes;
 
 use super::cover::Cover;
 use super::judge::Judge;
-use super::own_rows::{index_row, step_at_key, step_at_record};
-use super::{ROWS_PER_SEEK, Row, Step, as_slice};
-use crate::collections::HashSet;
+use super::unsorted::Unsorted;
+use super::{Row, Step};
 use crate::error::{Error, Result};
 use crate::schema::After;
 use crate::storage::Rows;
@@ -25,12 +24,14 @@ pub(super) struct Needed<'p> {
     pub(super) reverse: bool,
     /// How many this read returns or leaves out.
     pub(super) records: usize,
-    /// How many the whole query does, if this read is one of its pages. Each page sorts again.
+    /// How many the whole query does, if this read is one of its pages.
     pub(super) records_in_all: usize,
+    /// See `Plan::reading`.
+    pub(super) reading: Option<u64>,
 }
 
 /// An index key and a key.
-type Position = (Bytes, Bytes);
+pub(super) type Position = (Bytes, Bytes);
 
 pub(super) struct Sorted {
     /// Each with the round and the value, unless that is large.
@@ -41,32 +42,36 @@ pub(super) struct Sorted {
 impl Sorted {
     pub(super) fn new<R: Rows + ?Sized>(judge: &Judge<'_, R>, cover: &Cover, needed: Needed<'_>) -> Result<Sorted> {
         let mut sorted = Sorted { records: BTreeMap::new(), reverse: needed.reverse };
-        let mut all_keys = (needed.records_in_all > SORTED_MAX).then(HashSet::default);
-        let mut add = |row: Row| {
-            let Some(index_key) = judge.selector.position_in_bounds(&row.key, &row.value)? else { return Ok(()) };
-            if needed.start.is_some_and(|start| !sorted.is_before(start.keys(), (&index_key, &row.key))) {
-                return Ok(());
-            }
-            if all_keys.as_mut().is_some_and(|keys| keys.insert(row.key.clone()) && keys.len() > SORTED_MAX) {
-                return Err(too_many());
-            }
-            sorted.insert(index_key, row, needed.records);
-            Ok(())
-        };
+        let readings = needed.reading.zip(judge.source.view_below());
+        // One record too many shows that the positions are incomplete.
+        let finds_all = readings.is_some() || needed.records_in_all > SORTED_MAX;
+        let mut records_max = if finds_all { SORTED_MAX + 1 } else { needed.records };
+        let value_bytes_max = if needed.records < records_max { 0 } else { KEPT_BYTES_MAX };
 
-        for range in cover.all_rows(judge.record, None) {
-            judge.source.on_rows(ROWS_PER_SEEK)?;
-            // In this direction, a field that grows with the key rarely replaces a record.
-            let mut rows = judge.source.scan(as_slice(&range.rows.0), as_slice(&range.rows.1), needed.reverse)?;
-            while let Some((row_key, row_value)) = rows.advance()? {
-                let step = match range.index {
-                    Some(_) => step_at_key(judge, index_row(row_key, row_value)?.1)?,
-                    None => step_at_record(judge, row_key, row_value)?,
-                };
-                if let Step::Selected(row) = step {
-                    add(row)?;
-                }
+        // In this direction, a field that grows with the key rarely replaces a record.
+        let mut rows = Unsorted::new(judge, cover, needed.reverse);
+        loop {
+            let row = match rows.step(judge)? {
+                Step::Selected(row) => row,
+                Step::Skipped => continue,
+                Step::End => break,
+            };
+            let Some(index_key) = judge.selector.position_in_bounds(&row.key, &row.value)? else { continue };
+            if needed.start.is_none_or(|start| sorted.is_before(start.keys(), (&index_key, &row.key))) {
+                sorted.insert(index_key, row, records_max, value_bytes_max);
             }
+            if sorted.records.len() > SORTED_MAX {
+                if needed.records_in_all > SORTED_MAX {
+                    return Err(too_many());
+                }
+                records_max = needed.records;
+            }
+        }
+
+        if let Some((id, view)) = readings.filter(|_| records_max > SORTED_MAX && sorted.records.len() > needed.records)
+        {
+            let positions = sorted.records.keys().cloned();
+            view.readings.keep(id, if needed.reverse { positions.rev().collect() } else { positions.collect() });
         }
         Ok(sorted)
     }
@@ -75,7 +80,13 @@ impl Sorted {
         if self.reverse { one > other } else { one < other }
     }
 
-    fn insert(&mut self, index_key: Vec<u8>, Row { key, round, value, .. }: Row, records_max: usize) {
+    fn insert(
+        &mut self,
+        index_key: Vec<u8>,
+        Row { key, round, value, .. }: Row,
+        records_max: usize,
+        value_bytes_max: usize,
+    ) {
         let last = if self.reverse { self.records.first_key_value() } else { self.records.last_key_value() };
         if self.records.len() >= records_max
             && last.is_none_or(|(last, _)| self.is_before((&last.0, &last.1), (&index_key, &key)))
@@ -83,8 +94,8 @@ impl Sorted {
             return;
         }
 
-        self.records.insert((index_key.into(), key), (value.len() <= KEPT_BYTES_MAX).then_some((round, value)));
-        if self.records.len() > records_max {
+        self.records.insert((index_key.into(), key), (value.len() <= value_bytes_max).then_some((round, value)));
+        while self.records.len() > records_max {
             drop(if self.reverse { self.records.pop_first() } else { self.records.pop_last() });
         }
     }
@@ -100,7 +111,7 @@ impl Sorted {
 fn too_many() -> Error {
     let reason = format!(
         "it would sort more than {SORTED_MAX} records in memory: lower its `limit` and `offset`, or sort by an index on a field that \
-         is no `Option` and no list"
+         is no list, without `then_by`"
     );
     Error::InvalidCall { call: "query", reason }
 }

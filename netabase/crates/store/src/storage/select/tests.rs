@@ -66,6 +66,9 @@ fn plan(index: Option<IndexId>) -> Plan {
         conditions: Vec::new(),
         order: None,
         offset: 0,
+        then_by: Vec::new(),
+        totals: None,
+        reading: None,
     }
 }
 
