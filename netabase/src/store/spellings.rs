@@ -185,7 +185,7 @@ fn spellings_select_the_same_records_at_about_the_same_cost() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes long: `.ci/long` runs it"]
 fn ten_thousand_queries_in_each_spelling() -> Result<()> {
     check(0..10_000)
 }

@@ -17,3 +17,8 @@ use netabase::testing::Simulation;
 fn nothing_typed_is_lost() {
     Simulation::seeds(16).time_limit(Duration::from_secs(14_400)).run(steps::run);
 }
+
+#[test]
+fn an_editor_saves_the_beginning_of_a_contribution_that_a_removal_has_discarded() {
+    Simulation::of_seed(2_970).time_limit(Duration::from_secs(14_400)).run(steps::run);
+}

@@ -7,6 +7,7 @@ mod fuzz_corpus;
 mod locks;
 mod machines;
 mod operators;
+mod purges;
 mod removals;
 mod repairs;
 mod scopes;

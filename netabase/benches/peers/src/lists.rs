@@ -3,6 +3,7 @@
 //! Both run in this process, with the same articles and indexes, a cache of 64 MiB and one caller.
 
 mod netabase;
+mod sales;
 mod sqlite;
 
 use std::time::Duration;
@@ -130,28 +131,41 @@ pub(crate) async fn run(plan: &Plan) -> Result<()> {
         );
         for (name, make_read) in READS.into_iter().filter(|(name, _)| plan.has_row(name)) {
             let read = |number| make_read(number, articles);
-            let mut is_empty = true;
-            for number in 0..20 {
-                let expected = sqlite.read(&read(number))?;
-                if netabase.read(&read(number)).await? != expected {
-                    return Err(format!("{name}: the systems return different results").into());
-                }
-                is_empty &= expected == Found::default();
-            }
-            if is_empty {
-                return Err(format!("{name}: no read has found anything").into());
-            }
-
-            let call = async |system, number| match system {
-                0 => netabase.read(&read(number)).await.map(drop),
-                _ => sqlite.read(&read(number)).map(drop),
-            };
-            print_row(name, median_times(plan.turns, TURN, call).await?);
+            compare(plan, name, async |number| netabase.read(&read(number)).await, |number| sqlite.read(&read(number)))
+                .await?;
         }
     }
     println!(
         "longest pause of a timer of 1 ms on the thread that scans: {:.1?}",
         netabase.longest_pause_during_scan().await?
     );
-    netabase.close().await
+    netabase.close().await?;
+    sales::run(plan, directory.path()).await
+}
+
+/// Checks that both systems give the same results, and prints their times.
+async fn compare<T: Default + PartialEq>(
+    plan: &Plan,
+    name: &str,
+    netabase: impl AsyncFn(u64) -> Result<T>,
+    sqlite: impl Fn(u64) -> Result<T>,
+) -> Result<()> {
+    let mut is_empty = true;
+    for number in 0..20 {
+        let expected = sqlite(number)?;
+        if netabase(number).await? != expected {
+            return Err(format!("{name}: the systems return different results").into());
+        }
+        is_empty &= expected == T::default();
+    }
+    if is_empty {
+        return Err(format!("{name}: no read has found anything").into());
+    }
+
+    let call = async |system, number| match system {
+        0 => netabase(number).await.map(drop),
+        _ => sqlite(number).map(drop),
+    };
+    print_row(name, median_times(plan.turns, TURN, call).await?);
+    Ok(())
 }

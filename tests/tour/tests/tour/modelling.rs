@@ -5,6 +5,7 @@ mod keys;
 mod lists;
 mod live;
 mod long_reads;
+mod meanings;
 mod recomputing;
 mod references;
 

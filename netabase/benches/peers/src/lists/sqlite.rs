@@ -9,12 +9,28 @@ use rusqlite::{Connection, Params, params, params_from_iter};
 use super::{FOLLOWED, Fields, Found, PAGE, RANGE, Read};
 use crate::Result;
 
-const SCHEMA: &str = "
+const SETUP: &str = "
     PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536;
+    CREATE VIRTUAL TABLE word USING fts5(title, content = '', detail = none, tokenize = 'unicode61 remove_diacritics 2');";
+
+const SCHEMA: &str = "
     CREATE TABLE article (id INTEGER PRIMARY KEY, author INTEGER, state INTEGER, score INTEGER, title TEXT, body TEXT);
     CREATE INDEX by_author ON article (author);
-    CREATE INDEX by_state ON article (state);
-    CREATE VIRTUAL TABLE word USING fts5(title, content = '', detail = none, tokenize = 'unicode61 remove_diacritics 2');";
+    CREATE INDEX by_state ON article (state);";
+
+pub(super) fn connect(path: &Path, schema: &str) -> Result<Connection> {
+    let connection = Connection::open(path)?;
+    connection.execute_batch(SETUP)?;
+    connection.execute_batch(schema)?;
+    // Otherwise it plans a statement again for each value of a parameter, once it has statistics.
+    connection.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+    Ok(connection)
+}
+
+pub(super) fn tidy_up(connection: &Connection) -> Result<()> {
+    Ok(connection
+        .execute_batch("INSERT INTO word (word) VALUES ('optimize'); ANALYZE; PRAGMA wal_checkpoint(TRUNCATE)")?)
+}
 
 pub(super) struct Articles {
     connection: Connection,
@@ -27,11 +43,7 @@ pub(super) struct Articles {
 
 impl Articles {
     pub(super) fn open(path: &Path) -> Result<Articles> {
-        let connection = Connection::open(path)?;
-        connection.execute_batch(SCHEMA)?;
-        // Otherwise it plans a statement again for each value of a parameter, once it has statistics.
-        connection.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
-
+        let connection = connect(path, SCHEMA)?;
         let newest = |condition: &str| format!("SELECT * FROM article {condition} ORDER BY id DESC LIMIT {PAGE}");
         let authors = ["?"; FOLLOWED as usize].join(", ");
         Ok(Articles {
@@ -55,9 +67,7 @@ impl Articles {
                 .execute(params![id as i64, title])?;
         }
         transaction.commit()?;
-
-        let tidy_up = "INSERT INTO word (word) VALUES ('optimize'); ANALYZE; PRAGMA wal_checkpoint(TRUNCATE)";
-        Ok(self.connection.execute_batch(tidy_up)?)
+        tidy_up(&self.connection)
     }
 
     pub(super) fn read(&self, read: &Read) -> Result<Found> {

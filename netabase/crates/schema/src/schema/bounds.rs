@@ -5,15 +5,18 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use super::compared::compared_by;
 use super::key::{Key, KeyForm};
 
 /// Bounds on encoded keys.
 #[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Bounds {
     pub lower: Bound<Vec<u8>>,
     pub upper: Bound<Vec<u8>>,
 }
+
+compared_by!(Bounds, |bounds| (lower_rank(&bounds.lower), upper_rank(&bounds.upper)));
 
 impl Bounds {
     #[doc(hidden)]

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use super::compared::compared_by;
+
 use super::condition::{Condition, ReferrerType, Target};
 use super::lookup::{LazyKeys, Lookup};
 use super::plain_field::PlainField;
@@ -14,8 +16,8 @@ use crate::error::{Error, Result};
 /// The most values in one `any_of`.
 const VALUES_MAX: usize = 10_000;
 
-/// A condition in its [normal form](super::normal_form).
-#[derive(Clone, Debug, PartialEq)]
+/// A condition in its [normal form](super::normal_form). The cheap kinds sort first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Check {
     /// A key in the index is in the ranges. Without an index, the key of the record is.
     Within(Option<Indexed>, Ranges),
@@ -41,11 +43,7 @@ pub struct Indexed {
     field: Option<&'static PlainField>,
 }
 
-impl PartialEq for Indexed {
-    fn eq(&self, other: &Self) -> bool {
-        self.lookup == other.lookup
-    }
-}
+compared_by!(Indexed, |index| index.lookup);
 
 /// Selects the records at the other end of a reference, of which one must exist.
 #[derive(Debug)]
@@ -57,11 +55,7 @@ pub struct LinkCheck {
     pub selector: Selector,
 }
 
-impl PartialEq for LinkCheck {
-    fn eq(&self, other: &Self) -> bool {
-        (self.reference, self.is_backward, &self.plan) == (other.reference, other.is_backward, &other.plan)
-    }
-}
+compared_by!(LinkCheck, |link| (link.reference, link.is_backward, link.plan.record, link.selector.checks()));
 
 /// Returns whether the check selects the record with this key, or backwards one that refers to it.
 pub type Follow<'f> = &'f dyn Fn(&LinkCheck, &[u8]) -> Result<bool>;

@@ -12,6 +12,7 @@ mod bounds;
 mod catalog;
 mod check;
 pub mod codec;
+mod compared;
 mod condition;
 mod descriptor;
 mod expiry;

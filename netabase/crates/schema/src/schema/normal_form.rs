@@ -14,12 +14,8 @@ use super::{Bounds, Ranges};
 
 pub(super) fn all(checks: impl IntoIterator<Item = Check>) -> Vec<Check> {
     let mut checks = Vec::from_iter(checks);
-    // This also puts the ranges of an index before their negations, and the costly checks last.
-    checks.sort_by_key(|check| match check {
-        Check::Within(index, _) => (0, index.map(|index| index.lookup)),
-        Check::Outside(index, _) => (1, Some(index.lookup)),
-        _ => (2, None),
-    });
+    // This also puts the ranges of an index before their negations.
+    checks.sort();
 
     let mut joined: Vec<Check> = Vec::with_capacity(checks.len());
     for check in checks {
@@ -48,8 +44,12 @@ fn any(branches: impl Iterator<Item = Vec<Check>>) -> Vec<Check> {
         _ => vec![checks],
     });
 
+    let mut possible = Vec::from_iter(flattened.filter(|checks| !checks.iter().any(is_never_met)));
+    // The negations of an index come first here.
+    possible.sort_by(|one, other| other.cmp(one));
+
     let mut joined: Vec<Vec<Check>> = Vec::new();
-    for branch in flattened.filter(|checks| !checks.iter().any(is_never_met)) {
+    for branch in possible {
         if !joined.iter_mut().any(|known| widens(known, &branch)) {
             joined.push(branch);
         }
@@ -64,6 +64,7 @@ fn any(branches: impl Iterator<Item = Vec<Check>>) -> Vec<Check> {
     let is_common = |check: &&Check| joined[1..].iter().all(|checks| checks.contains(check));
     let common: Vec<Check> = joined[0].iter().filter(is_common).cloned().collect();
     if common.is_empty() {
+        joined.sort();
         return vec![Check::Any(joined)];
     }
     joined.iter_mut().for_each(|checks| checks.retain(|check| !common.contains(check)));
@@ -89,6 +90,12 @@ fn absorbs(known: &mut Check, other: &Check) -> bool {
 /// Turns `known` into the `or` of both, if one check can say that.
 fn widens(known: &mut [Check], other: &[Check]) -> bool {
     match (known, other) {
+        ([Check::Outside(index, ours)], [Check::Outside(same, theirs)]) if index == same && index.has_one_key => {
+            *ours = ours.and(theirs)
+        }
+        ([Check::Outside(index, ours)], [Check::Within(Some(same), theirs)]) if index == same && index.has_one_key => {
+            *ours = ours.and(&theirs.others())
+        }
         ([Check::Within(index, ours)], [Check::Within(same, theirs)]) if index == same => *ours = ours.or(theirs),
         (known, other) => return known == other,
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::bounds::{Bounds, lower_rank, upper_rank};
 
 /// Ranges in ascending order that do not overlap. Cheap to clone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "Vec<Bounds>", into = "Vec<Bounds>")]
 pub struct Ranges(Arc<[Bounds]>);
 

@@ -109,7 +109,7 @@ async fn wrong_queries_name_their_remedy(kind: HandleKind) -> Result<()> {
 }
 
 #[track_caller]
-fn assert_refused<T>(result: Result<T>, remedy: &str) {
+pub(super) fn assert_refused<T>(result: Result<T>, remedy: &str) {
     match result.map(drop) {
         Err(error @ Error::InvalidCall { .. }) => assert!(error.to_string().contains(remedy), "{error}"),
         other => panic!("{other:?} does not mention `{remedy}`"),

@@ -5,10 +5,11 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::count::count;
-use super::judge::MayRead;
+use super::judge::{Judge, MayRead};
+use super::mixed::PlanRows;
 use super::own_rows::{index_row, record_key};
 use super::records::Select;
-use super::tally::{Field, Grouping, Tally};
+use super::tally::{Field, Grouping, Tally, first_fields};
 use super::{ROWS_PER_SEEK, RowsExt};
 use crate::error::Result;
 use crate::schema::{Bounds, Condition, KeyForm, Plan, RecordVtable, Selector};
@@ -39,7 +40,7 @@ pub fn groups<R: RowsExt + ?Sized>(
     let records = if is_in_order { rows.select(&all, vtable)? } else { Select::in_any_order(rows, &all, vtable)? };
     for row in records.readable(may_read) {
         let row = row?;
-        if is_in_order && tally.ends_before(grouping.group_of(row.index_key.as_ref().unwrap_or(&row.key))) {
+        if is_in_order && tally.ends_before(first_fields(form, row.index_key.as_ref().unwrap_or(&row.key))) {
             break;
         }
         tally.add_record(Some(&grouping), (&row.key, &row.value))?;
@@ -73,12 +74,16 @@ fn count_rows<R: RowsExt + ?Sized>(
         rows.on_rows(ROWS_PER_SEEK)?;
         let mut scan = rows.scan_plan(&within(rest.clone()), vtable)?;
         scan.advance_past(0, |_| false)?;
-        let Some((row_key, row_value)) = scan.row() else { return Ok(()) };
-        let key = if part.index.is_some() { index_row(row_key, row_value)?.0 } else { record_key(row_key)? };
-
-        let group = key[..form.length_in(key).unwrap_or(key.len())].to_vec();
+        let Some(key) = sort_key(&scan, part)? else { return Ok(()) };
+        let group = first_fields(form, key).to_vec();
         if tally.ends_before(&group) {
             return Ok(());
+        }
+
+        let whole = within(Bounds::starting_with(group.clone()));
+        let judge = Judge::new(rows, &whole, rows.selector(&whole, vtable)?)?;
+        if may_read.is_none() && judge.hides_none() && !judge.selector.has_repeats() {
+            return count_each_row(rows, scan, part, form, tally);
         }
         tally.add_count(
             &group,
@@ -96,6 +101,34 @@ fn count_rows<R: RowsExt + ?Sized>(
         }
         rest = next;
     }
+}
+
+/// Counts the rest of a scan in which each row stands for one record of its group.
+fn count_each_row<R: RowsExt + ?Sized>(
+    rows: &R,
+    mut scan: PlanRows<'_, R>,
+    part: &Plan,
+    form: &KeyForm,
+    tally: &mut Tally<'_>,
+) -> Result<()> {
+    while let Some(group) = sort_key(&scan, part)?.map(|key| first_fields(form, key).to_vec())
+        && !tally.ends_before(&group)
+    {
+        let mut records = 0;
+        while sort_key(&scan, part)?.is_some_and(|key| key.starts_with(&group)) {
+            records += 1;
+            rows.on_rows(1)?;
+            scan.advance_past(0, |_| false)?;
+        }
+        tally.add_count(&group, records)?;
+    }
+    Ok(())
+}
+
+/// Returns the index key of the current row, or else its key.
+fn sort_key<'s, R: RowsExt + ?Sized>(scan: &'s PlanRows<'_, R>, part: &Plan) -> Result<Option<&'s [u8]>> {
+    let Some((row_key, row_value)) = scan.row() else { return Ok(None) };
+    Ok(Some(if part.index.is_some() { index_row(row_key, row_value)?.0 } else { record_key(row_key)? }))
 }
 
 fn grouping<'v>(

@@ -184,7 +184,9 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
         let own = self.own.clone().filter(|_| !has_ordered);
         if own.is_some() {
             runners.covers.retain(|cover| Some(cover) != self.own_cover.as_ref());
-        } else if !has_ordered {
+        } else if !has_ordered
+            && !runners.covers.iter().any(|cover| cover.only_range().is_some_and(|(part, _)| part.index.is_none()))
+        {
             let all = || self.indexes(judge).part(None, Bounds::everything().into()).map(Cover::of);
             runners.covers.extend(self.chosen.clone().or_else(all));
         }

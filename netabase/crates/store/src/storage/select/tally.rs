@@ -59,10 +59,8 @@ pub(super) struct Grouping<'v> {
     pub(super) within: Option<Ranges>,
 }
 
-impl Grouping<'_> {
-    pub(super) fn group_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
-        &key[..self.form.length_in(key).unwrap_or(key.len())]
-    }
+pub(super) fn first_fields<'k>(form: &KeyForm, key: &'k [u8]) -> &'k [u8] {
+    &key[..form.length_in(key).unwrap_or(key.len())]
 }
 
 /// The first groups, in the direction of a plan. Its offset and its limit count groups.
@@ -107,7 +105,7 @@ impl<'v> Tally<'v> {
         let mut has_group = false;
         grouping.field.visit(record, |key| {
             // A record with the index keys ("a", 1) and ("a", 2) counts once for "a".
-            let group = grouping.group_of(key);
+            let group = first_fields(grouping.form, key);
             if grouping.within.as_ref().is_some_and(|within| !within.contains(key))
                 || (has_group && self.last_group == group)
             {
