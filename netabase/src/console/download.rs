@@ -1,4 +1,4 @@
-//! Sends the whole result of a filter as JSON Lines. It holds one step of the plan in memory, and reads the next one when the
+//! Sends the whole result of a filter as JSON Lines. It holds one step of the query in memory, and reads the next one when the
 //! browser has received it.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use futures::{StreamExt, stream};
 use super::filter::Filter;
 use super::layout::{Section, Site};
 use super::model::Model;
-use super::plan::Plan;
+use super::query::{ListQuery, STEP_RECORDS};
 use super::values::json_line;
 use crate::error::{Error, Result};
 use crate::handle::PageToken;
@@ -45,7 +45,9 @@ pub(super) async fn send(site: Site, Query(filter): Query<Filter>) -> Response {
 impl Download {
     async fn lines(&self, after: Option<&PageToken>) -> Result<(String, Option<PageToken>)> {
         let model = Model::of(self.site.records(), &self.filter.record_type)?;
-        let found = Plan::new(&self.site, &model, &self.filter)?.read_step(self.site.records(), after).await?;
-        Ok((found.entries.iter().map(|entry| json_line(&model.record, &entry.record) + "\n").collect(), found.next))
+        let query = ListQuery::new(&self.site, &model, &self.filter)?;
+        let found = query.step(after, STEP_RECORDS).await?;
+        let entries = found.records.iter().filter(|entry| query.accepts(entry));
+        Ok((entries.map(|entry| json_line(&model.record, &entry.record) + "\n").collect(), found.next))
     }
 }

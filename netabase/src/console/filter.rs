@@ -14,6 +14,8 @@ use crate::schema::ValueType;
 
 /// In `where`, the name of an index follows this. Without it, the name is that of a field.
 const INDEX_PREFIX: &str = "index:";
+/// The scope of a search in all fields.
+pub(super) const ALL_FIELDS: &str = "*";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(try_from = "Parameters", into = "Parameters")]
@@ -23,7 +25,7 @@ pub(super) struct Filter {
     /// The field to search in. Empty for the default.
     pub(super) scope: String,
     pub(super) conditions: Vec<Condition>,
-    /// The index that gives the order. If empty, the plan chooses one.
+    /// The index or filter that gives the order. If empty, the first one that a condition names does, or else the key.
     pub(super) index: String,
     pub(super) reverse: bool,
     /// A page token, or empty.
@@ -91,6 +93,10 @@ impl Condition {
 
     pub(super) fn index(&self) -> Option<&str> {
         self.subject.strip_prefix(INDEX_PREFIX)
+    }
+
+    pub(super) fn is_negated(&self) -> bool {
+        matches!(self.operator, Operator::Differs | Operator::IsNone)
     }
 
     /// Returns the value as a text. In quotes, it may have the escape sequences of JSON.

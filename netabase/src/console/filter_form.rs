@@ -2,20 +2,19 @@
 
 use maud::{Markup, html};
 
-use super::filter::{Condition, Filter, OPERATORS};
+use super::filter::{ALL_FIELDS, Condition, Filter, OPERATORS};
 use super::layout::Site;
-use super::model::{Folding, Index, Model, Part, Role};
-use super::term::{ALL_FIELDS, scopes};
+use super::model::{Folding, Index, Model, Part};
 use super::values::escaped;
 
 pub(super) fn show(site: &Site, model: &Model, filter: &Filter) -> Markup {
-    let scopes = scopes(model);
+    let scopes = Vec::from_iter(model.scopes());
+    let scope = model.scope(&filter.scope).map_or(ALL_FIELDS, |(field, _)| field);
     let without = |position| {
         let mut filter = filter.first_page();
         filter.conditions.remove(position);
         site.link("records", filter)
     };
-    let has_words = |index: &Index| index.parts.iter().any(|part| part.folding == Folding::Words);
     html! {
         form.filter action=(site.path("records")) role="search" {
             input type="hidden" name="type" value=(model.name);
@@ -24,11 +23,11 @@ pub(super) fn show(site: &Site, model: &Model, filter: &Filter) -> Markup {
                 @if !scopes.is_empty() {
                     select name="in" aria-label="Where to search" {
                         @for (field, index) in &scopes {
-                            option value=(field) selected[*field == filter.scope] {
-                                @if has_words(index) { "Words in " } @else { "Start of " } (field)
+                            option value=(field) selected[*field == scope] {
+                                @if index.has_words() { "Words in " } @else { "Start of " } (field)
                             }
                         }
-                        option value=(ALL_FIELDS) selected[filter.scope == ALL_FIELDS] { "Words in any field" }
+                        option value=(ALL_FIELDS) selected[scope == ALL_FIELDS] { "Words in any field" }
                     }
                 }
                 button #apply .primary { "Search" }
@@ -44,7 +43,7 @@ pub(super) fn show(site: &Site, model: &Model, filter: &Filter) -> Markup {
                 div.order {
                     select name="index" aria-label="Order" {
                         option value="" { "Default order" }
-                        @for index in model.indexes.iter().filter(|it| it.role != Role::Filter || it.name == filter.index) {
+                        @for index in model.indexes.iter().filter(|it| it.can_sort(site) || it.name == filter.index) {
                             option value=(index.name) selected[index.name == filter.index] { "By " (index.title()) }
                         }
                     }

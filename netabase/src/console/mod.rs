@@ -15,7 +15,6 @@
 //!
 //! The server renders all HTML. `console.js` fetches the open page again every second, and replaces the parts that have changed.
 
-mod check;
 mod controls;
 mod download;
 mod edit;
@@ -24,18 +23,18 @@ mod filter_form;
 mod guard;
 mod inputs;
 mod layout;
+mod matcher;
 mod model;
 mod monitor;
 mod overview;
-mod plan;
 mod probes;
+mod query;
 mod record;
 mod records;
 mod references;
 mod remove;
 mod routes;
 mod schema;
-mod term;
 mod values;
 
 use std::fmt;

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
+use super::layout::Site;
 use super::refused;
 use super::values::short;
 use crate::error::Result;
@@ -105,8 +106,25 @@ impl Model {
         self.key().parts.iter().any(|part| part.is_of(field))
     }
 
-    pub(super) fn index(&self, name: &str) -> Option<&Index> {
-        self.indexes.iter().find(|index| index.name == name)
+    pub(super) fn index(&self, name: &str) -> Result<&Index> {
+        let index = self.indexes.iter().find(|index| index.name == name);
+        index.ok_or_else(|| refused(format!("`{}` has no field or index `{name}`: choose another one", self.name)))
+    }
+
+    /// Returns the fields that the search box can search with an index: for words, or else for the start of a text.
+    pub(super) fn scopes(&self) -> impl Iterator<Item = (&str, &Index)> {
+        self.record.fields().iter().filter_map(|(name, _)| {
+            let is_words = |part: &Part| part.folding == Folding::Words && part.is_of(name);
+            let words = self.indexes.iter().find(|index| index.parts.last().is_some_and(is_words));
+            let lowercase = self.led_by(name).find(|index| index.parts[0].folding == Folding::Lowercase);
+            let text = self.led_by(name).find(|index| index.parts[0].form == KeyForm::Text);
+            Some((name.as_str(), words.or(lowercase).or(text)?))
+        })
+    }
+
+    /// Returns `None` for a search in all fields. Without a name, only an index of words counts, so that "milk" finds "Oat milk".
+    pub(super) fn scope(&self, name: &str) -> Option<(&str, &Index)> {
+        self.scopes().find(|(field, index)| *field == name || (name.is_empty() && index.has_words()))
     }
 
     /// Returns the index that makes this field a reference.
@@ -133,9 +151,9 @@ impl Model {
         !index.has_many && index.parts.iter().all(|part| stores_none(part) || !is_optional(part))
     }
 
-    /// Returns the index by which a column can be sorted.
+    /// Returns the index or filter by which a column can be sorted.
     pub(super) fn sorted_by(&self, field: &str) -> Option<&Index> {
-        self.led_by(field).find(|index| index.role != Role::Filter && !index.has_many)
+        self.led_by(field).find(|index| !index.has_many)
     }
 
     /// Returns the fields at any depth of structs, each with the names that lead to it.
@@ -173,6 +191,14 @@ impl Index {
     /// Returns the value that selects the rows with these first fields.
     pub(super) fn value(&self, mut fields: Vec<Value>) -> Value {
         if self.parts.len() == 1 { fields.pop().unwrap_or_default() } else { fields.into() }
+    }
+
+    pub(super) fn has_words(&self) -> bool {
+        self.parts.iter().any(|part| part.folding == Folding::Words)
+    }
+
+    pub(super) fn can_sort(&self, site: &Site) -> bool {
+        !self.has_words() && (self.role != Role::Filter || !site.is_directory())
     }
 
     pub(super) fn labels(&self) -> String {

@@ -5,20 +5,19 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::filter::Filter;
+use super::filter::{ALL_FIELDS, Filter};
 use super::filter_form;
 use super::layout::{Section, Site, error_notice};
 use super::model::{Index, Model};
-use super::plan::{Found, Plan};
+use super::query::{ListQuery, advice};
 use super::references::References;
-use super::term::{ALL_FIELDS, advice, scope};
 use super::values::{SHORT_ELEMENTS_MAX, counted, prose, short, visible};
 use crate::error::Result;
-use crate::handle::{JsonEntry, QueryPlan};
+use crate::handle::{JsonEntry, Page, QueryPlan};
 use crate::schema::{ValueType, ValueTypeInternal as _};
 
 const PAGE_RECORDS: usize = 25;
-/// The plan counts no more rows than this, since an open page repeats it.
+/// A list counts no more rows than this, since an open page repeats it.
 const COUNTED_MAX: usize = 50_000;
 
 #[derive(Deserialize)]
@@ -31,10 +30,11 @@ pub(super) struct Outcome {
 struct List<'l> {
     model: &'l Model,
     filter: &'l Filter,
-    plan: Plan<'l>,
-    /// The rows before any condition.
-    rows: QueryPlan,
-    found: Found,
+    query: ListQuery<'l>,
+    found: Page<JsonEntry>,
+    plan: Option<QueryPlan>,
+    /// The number of records on all pages, if it is cheap to count them.
+    total: Option<u64>,
 }
 
 pub(super) async fn show(site: Site, Query(filter): Query<Filter>, Query(outcome): Query<Outcome>) -> Response {
@@ -64,14 +64,14 @@ async fn content(site: &Site, filter: &Filter, removed: Option<u64>) -> Result<M
         form.card.result autocomplete="off" method="post" action=(site.link("remove", filter)) data-confirm=(question) {
             div #plan .plan data-live {
                 @match &list {
-                    Ok(list) => (list.summary()),
+                    Ok(list) => (list.summary(site)),
                     Err(error) => (error_notice(error)),
                 }
             }
             div #records .scroll data-live { @if let Ok(list) = &list { (list.table(site, &references)) } }
             div #pager .pager data-live {
                 @if !filter.page.is_empty() { a.button href=(site.link("records", filter.first_page())) { "First page" } }
-                @if let Ok(list @ List { found: Found { next: Some(next), .. }, .. }) = &list {
+                @if let Ok(list @ List { found: Page { next: Some(next), .. }, .. }) = &list {
                     a.button rel="next" href=(site.link("records", Filter { page: next.to_string(), ..filter.clone() })) {
                         @if list.has_paused() { "Continue the scan" } @else { "Next page" }
                     }
@@ -83,50 +83,62 @@ async fn content(site: &Site, filter: &Filter, removed: Option<u64>) -> Result<M
 }
 
 impl<'l> List<'l> {
-    async fn read(site: &Site, model: &'l Model, filter: &'l Filter) -> Result<List<'l>> {
-        let plan = Plan::new(site, model, filter)?;
+    async fn read(site: &'l Site, model: &'l Model, filter: &'l Filter) -> Result<List<'l>> {
+        let query = ListQuery::new(site, model, filter)?;
         let after = (!filter.page.is_empty()).then(|| filter.page.parse()).transpose()?;
-        let found = plan.read(site.records(), after, PAGE_RECORDS).await?;
-        let rows = site.records().explain(&model.name, &plan.rows.clone().limit(COUNTED_MAX)).await?;
-        Ok(List { model, filter, plan, rows, found })
+        let found = query.read(after, PAGE_RECORDS).await?;
+        let mut list = List { model, filter, query, found, plan: None, total: None };
+
+        // `explain` runs the query from its start, and never pauses. Only a finished first page shows that this ends soon.
+        if !list.has_conditions() || (filter.page.is_empty() && !list.has_paused()) {
+            let first = |records| list.query.json.clone().limit(records);
+            let plan = site.records().explain(&model.name, &first(PAGE_RECORDS)).await?;
+            if list.query.matchers.is_empty() && plan.rows <= COUNTED_MAX as u64 {
+                list.total = Some(site.records().count(&model.name, &first(COUNTED_MAX)).await?);
+            }
+            list.plan = Some(plan);
+        }
+        Ok(list)
     }
 
     fn has_conditions(&self) -> bool {
-        !(self.rows.conditions.is_empty() && self.plan.at_node.is_empty() && self.plan.checks.is_empty())
+        !(self.filter.search.is_empty() && self.filter.conditions.is_empty())
     }
 
     /// Whether the limit of a request has ended the page before it was full.
     fn has_paused(&self) -> bool {
-        self.has_conditions() && self.found.next.is_some() && self.found.entries.len() < PAGE_RECORDS
+        self.has_conditions() && self.found.next.is_some() && self.found.records.len() < PAGE_RECORDS
     }
 
-    fn summary(&self) -> Markup {
-        let List { plan, rows, found, .. } = self;
-        let mut at_node: Vec<_> = plan.at_node.iter().map(|index| format!("`{}`", index.name)).collect();
-        at_node.dedup();
-        let scanned = plan.checks.iter().map(|check| match check.path.join(".") {
+    fn summary(&self, site: &Site) -> Markup {
+        let List { query, found, .. } = self;
+        let scanned = query.matchers.iter().map(|matcher| match matcher.path.join(".") {
             path if path.is_empty() => "all fields".to_owned(),
             path => format!("`{path}`"),
         });
         let mut scanned: Vec<_> = scanned.collect();
         scanned.dedup();
-        let sorted = self.model.index(&self.filter.index).filter(|index| !self.model.is_complete(index));
+        let sorted =
+            Some(query.order).filter(|it| (site.is_directory() || it.has_words()) && !self.model.is_complete(it));
         html! {
             strong {
-                @if self.has_conditions() {
-                    (counted(found.entries.len() as u64, "record"))
-                    @if found.next.is_some() || !self.filter.page.is_empty() { " on this page" }
+                @if let Some(total) = self.total {
+                    (counted(total, "record")) @if total >= COUNTED_MAX as u64 { " or more" }
                 } @else {
-                    (counted(rows.rows, "record")) @if rows.rows >= COUNTED_MAX as u64 { " or more" }
+                    (counted(found.records.len() as u64, "record"))
+                    @if found.next.is_some() || !self.filter.page.is_empty() { " on this page" }
                 }
             }
-            span.muted {
-                "Plan: read "
-                @if let Some(index) = rows.index { "the index " code { (index) } } @else { "the keys" }
-                " (" (visible(&rows.range)) ")"
-                @if rows.reverse { " from the end" }
-                @if rows.index.is_some() { ", then look up each record" }
-                @if !at_node.is_empty() { ", and check " (prose(&at_node.join(", "))) }
+            @if let Some(plan) = &self.plan {
+                span.muted {
+                    "Plan: read "
+                    @if let Some(index) = plan.index { "the index " code { (index) } } @else { "the keys" }
+                    " (" (visible(&plan.range)) ")"
+                    @if plan.reverse { " from the end" }
+                    @if plan.index.is_some() { ", then look up each record" }
+                    @if !plan.conditions.is_empty() { ", and check " code { (plan.conditions.join(", ")) } }
+                    @if plan.sorts { ", then sort" }
+                }
             }
             @if !scanned.is_empty() {
                 p.hint { "This is a scan: the console reads each of these records to check " (prose(&scanned.join(", "))) "." }
@@ -137,13 +149,13 @@ impl<'l> List<'l> {
         }
     }
 
-    /// Shows the title of a column. It is a link if an index can sort by it.
+    /// Shows the title of a column. It is a link if an index or a filter can sort by it.
     fn heading(&self, site: &Site, title: &str, index: Option<&Index>, is_number: bool) -> Markup {
-        let is_current = index.is_some_and(|index| index.name == self.plan.index);
+        let is_current = index.is_some_and(|index| index.name == self.query.order.name);
         let direction = if self.filter.reverse { "descending" } else { "ascending" };
         html! {
             th.number[is_number] aria-sort=[is_current.then_some(direction)] {
-                @if let Some(index) = index {
+                @if let Some(index) = index.filter(|index| index.can_sort(site)) {
                     @let reverse = is_current && !self.filter.reverse;
                     a href=(site.link("records", Filter { index: index.name.clone(), reverse, ..self.filter.first_page() })) { (title) }
                 } @else {
@@ -155,14 +167,14 @@ impl<'l> List<'l> {
 
     fn table(&self, site: &Site, references: &References<'_>) -> Markup {
         let (model, editing) = (self.model, site.console().editing);
-        if self.found.entries.is_empty() {
+        if self.found.records.is_empty() {
             return html! {
                 p.empty {
                     @if self.has_paused() { "No record has matched so far." }
                     @else if !self.filter.page.is_empty() { "There are no more records." }
                     @else if self.filter.selects_all() { "There are no records yet." }
                     @else { "No record matches." }
-                    @if scope(model, self.filter).is_some() {
+                    @if !self.filter.search.is_empty() && model.scope(&self.filter.scope).is_some() {
                         @let everywhere = Filter { scope: ALL_FIELDS.to_owned(), ..self.filter.first_page() };
                         " " a #everywhere href=(site.link("records", everywhere)) { "Search in all fields" }
                     }
@@ -186,7 +198,7 @@ impl<'l> List<'l> {
                     }
                 }
                 tbody {
-                    @for JsonEntry { key, record, .. } in &self.found.entries {
+                    @for JsonEntry { key, record, .. } in &self.found.records {
                         tr {
                             @if editing { td.pick { input type="checkbox" name="key" value=(key.to_string()) aria-label="Select"; } }
                             td.key { a href=(site.record_link("record", &model.name, key)) { (model.show_key(key)) } }

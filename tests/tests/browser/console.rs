@@ -169,7 +169,7 @@ impl Browser {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: `tests/browser/run` runs it"]
 async fn list_filter_and_page() -> Result {
-    let (mut browser, _cluster, _db) = open_accounts(TOKEN).await?;
+    let (mut browser, _cluster, db) = open_accounts(TOKEN).await?;
     browser.sees("#types .count", "60").await?;
     browser.click("#types a").await?;
     assert_eq!(browser.listed_ids()?, Vec::from_iter(0..25));
@@ -192,9 +192,19 @@ async fn list_filter_and_page() -> Result {
     browser.click("#apply").await?;
     assert_eq!(browser.listed_ids()?, [59]);
 
-    // Without an index of words, the search box finds the start of a text.
-    browser.visit("/records?type=account&search=Par").await?;
-    browser.sees("#plan", "30 recordsPlan: read the index city").await
+    // The search box can also find the start of a text.
+    browser.visit("/records?type=account&search=Par&in=city").await?;
+    browser.sees("#plan", "30 recordsPlan").await?;
+
+    // An index without words once limited each search to the start of its field.
+    db.put_record(account(60, "Oat milk")).await?;
+    browser.visit("/records?type=account").await?;
+    browser.enter("search", "milk")?;
+    browser.click("#apply").await?;
+    assert_eq!(browser.listed_ids()?, [60]);
+    browser.visit("/records?type=account&search=milk").await?;
+    assert_eq!(browser.listed_ids()?, [60]);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,7 +41,7 @@ async fn find_an_issue_edit_it_and_follow_references() -> Result {
     browser.sees("#plan", "add the condition \"is\" for project").await?;
     browser.add_condition("project", "equals", "1").await?;
     assert_eq!(browser.listed_ids()?, [2]);
-    browser.sees("#plan", "1 recordPlan: read the index title").await?;
+    browser.sees("#plan", "1 recordPlan: read the index").await?;
     assert_eq!(browser.run("!$('.hint')")?, true);
 
     browser.click("td.key a").await?;
@@ -92,7 +92,7 @@ async fn create_sort_download_and_remove() -> Result {
     assert_eq!(records.get_record("issue", &json!(5)).await?, Some(issue(5, 1, "New")));
 
     browser.visit("/records?type=issue").await?;
-    assert_eq!(browser.texts("th a")?, ["id", "project", "assignee"]);
+    assert_eq!(browser.texts("th a")?, ["id", "project", "assignee", "priority", "closed"]);
     browser.click("th [href*='index=project']").await?;
     assert_eq!(browser.listed_ids()?, [2, 4, 5, 1, 3]);
     browser.click("th[aria-sort=ascending] a").await?;
@@ -105,7 +105,7 @@ async fn create_sort_download_and_remove() -> Result {
             + "\n"
     );
     browser.click("th [href*='index=assignee']").await?;
-    browser.sees("#plan", "Records without a value in the index assignee are not listed").await?;
+    assert_eq!(browser.listed_ids()?, [4]);
 
     browser.visit("/records?type=issue&where=project&val=1").await?;
     browser.tick("#all")?;

@@ -5,7 +5,7 @@ use netabase::tools::Inspector;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Browser, Result, TOKEN, open_empty};
+use super::{Browser, Result, TOKEN, open_empty, serve_console};
 
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd, Serialize, Deserialize, NetabaseKey)]
 enum Size {
@@ -111,6 +111,32 @@ fn check_cases(browser: &mut Browser) -> Result {
             assert_eq!(found, expected, "{name}: {query}");
         }
     }
+
+    // The links of the releases name an index, which may have words.
+    for (released, query) in [
+        ("index=owner&operator=starts&value=adam", "where=owner&val=adam"),
+        ("where=index:size&op=from&val=Medium&where=index:size&op=below&val=Large", "where=size&val=Medium"),
+        ("index=title&operator=equals&value=bread", "search=bread"),
+    ] {
+        let expected = download(browser, &format!("type=plain&{query}"))?;
+        assert_eq!(download(browser, &format!("type=indexed&{released}"))?, expected, "{released}");
+    }
+    Ok(())
+}
+
+/// Sorting once needed an index, and left out the records with `None`.
+fn check_orders(browser: &mut Browser) -> Result {
+    for (query, selects) in CASES.into_iter().step_by(3).chain([("", (|_| true) as fn(&Plain) -> bool)]) {
+        let mut expected: Vec<u64> = (0..ITEMS).filter(|id| selects(&Plain::new(*id))).collect();
+        expected.sort_by_key(|id| Plain::new(*id).owner);
+        for reverse in [false, true] {
+            for name in ["indexed", "filtered"] {
+                let query = format!("type={name}&{query}&index=owner&reverse={reverse}");
+                assert_eq!(download(browser, &query)?, expected, "{query}");
+            }
+            expected.reverse();
+        }
+    }
     Ok(())
 }
 
@@ -124,6 +150,7 @@ async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() ->
     db.put_records((0..ITEMS).map(Plain::new)).await?;
     let mut browser = Browser::open(db.inspector()?, TOKEN).await?;
     check_cases(&mut browser)?;
+    check_orders(&mut browser)?;
     for (name, plan) in
         [("indexed", "read the index net_weight"), ("filtered", "and check net_weight"), ("plain", "This is a scan")]
     {
@@ -133,9 +160,17 @@ async fn indexes_filters_and_scans_agree_on_a_node_a_client_and_a_directory() ->
     let too_many = browser.fetch(&format!("'{}/records?type=plain{}'", browser.url, "&where=id".repeat(33)))?;
     assert!(too_many.contains("at most 32 conditions"), "{too_many}");
     let invite = db.shared_invite(Role::Reader, super::DEADLINE * 10).await?;
-    check_cases(&mut Browser::open(Inspector::connect(&invite, super::DEADLINE).await?, TOKEN).await?)?;
+    browser.url = serve_console(Inspector::connect(&invite, super::DEADLINE).await?).await?;
+    browser.visit("").await?;
+    check_cases(&mut browser)?;
+    check_orders(&mut browser)?;
+
     db.shutdown().await?;
-    check_cases(&mut Browser::open(Inspector::open(dir.path()).await?, TOKEN).await?)
+    browser.url = serve_console(Inspector::open(dir.path()).await?).await?;
+    browser.visit("/records?type=indexed&index=owner&where=id&op=below&val=5").await?;
+    assert_eq!(browser.listed_ids()?, [4, 2, 3, 1], "{:?}", browser.texts("#plan"));
+    browser.sees("#plan", "Records without a value in the index owner are not listed").await?;
+    check_cases(&mut browser)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,15 +246,16 @@ async fn keys_with_several_fields_nested_fields_and_lists_of_references() -> Res
     db.put_record(Tour { id: 1, stops: vec![("east".into(), 1), ("eastern".into(), 1)] }).await?;
     db.put_record(Tour { id: 2, stops: vec![("east".into(), 2)] }).await?;
     for (query, keys, plan) in [
-        ("search=eastern", &["eastern / 1"][..], "the keys (beginning with"),
-        ("search=ma&in=label", &["east / 1", "east / 2"], "the index label"),
+        ("search=eastern&in=room", &["eastern / 1"][..], "the keys (beginning with"),
+        ("search=ma&in=label", &["east / 1", "east / 2"], "2 recordsPlan"),
         ("where=room&val=east&reverse=true", &["east / 2", "east / 1"], "2 recordsPlan"),
         ("where=label&val=MAPS", &["east / 2"], "the index label"),
         ("where=number&val=1", &["east / 1", "eastern / 1"], "This is a scan"),
         ("where=place.height&op=from&val=10.1", &["eastern / 1"], "place.height"),
         ("where=index:(key)&op=from&val=[%22east%22,2]", &["east / 2", "eastern / 1"], "the keys"),
         ("where=place&op=below&val=1", &[], "place has no order"),
-        ("search=music", &[], "0 records"),
+        ("search=music", &["eastern / 1"], "all fields"),
+        ("search=music&in=room", &[], "0 records"),
     ] {
         browser.visit(&format!("/records?type=shelf&{query}")).await?;
         assert_eq!(browser.texts("td.key")?, keys, "{query}");

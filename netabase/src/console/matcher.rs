@@ -1,6 +1,6 @@
 //! The conditions that the console checks itself, on the JSON of each record, if no index or filter can decide them.
 //!
-//! Invariant: a check selects the same records as an index on its field would. So a list matches if one of its elements does,
+//! Invariant: a matcher selects the same records as an index on its field would. So a list matches if one of its elements does,
 //! and `None` is neither below nor above any value.
 
 use std::cmp::Ordering;
@@ -10,12 +10,13 @@ use std::net::SocketAddr;
 use serde_json::Value;
 
 use super::filter::{Condition, Operator};
+use super::model::Folding;
 use super::refused;
 use super::values::plain;
 use crate::error::Result;
 use crate::schema::{Searched, ValueType, ValueTypeInternal as _, lowercase};
 
-pub(super) struct Check<'m> {
+pub(super) struct Matcher<'m> {
     /// The names that lead to the field. Empty for the whole record.
     pub(super) path: Vec<&'m str>,
     of: &'m ValueType,
@@ -43,8 +44,8 @@ enum Comparable {
     Text(String),
 }
 
-impl<'m> Check<'m> {
-    pub(super) fn of(path: Vec<&'m str>, of: &'m ValueType, condition: &Condition) -> Result<Check<'m>> {
+impl<'m> Matcher<'m> {
+    pub(super) fn of(path: Vec<&'m str>, of: &'m ValueType, condition: &Condition) -> Result<Matcher<'m>> {
         let (name, text, single) = (&condition.subject, condition.text(), of.single());
         let compares = |results| {
             let value = Comparable::parse(single, &text);
@@ -64,17 +65,17 @@ impl<'m> Check<'m> {
             Operator::Contains => Test::Contains(lowercase(&text)),
             Operator::Starts => Test::Starts(text.clone()),
         };
-        Ok(Check { path, of, test, is_negated: matches!(condition.operator, Operator::Differs | Operator::IsNone) })
+        Ok(Matcher { path, of, test, is_negated: condition.is_negated() })
     }
 
-    /// Requires all words of the text, the last one as a prefix.
-    pub(super) fn words(path: Vec<&'m str>, of: &'m ValueType, text: &str) -> Check<'m> {
-        Check { path, of, test: Test::Words(Searched::of(text)), is_negated: false }
-    }
-
-    pub(super) fn prefix(path: Vec<&'m str>, of: &'m ValueType, text: &str, ignores_case: bool) -> Check<'m> {
-        let test = if ignores_case { Test::StartsInAnyCase(lowercase(text)) } else { Test::Starts(text.to_owned()) };
-        Check { path, of, test, is_negated: false }
+    /// Searches as an index with this folding does: for words, or else for the start of a text.
+    pub(super) fn search(path: Vec<&'m str>, of: &'m ValueType, text: &str, folding: Folding) -> Matcher<'m> {
+        let test = match folding {
+            Folding::Words => Test::Words(Searched::of(text)),
+            Folding::Lowercase => Test::StartsInAnyCase(lowercase(text)),
+            Folding::None => Test::Starts(text.to_owned()),
+        };
+        Matcher { path, of, test, is_negated: false }
     }
 
     pub(super) fn accepts(&self, record: &Value) -> bool {
@@ -84,32 +85,29 @@ impl<'m> Check<'m> {
         let is_met = match &self.test {
             Test::IsSome => !value.is_null(),
             Test::Compares(wanted, results) => values.any(|value| {
-                let value =
-                    Comparable::of(self.of.single(), value).filter(|it| discriminant(it) == discriminant(wanted));
+                let value = Comparable::parse(self.of.single(), &text_of(self.of.single(), value)).ok();
+                let value = value.filter(|it| discriminant(it) == discriminant(wanted));
                 value.and_then(|value| value.partial_cmp(wanted)).is_some_and(|result| results.contains(&result))
             }),
-            Test::Contains(text) => any_text(self.of, value, &mut |found| lowercase(found).contains(text)),
+            Test::Contains(text) => texts(self.of, value).iter().any(|found| lowercase(found).contains(text)),
             Test::Starts(text) => values.any(|value| text_of(self.of.single(), value).starts_with(text)),
             Test::StartsInAnyCase(text) => values.any(|value| lowercase(&plain(value)).starts_with(text)),
-            Test::Words(wanted) => has_words(self.of, value, wanted),
+            Test::Words(wanted) => wanted.is_in(&texts(self.of, value)),
         };
         is_met != self.is_negated
     }
 }
 
-/// Visits the texts, numbers and booleans at any depth until one is wanted. The names of variants and the keys of maps count, and
-/// those of fields do not.
-fn any_text(of: &ValueType, value: &Value, is_wanted: &mut dyn FnMut(&str) -> bool) -> bool {
-    let has_names = matches!(of.required(), ValueType::Enum(_) | ValueType::Map(_));
+/// Returns the texts, numbers and booleans at any depth, with the names of variants and the keys of maps.
+fn texts(of: &ValueType, value: &Value) -> Vec<String> {
     match value {
-        Value::Null => false,
-        Value::Array(elements) => {
-            elements.iter().enumerate().any(|(at, element)| any_text(of.element(at), element, is_wanted))
+        Value::Null => Vec::new(),
+        Value::Array(elements) => elements.iter().enumerate().flat_map(|(at, it)| texts(of.element(at), it)).collect(),
+        Value::Object(members) => {
+            let names = members.keys().filter(|_| matches!(of.required(), ValueType::Enum(_) | ValueType::Map(_)));
+            names.cloned().chain(members.iter().flat_map(|(name, it)| texts(of.member(name), it))).collect()
         }
-        Value::Object(members) => members
-            .iter()
-            .any(|(name, member)| (has_names && is_wanted(name)) || any_text(of.member(name), member, is_wanted)),
-        _ => is_wanted(&plain(value)),
+        _ => vec![plain(value)],
     }
 }
 
@@ -119,20 +117,7 @@ fn text_of(of: &ValueType, value: &Value) -> String {
     variant.cloned().unwrap_or_else(|| plain(value))
 }
 
-fn has_words(of: &ValueType, value: &Value, wanted: &Searched) -> bool {
-    let mut texts = Vec::new();
-    any_text(of, value, &mut |text| {
-        texts.push(text.to_owned());
-        false
-    });
-    wanted.is_in(&texts)
-}
-
 impl Comparable {
-    fn of(of: &ValueType, value: &Value) -> Option<Comparable> {
-        Comparable::parse(of, &text_of(of, value)).ok()
-    }
-
     /// The error says what is expected.
     fn parse(of: &ValueType, text: &str) -> Result<Comparable, String> {
         let position = |names: Vec<&str>| {
