@@ -136,6 +136,30 @@ fn only_authors_change_what_they_wrote() {
 }
 
 #[test]
+fn the_live_feed_changes_with_follows_and_articles() {
+    let blog = Server::start();
+    let editor = blog.sign_up("editor");
+    let reader = blog.sign_up("reader");
+    blog.write(&editor, "Green tea", &[]);
+
+    let mut stream = TcpStream::connect(&blog.address).expect("the server listens");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout is valid");
+    write!(stream, "GET /feed/live HTTP/1.0\r\nauthorization: Bearer {reader}\r\n\r\n").expect("it reads");
+    // Keep-alive comments would prevent the timeout.
+    let lines = BufReader::new(stream).lines().map_while(Result::ok).take(24);
+    let mut feeds =
+        lines.filter_map(|line| Some(column(&serde_json::from_str(line.strip_prefix("data:")?).ok()?, "title")));
+
+    assert_eq!(feeds.next(), Some(json!([])));
+    blog.call(&reader, "PUT /users/editor/follow");
+    assert_eq!(feeds.next(), Some(json!(["Green tea"])));
+    blog.write(&editor, "Sencha", &[]);
+    assert_eq!(feeds.next(), Some(json!(["Sencha", "Green tea"])));
+    blog.call(&reader, "DELETE /users/editor/follow");
+    assert_eq!(feeds.next(), Some(json!([])));
+}
+
+#[test]
 fn each_of_a_thousand_requests_sees_the_writes_before_it() {
     let blog = Server::start();
     let editor = blog.sign_up("editor");

@@ -2,7 +2,10 @@
 
 use std::collections::HashMap;
 
+use axum::response::IntoResponse;
+use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::{Json, extract};
+use futures::StreamExt;
 use netabase::Referenced;
 use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -59,9 +62,20 @@ pub(crate) async fn feed(
     Me(me): Me,
     extract::Query(filters): extract::Query<Filters>,
 ) -> Result<Json<List>, Failure> {
-    let follows = db.query(Follow::prefix(me)).await?;
-    let followed = Article::by_author(any_of(follows.iter().map(|follow| follow.author)));
-    list(&db, followed.or(Article::by_author(me)), filters).await
+    list(&db, feed_of(me), filters).await
+}
+
+/// Sends the newest articles of the feed as a server-sent event, and again whenever an article or a follow changes them.
+pub(crate) async fn live_feed(db: Db, Me(me): Me) -> Result<impl IntoResponse, Failure> {
+    let live = db.live(feed_of(me).reverse().limit(PAGE)).await?;
+    let events = live.map(|articles| Event::default().json_data(&articles.map_err(axum::Error::new)?[..]));
+    Ok(Sse::new(events).keep_alive(KeepAlive::default()))
+}
+
+/// Selects the articles of a reader and of the authors that the reader follows.
+fn feed_of(reader: u64) -> Query<Article> {
+    let followed = User::referred_by(Follow::by_author, Follow::prefix(reader));
+    Article::by_author(matching(followed)).or(Article::by_author(reader))
 }
 
 pub(crate) async fn favourites(

@@ -8,6 +8,7 @@
 //! curl localhost:3000/users --json '{"name": "editor", "password": "a long password"}'    # returns a token
 //! curl localhost:3000/articles --oauth2-bearer "$TOKEN" --json '{"title": "Green tea", "body": "…", "tags": ["tea"]}'
 //! curl 'localhost:3000/articles?tag=tea&author=editor&search=gre'
+//! curl --no-buffer localhost:3000/feed/live --oauth2-bearer "$TOKEN"
 //! ```
 
 mod articles;
@@ -71,6 +72,7 @@ fn routes(db: Netabase<Blog>) -> Router {
         .route("/comments/{id}", delete(comments::remove))
         .route("/replies", get(comments::replies))
         .route("/feed", get(lists::feed))
+        .route("/feed/live", get(lists::live_feed))
         .route("/favourites", get(lists::favourites))
         .route("/tags", get(lists::tags))
         .layer(middleware::from_fn_with_state(db.clone(), catch_up))
