@@ -37,6 +37,29 @@ await db.remove("note", 22);
 check((await ids()) === "21,20", "the next record moves up");
 const groups = await db.countBy("note", { index: "writer", and: [{ from: 20, below: 30 }] });
 check(groups.join() === "other,1,page,2", "counts are grouped by an index");
+
+const twenties = { from: 20, below: 30 };
+const idsOf = async (query) => (await db.query("note", query)).map(({ id }) => id).join();
+const messageOf = (call) => call.then(() => "", (error) => error.message);
+const totals = await db.totals("note", twenties, "writer");
+check(totals.count === 3 && totals.min === "other" && totals.max === "page" && totals.sum === null, "texts have totals, but no sum");
+const byWriter = await db.totalsBy("note", twenties, "writer", "writer");
+check(byWriter.map(([writer, { count }]) => [writer, count]).join() === "other,1,page,2", "totals are grouped");
+check((await idsOf({ or: [{ equals: 20 }, { equals: 23 }] })) === "20,23", "`or` alone selects its entries");
+check((await idsOf({ ...twenties, order_by: "writer", then_by: ["-writer"] })) === "23,20,21", "`then_by` only decides ties");
+check((await idsOf({ ...twenties, order_by: "Writer" })) === "23,20,21", "an index has the spellings of `rename_all`");
+check((await messageOf(db.query("Note"))).startsWith("`query` failed"), "an error names the call");
+check((await messageOf(db.totalsBy("note", {}, "nothing", "writer"))).startsWith("`totalsBy` failed"), "with its name in JavaScript");
+for (const [query, reason] of [
+    [{ index: "writer", or: [{ equals: "page" }, { equals: "nobody" }] }, "use `any_of`"],
+    [{ or: undefined }, "needs a value for `or`"],
+    [{ referred_by: undefined }, "needs a value for `referred_by`"],
+    [{ referred_by: { type: "note", index: "writer", query: { equals: undefined } } }, "needs a value for `equals`"],
+    [{ referred_by: { type: "note", index: "writer" } }, "does not refer to"],
+]) {
+    check((await messageOf(db.removeAll("note", query))).includes(reason), `a removal is refused: ${reason}`);
+}
+
 const vague = await db.removeAll("note", { index: "writer", equals: undefined }).catch((error) => error);
 check(vague.message.includes("needs a value for `equals`"), "a missing value removes nothing");
 check((await db.removeAll("note", { from: 20, below: 30 })) === 3, "a query removes records");

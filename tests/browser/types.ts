@@ -12,6 +12,9 @@ await db.putAll("task", [{ id: 1, title: "", list: 1 }]);
 await db.create("account", { owner: "", balance: 5n, avatar: new Uint8Array(2), limits: new Map([["a", 1]]) });
 await db.query("card", { equals: [1] });
 await db.query("task", { index: "list", above: 1, limit: 10 });
+await db.query("task", { or: [{ equals: 1 }, { index: "list", equals: 2 }], order_by: "list", then_by: ["-list"] });
+(await db.totals("task", { index: "list", above: 1 }, "list")).count.toFixed();
+(await db.totalsBy("task", {}, "list", "list")).map(([list, { max }]) => list === max);
 await db.subscribe(1);
 
 const end: () => void = db.bindText(document.createElement("textarea"), "post", 1, "body");
@@ -25,5 +28,7 @@ await db.create("account", {});
 await db.update("task", 1, { titel: "" });
 // @ts-expect-error: there is no such index
 await db.query("task", { index: "title" });
+// @ts-expect-error: totals need an index or a filter
+await db.totals("task", {}, "title");
 // @ts-expect-error: a title is a text
 await db.put("task", { id: 1, title: 1, list: 1 });

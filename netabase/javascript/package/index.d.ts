@@ -49,8 +49,13 @@ export interface StreamOptions {
 /** The name of a record type. */
 export type Name = keyof Records;
 
+/** The values in each index and filter, by its name in Rust and in camel case. */
+type Indexes<N extends Name> = { [I in keyof Records[N]["indexes"] as I | CamelCase<I>]: Records[N]["indexes"][I] };
+
+type CamelCase<S> = S extends `${infer First}_${infer Rest}` ? `${First}${Capitalize<CamelCase<Rest>>}` : S & string;
+
 /** Which records to read, in which order, and how many. A selection whose value is `undefined` or `null` is an error. */
-export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = never> {
+export interface Query<N extends Name, I extends keyof Indexes<N> = never> {
     /** An index or a filter. Without one, the values below are keys. */
     index?: I;
     /** The first fields of several. The values below then belong to the next field. */
@@ -68,14 +73,18 @@ export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = n
     any_of?: Array<Input<Part<Value<N, I>>>>;
     /** Selects the records whose index refers to a record that this query of the other type selects. */
     matching?: { [T in Name]: Condition<T> }[Name];
+    /** Selects the records to which a record of `type` refers in its `index`. With `query`, only the selected ones count. */
+    referred_by?: { [T in Name]: { type: T; index: keyof Indexes<T>; query?: Condition<T> } }[Name];
     /** Keeps only the records that all of these select, before `limit` applies. */
     and?: Array<Condition<N>>;
     /** Keeps only the records that none of these selects. */
     and_not?: Array<Condition<N>>;
-    /** Also selects the records of each of these. All records then come in the order of their keys. */
+    /** Also selects the records of each of these, or without another condition only those. All come in the order of their keys. */
     or?: Array<Condition<N>>;
     /** Sorts by this index or filter instead. */
-    order_by?: keyof Records[N]["indexes"];
+    order_by?: keyof Indexes<N>;
+    /** Sorts the records that are equal in `order_by`. A `-` before a name sorts in descending order, with or without `reverse`. */
+    then_by?: Array<keyof Indexes<N> | `-${keyof Indexes<N> & string}`>;
     reverse?: boolean;
     offset?: number;
     limit?: number;
@@ -83,15 +92,31 @@ export interface Query<N extends Name, I extends keyof Records[N]["indexes"] = n
     after?: Records[N]["record"];
 }
 
-type Value<N extends Name, I extends keyof Records[N]["indexes"]> =
-    [I] extends [never] ? Records[N]["key"] : Records[N]["indexes"][I];
+type Value<N extends Name, I extends keyof Indexes<N>> =
+    [I] extends [never] ? Records[N]["key"] : Indexes<N>[I];
 
 /** A value, its first fields, or one of them. */
 type Part<V> = V | FirstFields<V> | (V extends Array<infer Field> ? Field : never);
 
 type FirstFields<V> = V extends [...infer First, unknown] ? (First extends [] ? never : First | FirstFields<First>) : never;
 
-type Condition<N extends Name> = Query<N> | { [I in keyof Records[N]["indexes"]]: Query<N, I> }[keyof Records[N]["indexes"]];
+type Condition<N extends Name> = Query<N> | { [I in keyof Indexes<N>]: Query<N, I> }[keyof Indexes<N>];
+
+/** The totals of an index or a filter. */
+export interface Totals<V> {
+    /** The number of records. */
+    count: number;
+    /** How many of them have a value. Divide the sum by this for the average. */
+    values: number;
+    /** A string for a decimal, and for an integer beyond 2^53. `null` unless the values are numbers. */
+    sum: number | string | null;
+    /** `null` if no record has a value, like `max`. */
+    min: V | null;
+    max: V | null;
+}
+
+/** A result has an only field without an array around it. */
+type Shown<V> = V extends [infer Only] ? Only : V;
 
 /** A write to a record. */
 export interface Change<N extends Name> {
@@ -173,20 +198,33 @@ export interface Database {
     /** Stores a record under a generated key, and returns it as `get` does. Leave out the key field. */
     create<N extends Name>(type: N, record: Input<NewRecords[N]>): Promise<ReadRecords[N]>;
     /** Removes the records that a query selects, a few at a time. Returns their number. */
-    removeAll<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+    removeAll<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query: Omit<Query<N, I>, "limit">,
     ): Promise<number>;
-    count<N extends Name, I extends keyof Records[N]["indexes"] = never>(type: N, query?: Query<N, I>): Promise<number>;
+    count<N extends Name, I extends keyof Indexes<N> = never>(type: N, query?: Query<N, I>): Promise<number>;
     /** Counts the records for each value of the first `fields` of the index, by default of the first one. */
-    countBy<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+    countBy<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query: Query<N, I>,
         fields?: number,
     ): Promise<Array<[value: unknown, records: number]>>;
+    /** Returns the totals of the index or filter `of`, over the records that a query selects. */
+    totals<N extends Name, Of extends keyof Indexes<N>, I extends keyof Indexes<N> = never>(
+        type: N,
+        query: Query<N, I>,
+        of: Of,
+    ): Promise<Totals<Shown<Indexes<N>[Of]>>>;
+    /** Returns them for each value of `by`, with `null` for the records without one. `reverse`, `offset` and `limit` apply to the groups. */
+    totalsBy<N extends Name, By extends keyof Indexes<N>, Of extends keyof Indexes<N>, I extends keyof Indexes<N> = never>(
+        type: N,
+        query: Query<N, I>,
+        by: By,
+        of: Of,
+    ): Promise<Array<[value: Shown<Indexes<N>[By]> | null, totals: Totals<Shown<Indexes<N>[Of]>>]>>;
     /** Returns whether the record existed. */
     remove<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<boolean>;
-    query<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+    query<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query?: Query<N, I>,
     ): Promise<Array<ReadRecords[N]>>;
@@ -196,13 +234,13 @@ export interface Database {
      */
     syncProgress(): Promise<{ peer: string; done: number; total: number; bytes: number } | null>;
     /** Yields the records that a query selects, and again whenever they have changed. */
-    live<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+    live<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query?: Query<N, I>,
         options?: StreamOptions,
     ): AsyncGenerator<Array<ReadRecords[N]>, void, void>;
     /** Reports the current records, and then each change. With a cursor, continues after that change. */
-    watch<N extends Name, I extends keyof Records[N]["indexes"] = never>(
+    watch<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query?: Query<N, I>,
         after?: string | null,

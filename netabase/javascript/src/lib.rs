@@ -319,6 +319,23 @@ impl Connection {
         to_js(&self.records.count_by(&record_type, &from_js(&query)?, fields).await.map_err(coded)?)
     }
 
+    /// Returns the count, sum, minimum and maximum of an index or a filter.
+    pub async fn totals(&self, record_type: String, query: JsValue, of: String) -> Result<JsValue, JsError> {
+        to_js(&self.records.totals(&record_type, &from_js(&query)?, &of).await.map_err(coded)?)
+    }
+
+    /// Returns the totals for each value of another index or filter.
+    #[wasm_bindgen(js_name = totalsBy)]
+    pub async fn totals_by(
+        &self,
+        record_type: String,
+        query: JsValue,
+        by: String,
+        of: String,
+    ) -> Result<JsValue, JsError> {
+        to_js(&self.records.totals_by(&record_type, &from_js(&query)?, &by, &of).await.map_err(coded)?)
+    }
+
     /// Removes a record. Returns whether it existed.
     pub async fn remove(&self, operation: JsValue, record_type: String, key: JsValue) -> Result<bool, JsError> {
         Ok(self.once(&operation)?.remove_record(&record_type, &from_js(&key)?).await.map_err(coded)?.existed())

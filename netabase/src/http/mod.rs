@@ -128,6 +128,8 @@ impl Api {
             .route("/records/{type}", get(read::page).post(write::create))
             .route("/records/{type}/{key}", get(read::record).put(write::put).patch(write::patch).delete(write::remove))
             .route("/count/{type}", get(read::count))
+            .route("/totals/{type}", get(read::totals))
+            .route("/totals_by/{type}", get(read::totals_by))
             .route("/watch/{type}", get(watch::watch))
             .route("/transaction", post(write::transaction))
             .method_not_allowed_fallback(async move || no_route(StatusCode::METHOD_NOT_ALLOWED))

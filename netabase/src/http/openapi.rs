@@ -20,6 +20,7 @@ pub(super) async fn document(
     for record_type in &types {
         let schemas = components.add(call.caller.version(&record_type.name)?);
         paths.extend(routes_of(record_type, &schemas));
+        paths.extend(totals_routes(record_type));
     }
     let agreed: Vec<&str> = types.iter().filter(|known| !known.eventual).map(|known| &*known.name).collect();
     if !agreed.is_empty() {
@@ -81,23 +82,10 @@ fn routes_of(
     let entry = Components::object([("key", key.clone()), ("version", typed("integer")), ("record", record.clone())]);
     let page = Components::object([("records", array(entry)), ("next", typed(["string", "null"]))]);
 
-    let list = selecting("list", "Read a page of a query").returns_json("200", page).with([
-        parameter("query", "order_by", typed("string"), "Sort by this index or filter instead"),
-        parameter(
-            "query",
-            "offset",
-            json!({"type": "integer", "minimum": 0}),
-            "Leave out this many records of the first page",
-        ),
-        parameter("query", "reverse", typed("boolean"), "Begin with the greatest value"),
-        parameter(
-            "query",
-            "limit",
-            json!({"type": "integer", "minimum": 1}),
-            "100 by default. A page has at most 256 records",
-        ),
-        parameter("query", "page", typed("string"), "The `next` of the page before"),
-    ]);
+    let list = selecting("list", "Read a page of a query").returns_json("200", page).with(order());
+    let list = list
+        .with(window("Leave out this many records of the first page", "100 by default. A page has at most 256 records"))
+        .with([parameter("query", "page", typed("string"), "The `next` of the page before")]);
     let create = route("create", "Store a new record").with(agreed(vec![idempotency_key()])).takes(new_record);
     let get = route("get", "Read a record").with(in_path.clone()).with([if_none_match(), stale()]);
     let put = route("put", "Store a record").with(in_path.clone()).with(agreed(conditions())).takes(record);
@@ -131,6 +119,45 @@ fn routes_of(
     ]
 }
 
+/// A type without indexes and filters has none.
+fn totals_routes(record_type: &JsonType) -> Vec<(String, Value)> {
+    let Some(indexes) = index_names(record_type) else { return Vec::new() };
+    let name = &record_type.name;
+    let required = |name, description| {
+        let mut index = parameter("query", name, indexes.clone(), description);
+        index["required"] = true.into();
+        index
+    };
+    let route = |verb: &str, summary| {
+        let of = required("of", "The index or filter with the values");
+        Route::new(format!("{verb}_{name}"), name, summary).with([of, stale()]).with(selection(record_type))
+    };
+
+    let end = json!({"description": "`null` if no record has a value"});
+    let totals = Components::object([
+        ("count", typed("integer")),
+        ("values", typed("integer")),
+        ("sum", json!({"description": "`null` unless the values are numbers"})),
+        ("min", end.clone()),
+        ("max", end),
+    ]);
+    let value = json!({"description": "`null` for the records without a value"});
+    let group = Components::object([("value", value), ("totals", totals.clone())]);
+
+    let of_all = route("total", "Read the count, sum, minimum and maximum of a field")
+        .with(order())
+        .with(window("Leave out this many records", "Only this many records count"))
+        .returns_json("200", totals);
+    let of_groups = route("group", "Read the totals for each value of another field")
+        .with([required("by", "The index or filter with the groups")])
+        .with(window("Leave out this many groups", "Return at most this many groups"))
+        .returns_json("200", Components::object([("groups", array(group))]));
+    vec![
+        (format!("/totals/{name}"), json!({"get": of_all.0})),
+        (format!("/totals_by/{name}"), json!({"get": of_groups.0})),
+    ]
+}
+
 fn transaction() -> Value {
     let mut operations = array(Components::reference("Operation"));
     operations["minItems"] = 1.into();
@@ -142,7 +169,6 @@ fn transaction() -> Value {
 
 fn selection(record_type: &JsonType) -> Vec<Value> {
     let text = |name, description| parameter("query", name, typed("string"), description);
-    let indexes: Vec<&str> = record_type.indexes.iter().chain(&record_type.filters).map(|index| &*index.name).collect();
     let mut parameters = vec![
         text("equals", "Only this value, these first fields of several, or these words"),
         text("starts_with", "Only values that begin with this text"),
@@ -152,19 +178,40 @@ fn selection(record_type: &JsonType) -> Vec<Value> {
         text("through", "Only this value and smaller ones"),
         text("leading", "Only these first fields. The other parameters then apply to the next field"),
     ];
-    if !indexes.is_empty() {
-        let conditions = "Conditions on indexes and filters: NAME=VALUE, also with !=, <, <=, > and >=";
-        parameters.extend([
-            parameter(
-                "query",
-                "index",
-                json!({"type": "string", "enum": indexes}),
-                "Select and sort by this, not by the key",
-            ),
-            parameter("query", "where", array(typed("string")), conditions),
-        ]);
-    }
+    let index = |names| parameter("query", "index", names, "Select and sort by this, not by the key");
+    parameters.extend(index_names(record_type).map(index));
+
+    let conditions = "Conditions on indexes and filters: NAME=VALUE, also with !=, <, <=, > and >=. Or any condition \
+                      as a JSON object, with `or`, `any_of`, `matching` or `referred_by`";
+    parameters.push(parameter("query", "where", array(typed("string")), conditions));
     parameters
+}
+
+/// Returns the schema for the name of an index or a filter, if there is one.
+fn index_names(record_type: &JsonType) -> Option<Value> {
+    let names: Vec<&str> = record_type.indexes.iter().chain(&record_type.filters).map(|index| &*index.name).collect();
+    (!names.is_empty()).then(|| json!({"type": "string", "enum": names}))
+}
+
+fn order() -> [Value; 2] {
+    [
+        parameter("query", "order_by", typed("string"), "Sort by this index or filter instead"),
+        parameter(
+            "query",
+            "then_by",
+            typed("string"),
+            "Sort equal records by these, descending after a `-`: due,-stars",
+        ),
+    ]
+}
+
+/// Takes the descriptions of two of the parameters.
+fn window(offset: &str, limit: &str) -> [Value; 3] {
+    [
+        parameter("query", "offset", json!({"type": "integer", "minimum": 0}), offset),
+        parameter("query", "reverse", typed("boolean"), "Begin with the greatest value"),
+        parameter("query", "limit", json!({"type": "integer", "minimum": 1}), limit),
+    ]
 }
 
 /// An operation in the words of OpenAPI: one method of one path.

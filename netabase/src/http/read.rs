@@ -1,4 +1,4 @@
-//! The routes that read a record, a page and a count.
+//! The routes that read a record, a page, a count and totals.
 
 use std::num::NonZeroUsize;
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::problem::Problem;
 use super::request::Call;
-use crate::handle::{Condition, JsonEntry, Page, Rejection};
+use crate::handle::{Condition, JsonEntry, JsonQuery, JsonTotals, Page, Rejection};
 
 pub(super) async fn record(mut call: Call) -> Result<Response, Problem> {
     call.catch_up().await?;
@@ -36,13 +36,43 @@ pub(super) async fn record(mut call: Call) -> Result<Response, Problem> {
 pub(super) async fn page(mut call: Call) -> Result<Json<Page<JsonEntry>>, Problem> {
     call.catch_up().await?;
     let token = call.take("page", "the `next` of the page before")?;
-    let (limit, reverse) = (call.take::<NonZeroUsize>("limit", "a number from 1 on")?, call.take_flag("reverse")?);
-    let query = if reverse { call.query()?.reverse() } else { call.query()? };
-    let query = if let Some(limit) = limit { query.limit(limit.get()) } else { query };
+    let query = limited_query(&mut call)?;
     Ok(Json(call.caller.page(&call.record_type, &query, token.as_ref()).await?))
 }
 
 pub(super) async fn count(mut call: Call) -> Result<Json<Value>, Problem> {
     call.catch_up().await?;
     Ok(Json(json!({"count": call.caller.count(&call.record_type, &call.query()?).await?})))
+}
+
+pub(super) async fn totals(mut call: Call) -> Result<Json<JsonTotals>, Problem> {
+    call.catch_up().await?;
+    let of = take_index(&mut call, "of")?;
+    let query = limited_query(&mut call)?;
+    Ok(Json(call.caller.totals(&call.record_type, &query, &of).await?))
+}
+
+pub(super) async fn totals_by(mut call: Call) -> Result<Json<Value>, Problem> {
+    call.catch_up().await?;
+    let by = take_index(&mut call, "by")?;
+    let of = take_index(&mut call, "of")?;
+    let query = limited_query(&mut call)?;
+
+    let groups = call.caller.totals_by(&call.record_type, &query, &by, &of).await?;
+    let groups: Value = groups.into_iter().map(|(value, totals)| json!({"value": value, "totals": totals})).collect();
+    Ok(Json(json!({"groups": groups})))
+}
+
+fn take_index(call: &mut Call, parameter: &str) -> Result<String, Problem> {
+    const EXPECTED: &str = "the name of an index or a filter";
+    call.take(parameter, EXPECTED)?
+        .ok_or_else(|| Problem::invalid(format!("`{parameter}` is missing: pass {EXPECTED}")))
+}
+
+/// Returns the query of all remaining parameters, which may include `limit` and `reverse`.
+fn limited_query(call: &mut Call) -> Result<JsonQuery, Problem> {
+    let limit = call.take::<NonZeroUsize>("limit", "a number from 1 on")?;
+    let reverse = call.take_flag("reverse")?;
+    let query = call.query()?.with_reverse(reverse);
+    Ok(if let Some(limit) = limit { query.limit(limit.get()) } else { query })
 }

@@ -114,6 +114,13 @@ pub(crate) enum Op {
     Count(Select),
     /// Groups by the first field of the index.
     CountBy(Select),
+    /// The totals of an index or a filter.
+    Totals(Select, &'static str),
+    TotalsBy {
+        select: Select,
+        by: &'static str,
+        of: &'static str,
+    },
     /// Reads all pages. The limit is the size of one.
     Pages(Select),
     /// Like `Pages`. Returns each record together with those to which it refers.
@@ -193,15 +200,29 @@ pub(crate) struct Select {
     pub(crate) and_not: Option<Selection>,
     pub(crate) or: Option<Selection>,
     pub(crate) order_by: Option<&'static str>,
+    pub(crate) then_by: Vec<ThenBy>,
     pub(crate) reverse: bool,
     pub(crate) offset: usize,
     pub(crate) limit: Option<usize>,
 }
 
+/// Its direction does not depend on `reverse`.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct ThenBy {
+    pub(crate) index: &'static str,
+    pub(crate) descends: bool,
+}
+
 impl Select {
     /// Returns whether the node may read another index than that of `by`.
     pub(crate) fn leaves_choice(&self) -> bool {
-        self.and.is_some() || self.or.is_some() || self.order_by.is_some() || self.by.bounds.has_several()
+        // A query that excludes all of its own values reads no index.
+        let may_contradict = self.and_not.is_some_and(|other| other.index.is_some() && other.index == self.by.index);
+        may_contradict
+            || self.and.is_some()
+            || self.or.is_some()
+            || self.order_by.is_some()
+            || self.by.bounds.has_several()
     }
 
     /// Returns the query without the selections that a handle lacks.
@@ -216,9 +237,9 @@ impl Select {
         }
     }
 
-    /// The parameters of a URL have no lists, and no queries inside a query.
-    pub(crate) fn for_http(self) -> Select {
-        Select { or: None, ..self.without(Bounds::has_several) }
+    pub(crate) fn has_referrers(&self) -> bool {
+        let mut selections = [Some(self.by), self.and, self.and_not, self.or].into_iter().flatten();
+        selections.any(|selection| matches!(selection.bounds, Bounds::ReferredBy(..)))
     }
 }
 
@@ -229,6 +250,12 @@ pub(crate) struct Selection {
     pub(crate) bounds: Bounds,
 }
 
+impl Selection {
+    pub(crate) fn all_in(index: &'static str) -> Selection {
+        Selection { index: Some(index), bounds: Bounds::Any }
+    }
+}
+
 /// Which values of the first field are selected. A range excludes its end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) enum Bounds {
@@ -236,6 +263,8 @@ pub(crate) enum Bounds {
     Any,
     Is(u64),
     Between(u64, u64),
+    /// Excludes its start, and includes its end if it has one.
+    Above(u64, Option<u64>),
     /// The first of two fields, and a range of the second one.
     Leading(u64, u64, u64),
     Text(&'static str),
@@ -247,11 +276,13 @@ pub(crate) enum Bounds {
     OwnedBy(u64),
     /// The references to the issues of the projects with this owner.
     InProjectOf(u64),
+    /// The targets of this reference, in all records of the table or in those with this owner. The selection has no index.
+    ReferredBy(Table, &'static str, Option<u64>),
 }
 
 impl Bounds {
     pub(crate) fn crosses_reference(self) -> bool {
-        matches!(self, Bounds::OwnedBy(_) | Bounds::InProjectOf(_))
+        matches!(self, Bounds::OwnedBy(_) | Bounds::InProjectOf(_) | Bounds::ReferredBy(..))
     }
 
     pub(crate) fn has_several(self) -> bool {

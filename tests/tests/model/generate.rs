@@ -17,6 +17,8 @@ pub(crate) enum Kind {
     First,
     Count,
     CountBy,
+    Totals,
+    TotalsBy,
     Pages,
     Load,
     Stream,
@@ -41,8 +43,17 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The reads that all typed handles have.
-    pub(crate) const READS: &[Kind] =
-        &[Kind::Get, Kind::GetAll, Kind::Query, Kind::First, Kind::Count, Kind::CountBy, Kind::Pages];
+    pub(crate) const READS: &[Kind] = &[
+        Kind::Get,
+        Kind::GetAll,
+        Kind::Query,
+        Kind::First,
+        Kind::Count,
+        Kind::CountBy,
+        Kind::Totals,
+        Kind::TotalsBy,
+        Kind::Pages,
+    ];
     /// The writes of a transaction.
     pub(crate) const WRITES: &[Kind] =
         &[Kind::Put, Kind::Insert, Kind::Create, Kind::Update, Kind::Remove, Kind::RemoveAll];
@@ -51,6 +62,7 @@ impl Kind {
         match self {
             Kind::Create | Kind::HasUsedNumber | Kind::SkipNumbers => table.is_generated(),
             Kind::Transaction | Kind::Operations => !table.is_eventual(),
+            Kind::Totals | Kind::TotalsBy => table != Table::Member,
             _ => true,
         }
     }
@@ -108,6 +120,12 @@ impl<'g> Generator<'g> {
             Kind::First => Op::First(values.select(table)),
             Kind::Count => Op::Count(values.select(table)),
             Kind::CountBy => Op::CountBy(values.select_groups(table)),
+            Kind::Totals => Op::Totals(values.select_totals(table), values.summed(table)),
+            Kind::TotalsBy => Op::TotalsBy {
+                select: Select { order_by: None, then_by: Vec::new(), ..values.select_totals(table) },
+                by: values.sortable(table),
+                of: values.summed(table),
+            },
             Kind::Pages => Op::Pages(Select { limit: Some(1 + values.random.index(5)), ..values.select(table) }),
             Kind::Load => Op::Load(Select { limit: Some(1 + values.random.index(5)), ..values.select(table) }),
             Kind::Stream => Op::Stream(values.select(table)),

@@ -58,11 +58,11 @@ impl Observer {
     pub(crate) async fn open(way: Way, mut mode: Mode, table: Table, mut select: Select) -> Result<Observer> {
         if matches!(way.interface, Interface::Http(_)) {
             mode = Mode::WatchWithCurrent;
-            select = select.for_http();
         }
         if mode != Mode::Live {
             select = Select {
                 order_by: None,
+                then_by: Vec::new(),
                 reverse: false,
                 offset: 0,
                 limit: None,

@@ -6,6 +6,7 @@
 mod records;
 mod typed;
 
+use std::ops::Bound;
 use std::time::SystemTime;
 
 use netabase::prelude::*;
@@ -15,8 +16,8 @@ use serde_json::json;
 
 use self::records::records;
 pub(crate) use self::typed::Typed;
-use self::typed::{by_id, by_number, conversions};
-use crate::call::{Bounds, Edit, Row, Selection, elements, number};
+use self::typed::{by_id, by_number, conversions, referred_by};
+use crate::call::{Bounds, Edit, Row, Selection, Table, elements, number};
 
 pub(crate) mod first {
     pub(crate) use super::OfRelease::First as Tagged;

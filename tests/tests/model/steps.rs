@@ -12,7 +12,7 @@ use crate::checker::{Checker, Request};
 use crate::generate::{Generator, Kind, agreed_table, pick};
 use crate::observers::{Mode, Observer};
 use crate::reference::{Caller, RowId};
-use crate::ways::{Interface, Place, Way};
+use crate::ways::{Place, Way};
 use crate::world::World;
 
 const STEPS: usize = 30;
@@ -133,11 +133,8 @@ impl Run {
             kinds.retain(|kind| fits(&self.world, &way, *kind));
             if !kinds.is_empty() {
                 let kind = pick(&mut self.random, &kinds);
-                let mut call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
+                let call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
                     .call(kind, table);
-                if let (Interface::Http(_), Op::Count(select) | Op::Pages(select)) = (&way.interface, &mut call.op) {
-                    *select = select.clone().for_http();
-                }
                 return Request { way, call };
             }
         }

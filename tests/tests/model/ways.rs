@@ -8,7 +8,7 @@ use std::fmt;
 
 use axum::Router;
 use netabase::store::Store;
-use netabase::{Error, JsonRecords, QueryPlan, Result};
+use netabase::{Error, JsonRecords, QueryPlan, Result, SortDirection};
 
 use crate::call::{Call, Op, Outcome, Refusal, Select, Table};
 use crate::generate::Kind;
@@ -73,10 +73,10 @@ impl Way {
             (Interface::Json(_), None) => [Kind::READS, json, &[HasUsedNumber, SkipNumbers]].concat(),
             (Interface::Json(_), Some(_)) => vec![Put, PutChanged, Insert, Patch, Remove],
             (Interface::Http(_), None) if table.is_eventual() => {
-                vec![Get, Count, Pages, Put, Put, Insert, Patch, Remove]
+                vec![Get, Count, Totals, TotalsBy, Pages, Put, Put, Insert, Patch, Remove]
             }
             (Interface::Http(_), None) => {
-                vec![Get, Count, Pages, Put, Insert, Create, Update, Patch, Remove, Operations]
+                vec![Get, Count, Totals, TotalsBy, Pages, Put, Insert, Create, Update, Patch, Remove, Operations]
             }
             (Interface::Http(_), Some(_)) => vec![Put, Insert, Create, Patch, Remove, Operations],
         };
@@ -154,6 +154,10 @@ fn refusal(error: Error) -> Refusal {
         Error::Batch { source, .. } => refusal(*source),
         error => Refusal::Other(error.to_string()),
     }
+}
+
+pub(crate) fn direction(descends: bool) -> SortDirection {
+    if descends { SortDirection::Descending } else { SortDirection::Ascending }
 }
 
 fn plan_outcome(select: &Select, plan: &QueryPlan) -> Outcome {

@@ -3,7 +3,7 @@
 
 import { Candidate } from "../candidate.js";
 import { SILENCE_MAX_S, Watchdog } from "../watchdog.js";
-import { failure, timeout } from "./errors.js";
+import { failure, timeout, withCallName } from "./errors.js";
 import { followsToken, namesUser } from "./login.js";
 
 const WRITES = ["put", "putAll", "insert", "update", "editText", "remove", "removeAll"];
@@ -363,7 +363,7 @@ export class Calls {
             const unfinished = this.#unfinished.get(number);
             this.#unfinished.delete(number);
             if (error === undefined) unfinished?.resolve(value);
-            else unfinished?.reject(failure(code, error));
+            else unfinished?.reject(failure(code, withCallName(error, unfinished.call)));
         }
     }
 }

@@ -63,6 +63,8 @@ export function database(calls, persistent) {
         query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
         count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
         countBy: async (type, query, fields = 1) => inTurn("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
+        totals: async (type, query, of) => inTurn("totals", named(type), encodeQuery(query), text(of, "`of`")),
+        totalsBy: async (type, query, by, of) => inTurn("totalsBy", named(type), encodeQuery(query), text(by, "`by`"), text(of, "`of`")),
 
         async put(type, record, before = null) {
             const hasObjects = [record, before].every((value) => value && typeof value === "object");

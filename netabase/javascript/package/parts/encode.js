@@ -8,6 +8,7 @@ const DEPTH_MAX = 128;
 /** Without a value, each of these would select more records. */
 const SELECTIONS = [
     "index", "leading", "equals", "starts_with", "from", "above", "below", "through", "missing", "any_of", "matching", "and", "and_not",
+    "referred_by",
 ];
 
 /**
@@ -99,4 +100,11 @@ function checkSelections(query) {
         }
     }
     [query.and ?? [], query.and_not ?? [], query.or ?? [], query.matching ?? []].flat().forEach(checkSelections);
+    if ("query" in Object(query.referred_by)) checkSelections(query.referred_by.query);
+
+    // After a condition, an `or` without a value adds nothing. Alone, it would select all records.
+    const hasOnlyOr = "or" in query && !SELECTIONS.some((name) => name in query);
+    if (hasOnlyOr && !(Object.hasOwn(query, "or") && query.or)) {
+        throw failure("InvalidCall", "the query needs a value for `or`: leave it out to select all records");
+    }
 }

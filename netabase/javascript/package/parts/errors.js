@@ -18,6 +18,24 @@ export function failure(code, message) {
     return Object.assign(new Error(message), { code });
 }
 
+/** @type {Record<string, string>} The call of the page for each method of the worker that has another name. */
+const CALLS = {
+    withNewKey: "create", insert: "create", getText: "bindText", editText: "bindText",
+    nextList: "live", nextChanges: "watch", open: "connect",
+};
+
+/**
+ * Replaces the name of a Rust call in a message with that of the page's call.
+ *
+ * @param {string} message
+ * @param {{method: string, values: string}} call
+ */
+export function withCallName(message, { method, values }) {
+    let name = CALLS[method] ?? method;
+    if (method === "nextResult") name = JSON.parse(values)[1] === "scopes" ? "liveScopes" : "liveRefusedWrites";
+    return message.replace(/`\w+` failed: /, `\`${name}\` failed: `);
+}
+
 /** @param {string} message Such a call may still take effect. */
 export function timeout(message) {
     // A `DOMException` has a numeric `code` of its own.

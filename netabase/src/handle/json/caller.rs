@@ -16,7 +16,7 @@ use serde_json::Value;
 
 pub(crate) use self::operations::{Operation, OperationKind, Rejection, Written};
 pub(crate) use self::tag::{Condition, Tag};
-use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, JsonType, RecordType};
+use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, JsonTotals, JsonType, RecordType};
 use crate::command::OwnerId;
 use crate::error::{Error, Result};
 use crate::handle::{Cursor, Page, PageToken};
@@ -109,6 +109,26 @@ impl Caller {
         let Some(reader) = self.reader(record_type.vtable)? else { return self.records.count(name, query).await };
         let plan = query.plan(&self.records, record_type, self.version(name)?)?;
         self.read_long(reader, plan, record_type.vtable, Reader::count).await
+    }
+
+    pub(crate) async fn totals(&self, name: &str, query: &JsonQuery, of: &str) -> Result<JsonTotals> {
+        let vtable = self.records.record_type(name)?.vtable;
+        let Some(reader) = self.reader(vtable)? else { return self.records.totals(name, query, of).await };
+        let read = self.records.totals_read(name, query, None, of)?;
+        read.of_all(self.read_long(reader, read.plan.clone(), vtable, Reader::totals).await?)
+    }
+
+    pub(crate) async fn totals_by(
+        &self,
+        name: &str,
+        query: &JsonQuery,
+        by: &str,
+        of: &str,
+    ) -> Result<Vec<(Value, JsonTotals)>> {
+        let vtable = self.records.record_type(name)?.vtable;
+        let Some(reader) = self.reader(vtable)? else { return self.records.totals_by(name, query, by, of).await };
+        let read = self.records.totals_read(name, query, Some(by), of)?;
+        read.of_groups(self.read_long(reader, read.plan.clone(), vtable, Reader::totals).await?)
     }
 
     /// Starts after a cursor, or else with the current records if `with_current` is set.

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{JsonQuery, JsonRecords, invalid};
 use crate::error::Result;
+use crate::schema::SortDirection;
 
 const SIGNS: [char; 4] = ['=', '!', '<', '>'];
 
@@ -14,7 +15,8 @@ impl JsonRecords {
     /// | Name | Value |
     /// |---|---|
     /// | `index`, `equals`, `starts_with`, `from`, `above`, `below`, `through`, `leading`, `order_by`, `offset` | as for these methods of [`JsonQuery`] |
-    /// | `where`, any number of times | a condition on an index or a filter: `NAME=VALUE`, also with `!=`, `<`, `<=`, `>` and `>=`. `NAME` alone needs any value, and `!NAME` none |
+    /// | `where`, any number of times | a condition on an index or a filter: `NAME=VALUE`, also with `!=`, `<`, `<=`, `>` and `>=`. `NAME` alone needs any value, and `!NAME` none. Or any condition as a [`JsonQuery`] in JSON: `{"or": [{"equals": 1}, {"from": 7}]}` |
+    /// | `then_by` | names with commas between them. A `-` before one sorts in descending order: `due,-stars` |
     ///
     /// # Errors
     /// [`Error::InvalidCall`](crate::Error::InvalidCall) for another name, one that is given twice, and an unknown record type
@@ -34,6 +36,10 @@ impl JsonRecords {
                 }
                 "index" => query,
                 "order_by" => query.order_by(text),
+                "then_by" => text.split(',').map(str::trim).fold(query, |query, name| match name.strip_prefix('-') {
+                    Some(name) => query.then_by(name, SortDirection::Descending),
+                    None => query.then_by(name, SortDirection::Ascending),
+                }),
                 "offset" => {
                     query.offset(text.parse().map_err(|_| invalid("`offset` must be a number of records".to_owned()))?)
                 }
@@ -45,8 +51,8 @@ impl JsonRecords {
                 "below" => query.below(value(text)?),
                 "through" => query.through(value(text)?),
                 _ => {
-                    let known =
-                        "index, equals, starts_with, from, above, below, through, leading, where, order_by or offset";
+                    let known = "index, equals, starts_with, from, above, below, through, leading, where, order_by, \
+                                 then_by or offset";
                     return Err(invalid(format!("`{name}` does not select records: use {known}")));
                 }
             };
@@ -55,6 +61,9 @@ impl JsonRecords {
     }
 
     fn with_condition(&self, record_type: &str, query: JsonQuery, condition: &str) -> Result<JsonQuery> {
+        if condition.trim_start().starts_with('{') {
+            return Ok(query.and(json_condition(condition)?));
+        }
         if let Some(name) = condition.strip_prefix('!') {
             return Ok(query.and_not(JsonQuery::index(name)));
         }
@@ -81,6 +90,15 @@ impl JsonRecords {
             }
         })
     }
+}
+
+fn json_condition(text: &str) -> Result<JsonQuery> {
+    let condition: JsonQuery =
+        serde_json::from_str(text).map_err(|error| invalid(format!("the JSON in `where` is no condition: {error}")))?;
+    if condition.has_order_or_limit() {
+        return Err(invalid("a condition in `where` cannot sort or limit: move these options out of it".to_owned()));
+    }
+    Ok(condition)
 }
 
 /// Numbers stay text: fields of numbers accept that, and fields of text need it.

@@ -208,6 +208,16 @@ impl JsonQuery {
         self
     }
 
+    /// Sets `reverse` as the key in JSON does, which keeps the directions in `then_by`.
+    #[cfg(feature = "http")]
+    pub(crate) fn with_reverse(self, reverse: bool) -> Self {
+        JsonQuery { reverse, ..self }
+    }
+
+    pub(super) fn has_order_or_limit(&self) -> bool {
+        self.order_by.is_some() || !self.then_by.is_empty() || self.reverse || self.limit.is_some()
+    }
+
     /// Makes all conditions so far one condition, if they end in `or`. In one object, `or` applies after `and`.
     fn close_or(&mut self) {
         if self.or.is_some() {

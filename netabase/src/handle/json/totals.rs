@@ -116,6 +116,8 @@ impl TotalsRead {
     }
 
     fn json(&self, form: &KeyForm, key: &[u8]) -> Result<Value> {
+        // A reference or a computed index has a list of one field. Like `count_by`, show that without an array.
+        let form = if let [only] = form.tuple()[..] { only } else { form };
         key_to_json(form, key)
             .map_err(|error| crate::Error::Codec { record: self.vtable.name.to_owned(), reason: error.to_string() })
     }

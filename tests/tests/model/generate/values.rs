@@ -4,7 +4,7 @@ use netabase::testing::Random;
 use serde_json::json;
 
 use super::pick;
-use crate::call::{BARRED, Bounds, Edit, Key, Row, Select, Selection, Table};
+use crate::call::{BARRED, Bounds, Edit, Key, Row, Select, Selection, Table, ThenBy};
 use crate::reference::{FAR_FUTURE_SECONDS, Model, NewField, RowId};
 
 const LABELS: &[&str] = &["bug", "bugfix", "docs", "ui"];
@@ -136,12 +136,17 @@ impl Values<'_> {
     }
 
     pub(crate) fn select(&mut self, table: Table) -> Select {
+        let order_by = (table != Table::Member && self.random.happens(250)).then(|| self.sortable(table));
+        let later_orders = order_by.map_or(0, |_| pick(self.random, &[0, 0, 1, 2]));
         Select {
             by: self.selection(table),
             and: self.condition(table),
             and_not: self.condition(table),
             or: self.random.happens(120).then(|| self.selection(table)),
-            order_by: self.order(table),
+            order_by,
+            then_by: (0..later_orders)
+                .map(|_| ThenBy { index: self.sortable(table), descends: self.random.happens(500) })
+                .collect(),
             reverse: self.random.happens(300),
             offset: if self.random.happens(150) { self.random.index(4) } else { 0 },
             limit: self.random.happens(300).then(|| self.random.index(6)),
@@ -155,19 +160,42 @@ impl Values<'_> {
         if select.by.index == Some("title") { Select { by: Selection::default(), ..select } } else { select }
     }
 
-    fn order(&mut self, table: Table) -> Option<&'static str> {
+    /// HTTP has no limit of 0.
+    pub(super) fn select_totals(&mut self, table: Table) -> Select {
+        let select = self.select(table);
+        Select { limit: select.limit.map(|limit| limit.max(1)), ..select }
+    }
+
+    /// Returns an index or a filter with at most one number per record.
+    pub(super) fn summed(&mut self, table: Table) -> &'static str {
+        Some(self.sortable(table)).filter(|index| *index != "related").unwrap_or("rank")
+    }
+
+    /// Returns an index or a filter of numbers.
+    pub(super) fn sortable(&mut self, table: Table) -> &'static str {
         let indexes: &[&str] = match table {
-            Table::Member => return None,
+            Table::Member => unreachable!("a member has only its key"),
             Table::Project => &["owner"],
             Table::Issue => &["owner", "project", "parent", "related", "rank"],
             Table::Claim => &["owner", "desk"],
             Table::Task | Table::Note => &["owner", "priority"],
         };
-        self.random.happens(200).then(|| pick(self.random, indexes))
+        pick(self.random, indexes)
     }
 
     /// Returns a list of values, or a condition across a reference.
     fn several(&mut self, table: Table) -> Selection {
+        let referrers: &[_] = match table {
+            Table::Project => &[(Table::Issue, "project"), (Table::Claim, "paid_by")],
+            Table::Issue => &[(Table::Issue, "parent"), (Table::Issue, "related"), (Table::Claim, "issue")],
+            _ => &[],
+        };
+        if !referrers.is_empty() && self.random.happens(400) {
+            let (referrer, field) = pick(self.random, referrers);
+            let owner = self.random.happens(500).then(|| self.owner());
+            return Selection { index: None, bounds: Bounds::ReferredBy(referrer, field, owner) };
+        }
+
         let small = [(); 3].map(|()| self.random.below(4));
         let Some(&(index, target)) = table
             .references()
@@ -221,6 +249,7 @@ impl Values<'_> {
             "board" => Bounds::Leading(self.target(Table::Project), small, small + 2),
             "labels" => pick(self.random, &[Bounds::Text("bug"), Bounds::StartsWith("bug"), Bounds::StartsWith("")]),
             "title" => Bounds::Words(pick(self.random, &["crash", "CAFÉ", "c"])),
+            _ if self.random.happens(200) => Bounds::Above(small, pick(self.random, &[None, Some(1), Some(2)])),
             _ => pick(self.random, &[Bounds::Any, Bounds::Is(small), Bounds::Between(small, small + 2)]),
         };
         Selection { index: Some(index), bounds }

@@ -1,12 +1,13 @@
 //! What reads return: filter all records, and sort them.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Caller, Model};
-use crate::call::{Bounds, Call, Key, Op, Refusal, Row, Select, Selection, Table, elements, number};
+use crate::call::{Bounds, Call, Key, Op, Refusal, Row, Select, Selection, Table, ThenBy, elements, number};
 
 /// A field of a key or an index.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -64,7 +65,32 @@ pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value
             }
             json!(reverse_and_limit(groups.into_iter().collect(), select))
         }
+        Op::Totals(select, of) => totals(table, &rows(select), of),
+        Op::TotalsBy { select, by, of } => {
+            let mut groups = BTreeMap::<Option<Field>, Vec<&Row>>::new();
+            for row in rows(&Select { offset: 0, limit: None, ..select.clone() }) {
+                let values = index_values(table, Some(by), row).concat();
+                let missing = values.is_empty().then_some(None);
+                for value in values.into_iter().map(Some).chain(missing) {
+                    groups.entry(value).or_default().push(row);
+                }
+            }
+            let groups = groups.into_iter().map(|(value, rows)| (value, totals(table, &rows, of)));
+            json!(reverse_and_limit(groups.collect(), select))
+        }
         op => unreachable!("{op:?} is not a single read"),
+    })
+}
+
+fn totals(table: Table, rows: &[&Row], of: &str) -> Value {
+    let fields = rows.iter().flat_map(|row| index_values(table, Some(of), row).concat());
+    let values: Vec<u64> = fields.map(|field| number(&json!(field))).collect();
+    json!({
+        "count": rows.len(),
+        "values": values.len(),
+        "sum": values.iter().sum::<u64>(),
+        "min": values.iter().min(),
+        "max": values.iter().max(),
     })
 }
 
@@ -74,7 +100,15 @@ pub(super) fn query<'m>(model: &'m Model, user: Option<u64>, table: Table, selec
     let own_order = Some(select.by)
         .filter(|by| by.index.is_some() && !scans(*by) && !by.bounds.has_several() && select.or.is_none());
     let other_order = select.order_by.filter(|index| own_order.is_none_or(|own| own.index != Some(index)));
-    if let Some(order) = other_order.map(|index| Selection { index: Some(index), bounds: Bounds::Any }).or(own_order) {
+    if let Some(index) = select.order_by.filter(|_| !select.then_by.is_empty()) {
+        let orders = [&[ThenBy { index, descends: select.reverse }][..], &select.then_by].concat();
+        rows.sort_by(|a, b| {
+            let ordering =
+                orders.iter().map(|order| compare(table, *order, a, b)).fold(Ordering::Equal, Ordering::then);
+            // The last step reverses all records.
+            if select.reverse { ordering.reverse() } else { ordering }
+        });
+    } else if let Some(order) = other_order.map(Selection::all_in).or(own_order) {
         // The sort is stable, so records with the same value stay in the order of their keys.
         rows.sort_by_cached_key(|row| {
             let values = selected_values(table, order, row).into_iter();
@@ -82,6 +116,11 @@ pub(super) fn query<'m>(model: &'m Model, user: Option<u64>, table: Table, selec
         });
     }
     reverse_and_limit(rows, select)
+}
+
+fn compare(table: Table, order: ThenBy, a: &Row, b: &Row) -> Ordering {
+    let [a, b] = [a, b].map(|row| index_values(table, Some(order.index), row));
+    if order.descends { b.last().cmp(&a.last()) } else { a.first().cmp(&b.first()) }
 }
 
 fn reverse_and_limit<T>(mut items: Vec<T>, select: &Select) -> Vec<T> {
@@ -115,6 +154,10 @@ pub(crate) fn selects(model: &Model, user: Option<u64>, table: Table, select: &S
         }
         Bounds::InProjectOf(owner) => targets(table, selection.index.unwrap_or_default(), row)
             .any(|issue| targets(Table::Issue, "project", issue).any(|project| project["owner"] == owner)),
+        Bounds::ReferredBy(referrer, field, owner) => model
+            .rows(referrer)
+            .filter(|other| model.may_read(user, referrer, other) && owner.is_none_or(|owner| other["owner"] == owner))
+            .any(|other| elements(&other[field]).contains(&row["id"])),
         Bounds::Any if selection.index.is_none() => true,
         Bounds::Missing => index_values(table, selection.index, row).is_empty(),
         _ => !selected_values(table, selection, row).is_empty(),
@@ -130,6 +173,7 @@ fn selected_values(table: Table, selection: Selection, row: &Row) -> Vec<Vec<Fie
         (Bounds::Is(wanted), [Field::Number(value)]) => *value == wanted,
         (Bounds::AnyOf(wanted), [Field::Number(value)]) => wanted.contains(value),
         (Bounds::Between(from, below), [Field::Number(value)]) => (from..below).contains(value),
+        (Bounds::Above(start, end), [Field::Number(value)]) => *value > start && end.is_none_or(|end| *value <= end),
         (Bounds::Leading(wanted, from, below), [Field::Number(first), Field::Number(second)]) => {
             *first == wanted && (from..below).contains(second)
         }

@@ -1,5 +1,7 @@
 //! Converts the arguments of plain calls to the types of the application.
 
+use std::ops::RangeFull;
+
 use netabase::prelude::*;
 use netabase::{IntoKey, Record, Referenced};
 use serde::Serialize;
@@ -7,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::call::{Bounds, Edit, Row, Select, Selection, Table, elements, number};
+use crate::ways::direction;
 
 /// Converts the arguments of a call for one record type.
 pub(crate) trait Typed: Record + Serialize + DeserializeOwned {
@@ -17,6 +20,11 @@ pub(crate) trait Typed: Record + Serialize + DeserializeOwned {
     fn key_from(key: &[u64]) -> impl IntoKey<Self::Key> + Send;
 
     fn selection(selection: Selection) -> Query<Self>;
+
+    /// Returns the `by_…` function of an index or a filter.
+    fn by(index: &'static str) -> impl FnOnce(RangeFull) -> Query<Self> + Send {
+        move |_| Self::selection(Selection::all_in(index))
+    }
 
     fn from_row(row: &Row) -> Self {
         Self::deserialize(row).expect("the row has all fields")
@@ -66,7 +74,11 @@ pub(crate) trait Typed: Record + Serialize + DeserializeOwned {
             query = query.or(Self::selection(other));
         }
         if let Some(index) = select.order_by {
-            query = query.order_by(|_| Self::selection(Selection { index: Some(index), bounds: Bounds::Any }));
+            query = query.order_by(Self::by(index));
+        }
+        for then in &select.then_by {
+            // `reverse` comes later, and turns this direction.
+            query = query.then_by(Self::by(then.index), direction(then.descends != select.reverse));
         }
         if let Some(limit) = select.limit {
             query = query.limit(limit);
@@ -83,6 +95,9 @@ macro_rules! by_number {
             Bounds::Any => $by(..),
             Bounds::Is(value) => $by(value),
             Bounds::Between(from, below) => $by(from..below),
+            Bounds::Above(start, end) => {
+                $by(netabase::between(Bound::Excluded(start), end.map_or(Bound::Unbounded, Bound::Included)))
+            }
             Bounds::Missing => $by(None::<u64>),
             Bounds::AnyOf(values) => $by(any_of(values)),
             Bounds::OwnedBy(owner) => $by(matching(Issue::by_owner(owner))),
@@ -102,6 +117,11 @@ where
         (None, Bounds::Between(from, below)) => R::range(from..below),
         _ => unreachable!("`{}` has no {selection:?}", R::NAME),
     }
+}
+
+pub(super) fn referred_by<R: Record, Referrer: Typed>(field: &'static str, owner: Option<u64>) -> Query<R> {
+    let owned = |owner| Referrer::selection(Selection { index: Some("owner"), bounds: Bounds::Is(owner) });
+    R::referred_by(Referrer::by(field), owner.map_or_else(Referrer::all, owned))
 }
 
 /// Implements [`Typed`] for the records of one release.
@@ -135,6 +155,8 @@ macro_rules! conversions {
                 match (selection.index, selection.bounds) {
                     (Some("owner"), bounds) => by_number!(Self::by_owner, bounds),
                     (Some("name"), Bounds::Any) => Self::by_name(..),
+                    (_, Bounds::ReferredBy(Table::Issue, field, owner)) => referred_by::<_, Issue>(field, owner),
+                    (_, Bounds::ReferredBy(Table::Claim, field, owner)) => referred_by::<_, Claim>(field, owner),
                     _ => by_id(selection),
                 }
             }
@@ -162,6 +184,8 @@ macro_rules! conversions {
                     (Some("labels"), Bounds::Text(label)) => Self::by_labels(label),
                     (Some("labels"), Bounds::StartsWith(prefix)) => Self::by_labels(starts_with(prefix)),
                     (Some("title"), Bounds::Words(words)) => Self::by_title(words),
+                    (_, Bounds::ReferredBy(Table::Issue, field, owner)) => referred_by::<_, Issue>(field, owner),
+                    (_, Bounds::ReferredBy(Table::Claim, field, owner)) => referred_by::<_, Claim>(field, owner),
                     _ => by_id(selection),
                 }
             }
@@ -179,6 +203,7 @@ macro_rules! conversions {
                 match selection.index {
                     Some("owner") => by_number!(Self::by_owner, selection.bounds),
                     Some("issue") => by_number!(Self::by_issue, selection.bounds),
+                    Some("paid_by") => by_number!(Self::by_paid_by, selection.bounds),
                     Some("desk") => by_number!(Self::by_desk, selection.bounds),
                     _ => by_id(selection),
                 }

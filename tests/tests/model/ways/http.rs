@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
 use super::Way;
-use super::json::json_key;
+use super::json::{json_key, selection};
 use crate::call::{Bounds, Call, Edit, Op, Outcome, Refusal, Row, Select, Table, elements, number};
 use crate::coverage;
 
@@ -50,6 +50,18 @@ impl<'c> Client<'c> {
                 // The route has no limit.
                 Ok(Outcome::of(number(&answer.body["count"]).min(select.limit.map_or(u64::MAX, |limit| limit as u64))))
             }
+            Op::Totals(select, of) => {
+                let parameters = format!("of={of}&{}", limited_parameters(select));
+                Ok(Outcome::of(
+                    self.send(self.request("GET", "/totals/{type}", table, &[], &parameters), None).await?.body,
+                ))
+            }
+            Op::TotalsBy { select, by, of } => {
+                let parameters = format!("by={by}&of={of}&{}", limited_parameters(select));
+                let answer = self.send(self.request("GET", "/totals_by/{type}", table, &[], &parameters), None).await?;
+                let groups = elements(&answer.body["groups"]).iter().map(|it| json!([it["value"], it["totals"]]));
+                Ok(Outcome::of(groups.collect::<Value>()))
+            }
             Op::Put(row) => self.send(to_record("PUT", &table.key_of(row)), Some(row)).await.map(done),
             Op::Insert(row) if table.is_generated() => {
                 match self.send(to_record("PUT", &table.key_of(row)).header("if-none-match", "*"), Some(row)).await {
@@ -83,7 +95,7 @@ impl<'c> Client<'c> {
 
     async fn pages(&self, table: Table, select: &Select) -> Result<Outcome, Refusal> {
         let limit = select.limit.expect("pages have a size");
-        let first = format!("limit={limit}&reverse={}&{}", select.reverse, parameters(select));
+        let first = limited_parameters(select);
         let mut parameters = first.clone();
         let mut rows = Vec::new();
         loop {
@@ -172,27 +184,56 @@ fn written(call: &Call, result: &Value) -> Outcome {
     Outcome::of(row)
 }
 
-/// Returns the selection and the conditions of a query.
+fn limited_parameters(select: &Select) -> String {
+    let limit = select.limit.map(|limit| format!("limit={limit}&")).unwrap_or_default();
+    format!("{limit}reverse={}&{}", select.reverse, parameters(select))
+}
+
+/// Returns a query without `limit` and `reverse`.
 fn parameters(select: &Select) -> String {
+    let mut parameters = format!("{}&offset={}", conditions(select), select.offset);
+    parameters.extend(select.order_by.map(|index| format!("&order_by={index}")));
+    for (position, then) in select.then_by.iter().enumerate() {
+        parameters.extend([
+            if position == 0 { "&then_by=" } else { "," },
+            if then.descends { "-" } else { "" },
+            then.index,
+        ]);
+    }
+    parameters
+}
+
+fn conditions(select: &Select) -> String {
+    let in_json = |condition: Value| format!("&where={}", encode(&condition.to_string()));
+    if let Some(other) = select.or {
+        let all: Vec<_> = [select.by].into_iter().chain(select.and).map(selection).collect();
+        let first = json!({"and": all, "and_not": select.and_not.map(selection).as_slice()});
+        // An entry without a condition would be refused.
+        return in_json(json!({"or": [first, {"and": [selection(other)]}]}));
+    }
+
     let index = select.by.index.map(|index| format!("index=by_{index}&")).unwrap_or_default();
     let mut parameters = match select.by.bounds {
         Bounds::Any => index,
         Bounds::Is(value) => format!("{index}equals={value}"),
         Bounds::Between(from, below) => format!("{index}from={from}&below={below}"),
+        Bounds::Above(start, None) => format!("{index}above={start}"),
+        Bounds::Above(start, Some(end)) => format!("{index}above={start}&through={end}"),
         Bounds::Leading(first, from, below) => format!("{index}leading={first}&from={from}&below={below}"),
         Bounds::Text(text) | Bounds::Words(text) => format!("{index}equals={}", encode(text)),
         Bounds::StartsWith(prefix) => format!("{index}starts_with={prefix}"),
         Bounds::Missing => format!("where=!{}", select.by.index.expect("a key is never missing")),
-        bounds => unreachable!("HTTP has no {bounds:?}"),
+        _ => in_json(json!(selection(select.by))),
     };
-    parameters += &format!("&offset={}", select.offset);
-    parameters.extend(select.order_by.map(|index| format!("&order_by={index}")));
-    for (condition, sign) in [(select.and, "="), (select.and_not, "!=")] {
+    for (condition, sign, key) in [(select.and, "=", "and"), (select.and_not, "!=", "and_not")] {
         let Some(condition) = condition else { continue };
         let value = match condition.bounds {
             Bounds::Is(value) => value.to_string(),
             Bounds::Text(text) | Bounds::Words(text) => encode(text),
-            bounds => unreachable!("{bounds:?} is not a condition"),
+            _ => {
+                parameters += &in_json(json!({key: [selection(condition)]}));
+                continue;
+            }
         };
         parameters += &format!("&where=by_{}{sign}{value}", condition.index.expect("a condition names a field"));
     }

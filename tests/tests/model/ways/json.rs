@@ -3,7 +3,7 @@
 use netabase::{JsonQuery, JsonRecords, Result};
 use serde_json::{Value, json};
 
-use super::{Way, plan_outcome};
+use super::{Way, direction, plan_outcome};
 use crate::call::{BARRED, Bounds, Call, Op, Outcome, Select, Selection, Table};
 use crate::coverage::covered;
 use crate::reference::{NewField, is_expired};
@@ -21,6 +21,10 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
         Op::First(select) => Outcome::of(covered!(place, db.first(name, &query(select))).await?),
         Op::Count(select) => Outcome::of(covered!(place, db.count(name, &query(select))).await?),
         Op::CountBy(select) => Outcome::of(covered!(place, db.count_by(name, &query(select), 1)).await?),
+        Op::Totals(select, of) => Outcome::of(covered!(place, db.totals(name, &query(select), of)).await?),
+        Op::TotalsBy { select, by, of } => {
+            Outcome::of(covered!(place, db.totals_by(name, &query(select), by, of)).await?)
+        }
         Op::Explain(select) => plan_outcome(select, &covered!(place, db.explain(name, &query(select))).await?),
         Op::Pages(select) => {
             let mut rows = Vec::new();
@@ -105,21 +109,30 @@ pub(crate) fn query(select: &Select) -> JsonQuery {
         query = query.limit(limit);
     }
     query = query.offset(select.offset);
-    if select.reverse { query.reverse() } else { query }
+    if select.reverse {
+        query = query.reverse();
+    }
+    select.then_by.iter().fold(query, |query, then| query.then_by(then.index, direction(then.descends)))
 }
 
-fn selection(Selection { index, bounds }: Selection) -> JsonQuery {
+pub(super) fn selection(Selection { index, bounds }: Selection) -> JsonQuery {
     let query = index.map_or_else(JsonQuery::all, |index| JsonQuery::index(format!("by_{index}")));
     match bounds {
         Bounds::Any => query,
         Bounds::Is(value) => query.equals(value),
         Bounds::Between(from, below) => query.from(from).below(below),
+        Bounds::Above(start, None) => query.above(start),
+        Bounds::Above(start, Some(end)) => query.above(start).through(end),
         Bounds::Leading(first, from, below) => query.leading(first).from(from).below(below),
         Bounds::Text(text) | Bounds::Words(text) => query.equals(text),
         Bounds::StartsWith(prefix) => query.starts_with(prefix),
         Bounds::Missing => query.missing(),
         Bounds::AnyOf(values) => query.any_of(values),
         Bounds::OwnedBy(owner) => query.matching(JsonQuery::index("owner").equals(owner)),
+        Bounds::ReferredBy(referrer, field, owner) => {
+            let referrers = owner.map_or_else(JsonQuery::all, |owner| JsonQuery::index("owner").equals(owner));
+            JsonQuery::referred_by(referrer.name(), field, referrers)
+        }
         Bounds::InProjectOf(owner) => {
             query.matching(selection(Selection { index: Some("project"), bounds: Bounds::OwnedBy(owner) }))
         }

@@ -4,7 +4,8 @@ use std::sync::Mutex;
 
 use futures::TryStreamExt as _;
 use netabase::store::{Store, StoreTx};
-use netabase::{Error, Netabase, RecordOf, Result, Schema, StoreKind, Tx};
+use netabase::{Error, Netabase, RecordOf, Result, Schema, StoreKind, Totals, Tx};
+use serde_json::{Value, json};
 
 use super::{Place, outcome, plan_outcome, refusal};
 use crate::call::{Call, Edit, Op, Outcome, Transaction};
@@ -27,6 +28,13 @@ macro_rules! read {
                 Outcome::of(covered!($place, $db.count_by::<String, R>(R::query(select)))$(.$wait)??)
             }
             Op::CountBy(select) => Outcome::of(covered!($place, $db.count_by::<u64, R>(R::query(select)))$(.$wait)??),
+            Op::Totals(select, of) => {
+                Outcome::of(plain_totals(&covered!($place, $db.totals(R::query(select), R::by(of)))$(.$wait)??))
+            }
+            Op::TotalsBy { select, by, of } => {
+                let groups = covered!($place, $db.totals_by(R::query(select), R::by(by), R::by(of)))$(.$wait)??;
+                groups_outcome(&groups)
+            }
             Op::Pages(select) => {
                 let mut records = Vec::new();
                 let mut token = None;
@@ -92,6 +100,15 @@ macro_rules! write_or {
             _ => $other,
         }
     };
+}
+
+fn plain_totals(totals: &Totals<u64>) -> Value {
+    let Totals { count, values, min, max, .. } = totals;
+    json!({"count": count, "values": values, "sum": totals.sum().ok(), "min": min, "max": max})
+}
+
+fn groups_outcome(groups: &[(Option<u64>, Totals<u64>)]) -> Outcome {
+    Outcome::of(groups.iter().map(|(value, totals)| json!([value, plain_totals(totals)])).collect::<Value>())
 }
 
 fn change<R: Typed>(edit: &Edit) -> impl Fn(&mut R) + Send + Sync + 'static {
