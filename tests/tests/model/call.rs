@@ -236,11 +236,6 @@ impl Select {
             ..self
         }
     }
-
-    pub(crate) fn has_referrers(&self) -> bool {
-        let mut selections = [Some(self.by), self.and, self.and_not, self.or].into_iter().flatten();
-        selections.any(|selection| matches!(selection.bounds, Bounds::ReferredBy(..)))
-    }
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]

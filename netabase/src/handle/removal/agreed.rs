@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{in_steps, targets};
+use super::in_steps;
+use super::targets::Resolved;
 use crate::cluster::{MarkedRemoval, Roots};
 use crate::command::{RecordKey, Write};
 use crate::error::{Error, Result};
@@ -51,9 +52,10 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static Rec
     }
 
     for _ in 0..ATTEMPTS_MAX {
-        let (plan, named) = (&plan, &targets::named(origin, &plan).await?);
-        let decide = |write, roots| async move { targets::decide(origin, plan, named, &write).await.map(|()| roots) };
-        match remove_marked(origin, Roots::Query(named.clone()), 1, mark, decide).await {
+        origin.confirm_reads().await?;
+        let resolved = &Resolved::of(origin, &plan, vtable).await?;
+        let decide = |write, roots| async move { resolved.decide(origin, &write).await.map(|()| roots) };
+        match remove_marked(origin, Roots::Query(resolved.plan.clone()), 1, mark, decide).await {
             Err(Error::Conflict) => {}
             removed => return Ok(removed?.unwrap_or(0)),
         }

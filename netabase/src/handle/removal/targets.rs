@@ -1,78 +1,109 @@
-//! A large removal whose query has `matching`.
+//! A large removal whose query crosses a reference.
 //!
-//! Marks lock only the records that go. So the removal names their targets by key, and the transaction that decides it checks that the
-//! query still selects the same ones.
+//! Marks lock only the records that go. So the removal names the records of each `matching` by their keys, and the transaction that decides
+//! it checks that they are still the same. For other references, it does that with the records of the whole query.
 
 use std::sync::Arc;
 
-use crate::command::Write;
+use crate::command::{RANGE_ROWS_MAX, Write};
 use crate::error::{Error, Result};
 use crate::handle::backend::Reads as _;
 use crate::handle::origin::Origin;
 use crate::handle::transaction::{Run, TransactOptions, transact};
-use crate::machine::CascadeBudget;
-use crate::schema::{Bounds, Condition, Plan, Ranges, Selector, Target};
+use crate::read::StoredType;
+use crate::schema::{Bounds, Condition, Plan, Ranges, RecordVtable};
 
-/// Returns the plan with the keys that each `matching` selects now.
-pub(super) async fn named(origin: &Origin, plan: &Plan) -> Result<Plan> {
-    if plan.has_referrers() {
-        return Err(too_large("`referred_by`"));
+/// A query with keys in place of its references.
+pub(super) struct Resolved {
+    pub(super) plan: Plan,
+    assumed: Vec<Selected>,
+}
+
+/// What a query has selected, in its order.
+struct Selected {
+    plan: Plan,
+    vtable: &'static RecordVtable,
+    keys: Vec<Vec<u8>>,
+}
+
+impl Resolved {
+    pub(super) async fn of(origin: &Origin, query: &Plan, vtable: &'static RecordVtable) -> Result<Resolved> {
+        let catalog = origin.catalog()?;
+        let mut plan = query.clone();
+        let mut assumed = Vec::new();
+        let mut unvisited = Vec::from_iter(&mut plan.conditions);
+        while let Some(condition) = unvisited.pop() {
+            if let Condition::Refers(index, target) = condition
+                && let Some(record) = target.record.filter(|_| !target.is_cut)
+                && let Some(vtable) = catalog.record(record)
+            {
+                let targets =
+                    Plan { conditions: target.conditions.clone(), version: target.version, ..Plan::all(record) };
+                if let Some(targets) = Selected::read(origin, targets, vtable).await? {
+                    *condition = Condition::In(Some(*index), targets.ranges());
+                    assumed.push(targets);
+                }
+            } else if let Condition::Not(inner) = condition {
+                unvisited.extend(inner);
+            }
+        }
+        if !plan.conditions.iter().any(Condition::crosses_reference) {
+            return Ok(Resolved { plan, assumed });
+        }
+
+        let roots = Selected::read(origin, query.clone(), vtable).await?.ok_or_else(too_large)?;
+        let plan = Plan { conditions: vec![Condition::In(None, roots.ranges())], ..Plan::all(query.record) };
+        Ok(Resolved { plan, assumed: vec![roots] })
     }
-    transact(origin, TransactOptions::default(), |run: Arc<Run>| async move { named_in(&run, plan).await })
-        .await
-        .map(|(_, plan)| plan)
-}
 
-/// Makes the write if `plan` still means `named`. Otherwise fails with [`Error::Conflict`].
-pub(super) async fn decide(origin: &Origin, plan: &Plan, named: &Plan, write: &Write) -> Result<()> {
-    let closure = |run: Arc<Run>| async move {
-        if named_in(&run, plan).await? != *named {
-            return Ok(false);
-        }
-        run.note_write_call();
-        run.write(write.clone()).map(|()| true)
-    };
-    let (_, is_decided) = transact(origin, TransactOptions::default(), closure).await?;
-    if is_decided { Ok(()) } else { Err(Error::Conflict) }
-}
-
-async fn named_in(run: &Run, plan: &Plan) -> Result<Plan> {
-    let mut plan = plan.clone();
-    let mut unvisited = Vec::from_iter(&mut plan.conditions);
-    while let Some(condition) = unvisited.pop() {
-        if let Condition::Refers(index, target) = condition {
-            *condition = Condition::In(Some(*index), keys_of(run, target).await?);
-        } else if let Condition::Not(inner) = condition {
-            unvisited.extend(inner);
+    /// Makes the write if the keys are still the right ones. Otherwise fails with [`Error::Conflict`].
+    pub(super) async fn decide(&self, origin: &Origin, write: &Write) -> Result<()> {
+        let closure = |run: Arc<Run>| async move {
+            for Selected { plan, vtable, keys } in &self.assumed {
+                // A tool cannot tell the key of a value, so this compares values.
+                let assumed = run.get_all(StoredType { id: plan.record, vtable }, keys.clone()).await?;
+                if !run.query(plan.clone(), vtable).await?.into_iter().map(Some).eq(assumed) {
+                    return Ok(false);
+                }
+            }
+            run.note_write_call();
+            run.write(write.clone()).map(|()| true)
+        };
+        match transact(origin, TransactOptions::default(), closure).await {
+            Ok((_, true)) => Ok(()),
+            Ok((_, false)) => Err(Error::Conflict),
+            Err(Error::TransactionTooLarge { .. } | Error::TransactionTooSlow { .. }) => Err(too_large()),
+            Err(error) => Err(error),
         }
     }
-    Ok(plan)
 }
 
-async fn keys_of(run: &Run, target: &Target) -> Result<Ranges> {
-    let catalog = run.origin.catalog()?;
-    let known = target
-        .record
-        .and_then(|record| Some((record, catalog.record(record)?)))
-        .filter(|_| catalog.has_types() && !target.is_cut);
-    let (record, vtable) = known.ok_or_else(|| too_large("`matching` on a type that this program lacks"))?;
-
-    let targets = Plan { conditions: target.conditions.clone(), version: target.version, ..Plan::all(record) };
-    let values = match run.query(targets, vtable).await {
-        Err(Error::TransactionTooLarge { .. }) => {
-            return Err(too_large("a `matching` that reads too many rows for a transaction"));
+impl Selected {
+    /// Returns `None` if a transaction cannot read so many.
+    async fn read(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Result<Option<Selected>> {
+        let mut keys = Vec::new();
+        let mut rest = plan.clone();
+        loop {
+            let (page, next) = origin.records(vtable).keys(rest.clone(), vtable).await?;
+            keys.extend(page.iter().map(|(position, _)| position.key().to_vec()));
+            if keys.len() as u64 > RANGE_ROWS_MAX {
+                return Ok(None);
+            }
+            if next.is_none() {
+                return Ok(Some(Selected { plan, vtable, keys }));
+            }
+            rest.limit = plan.limit.map(|limit| limit.saturating_sub(keys.len()));
+            rest.continue_after(next);
         }
-        values => values?,
-    };
-    let all = Selector::new(&Plan::all(record), vtable)?;
-    values.iter().map(|value| all.key_of(value).map(Bounds::only)).collect::<Result<Vec<_>>>().map(Ranges::from)
+    }
+
+    fn ranges(&self) -> Ranges {
+        Vec::from_iter(self.keys.iter().cloned().map(Bounds::only)).into()
+    }
 }
 
-fn too_large(part: &str) -> Error {
-    let reason = format!(
-        "a removal of this size with {part} cannot be one decision: repeat it with a `limit` of at most {}, or run the query first \
-         and pass its keys to `any_of`",
-        CascadeBudget::per_command().records
-    );
-    Error::InvalidCall { call: "remove_records", reason }
+fn too_large() -> Error {
+    let reason = "its `matching` or `referred_by` reads more than a transaction may, so it cannot be one decision: run the query first, \
+                  and pass its keys to `any_of`";
+    Error::InvalidCall { call: "remove_records", reason: reason.to_owned() }
 }

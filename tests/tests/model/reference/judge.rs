@@ -1,8 +1,7 @@
 //! Decides whether an outcome is right, and then applies its call to the model.
 //!
 //! The library may choose a generated number, one of several reasons to refuse a call, and whether the rules refuse a write of
-//! a transaction at once or at its commit. It may refuse a removal with `referred_by` that exceeds one command.
-//! Everything else has one right answer.
+//! a transaction at once or at its commit. Everything else has one right answer.
 
 use serde_json::json;
 
@@ -33,12 +32,6 @@ impl<'m> Judge<'m> {
             (Op::Transaction(_), _) => Err("the transaction must return the outcomes of its calls".into()),
             (Op::Operations(calls), _) => self.operations(caller, calls, outcome),
             (Op::PutAll(rows) | Op::Import(rows), _) => self.put_all(caller, call.table, rows, outcome),
-            (Op::RemoveAll(select), Outcome::Refused(Refusal::InvalidRequest)) if select.has_referrers() => {
-                let mut effect = self.model.effect(caller, call);
-                let records = self.model.query(caller.user, call.table, select).len() + effect.cascaded;
-                effect.refuse_if(caller.cascade_max.is_some_and(|max| records > max), Refusal::InvalidRequest);
-                compare(&effect, outcome)
-            }
             _ if caller.is_device && call.table == Table::Note => self.on_device(caller, call, outcome),
             _ => {
                 let effect = self.effect(caller, call, outcome)?;

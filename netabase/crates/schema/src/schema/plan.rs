@@ -142,7 +142,7 @@ impl Plan {
         !self.then_by.is_empty() || self.totals.is_some() || self.has_referrers()
     }
 
-    pub fn has_referrers(&self) -> bool {
+    fn has_referrers(&self) -> bool {
         Condition::find(&self.conditions, &|condition| matches!(condition, Condition::ReferredBy(..))).is_some()
     }
 

@@ -45,7 +45,8 @@ pub use self::transaction::{Digest, RangeRead, Read, Transaction};
 pub use self::write::{RECORD_BYTES_CEILING, RequestId, Write};
 
 pub(crate) use self::prepare::{CheckedRecord, Claim};
-pub(crate) use self::transaction::{HIDDEN_ROWS_MAX, RANGE_ROWS_MAX};
+pub(crate) use self::transaction::HIDDEN_ROWS_MAX;
+pub use self::transaction::RANGE_ROWS_MAX;
 
 /// The type and the key of one record.
 pub type RecordKey = (crate::schema::RecordId, bytes::Bytes);

@@ -17,7 +17,7 @@ use super::write::Write;
 use crate::schema::{IndexId, RecordId};
 
 /// The most rows in all ranges of a transaction. `apply` reads each of them again.
-pub(crate) const RANGE_ROWS_MAX: u64 = 10_000;
+pub const RANGE_ROWS_MAX: u64 = 10_000;
 /// The most expired rows in these ranges, which `apply` reads, too.
 pub(crate) const HIDDEN_ROWS_MAX: u64 = 20_000;
 
