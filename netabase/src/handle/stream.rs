@@ -40,7 +40,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// The records are read in pages of at most 256 records or 1 MiB. Each page is read at one moment, but different
     /// pages at different moments. A record that exists the whole time is returned exactly once, unless a write moves
-    /// it within the order of the query. A record that is written or removed in the meantime may be missing. Use
+    /// it within the order of the query. A record that is written or removed in the meantime may be missing. If the query
+    /// sorts in memory, a moved record may come at its old place. Use
     /// [`query`](Self::query) or a [`transaction`](Self::transaction) to read everything at one moment.
     ///
     /// ```

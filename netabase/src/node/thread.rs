@@ -29,7 +29,7 @@ use crate::machine::WriteRules;
 #[cfg(feature = "dht")]
 use crate::network::Publisher;
 use crate::network::{Channel, ClusterId, Identity, Network};
-use crate::rights::{Gate, LargeRemovals, Rules, Turns};
+use crate::rights::{Gate, LargeRemovals, Turns};
 use crate::schema::{Catalog, RecordVtable};
 use crate::storage::{DiskFullPolicy, View, Views};
 use crate::sync::lock;
@@ -71,7 +71,7 @@ pub(crate) struct Node {
     /// How a write changes rows; transactions use it to read their own writes.
     pub(crate) write_rules: WriteRules,
     #[cfg(feature = "http")]
-    pub(crate) client_rules: Option<Arc<Rules>>,
+    pub(crate) client_rules: Option<Arc<crate::rights::Rules>>,
     removal_turns: Arc<Turns>,
     pub(crate) catalog: Catalog,
     local_status: watch::Receiver<LocalStatus>,

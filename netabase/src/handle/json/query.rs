@@ -19,7 +19,9 @@ pub struct JsonQuery {
     equals: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     starts_with: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     below: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     above: Option<Value>,
@@ -51,6 +53,9 @@ pub struct JsonQuery {
     then_by: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     referred_by: Option<Box<Referrers>>,
+    /// An option that was `null` in JSON, and therefore excludes nothing.
+    #[serde(skip)]
+    null_option: Option<&'static str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -55,11 +55,11 @@ pub(super) async fn run(mut random: Random) -> Checked {
         accepted: BTreeMap::new(),
         hidden_keys: vec![("note", json!(["ada", 999]))],
     };
-    for user in 0..BACKEND {
+    for (user, owner) in OWNERS.into_iter().enumerate().take(BACKEND) {
         let token = run.new_token(user);
         run.clients.push(run.cluster.client_with_token(&token).await?);
         run.devices.push(run.cluster.start_device(&Device::default(), &token).await?);
-        run.devices[user].subscribe(OWNERS[user]).await?;
+        run.devices[user].subscribe(owner).await?;
         run.devices[user].subscribe("ada").await?;
     }
 

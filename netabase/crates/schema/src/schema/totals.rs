@@ -55,8 +55,7 @@ macro_rules! summable {
 summable! {
     Integer u64: u8 u16 u32 u64;
     Integer i64: i8 i16 i32 i64;
-    Integer u128: u128;
-    Integer i128: i128;
+    Integer i128: i128 u128;
     Float f64: f32 f64;
 }
 

@@ -6,7 +6,8 @@ use serde_json::{Map, Value};
 
 use super::{JsonQuery, Referrers};
 
-/// For an end of a range, `null` means that it is open.
+/// Reads take `null` for an open end or for no list, as released programs expect. Removals refuse it.
+const OPEN: [&str; 5] = ["from", "above", "below", "through", "or"];
 const SELECTING: [&str; 6] = ["referred_by", "equals", "any_of", "starts_with", "leading", "matching"];
 /// The releases up to 0.1.3 write all of these for each query, with `null` for those that it lacks.
 const ALWAYS_WRITTEN: [&str; 8] = ["index", "equals", "starts_with", "from", "below", "reverse", "limit", "after"];
@@ -19,10 +20,21 @@ impl<'de> Deserialize<'de> for JsonQuery {
             |name: &&str| options.get(*name) == Some(&Value::Null) && !(is_released && ALWAYS_WRITTEN.contains(name));
         if let Some(name) = SELECTING.into_iter().find(is_null) {
             return Err(D::Error::custom(format!(
-                "`{name}` is null: use `\"missing\": true` for the records without a value, or leave the option out"
+                "`{name}` is null: give it a value or leave it out. `\"missing\": true` selects the records that an index lacks"
             )));
         }
-        Options::deserialize(Value::Object(options)).map_err(D::Error::custom)
+
+        let null_option = OPEN.into_iter().find(is_null);
+        Ok(JsonQuery { null_option, ..Options::deserialize(Value::Object(options)).map_err(D::Error::custom)? })
+    }
+}
+
+impl JsonQuery {
+    /// Returns an option that was `null`, at any depth.
+    pub(super) fn find_null(&self) -> Option<&'static str> {
+        let linked = self.matching.as_deref().into_iter().chain(self.referred_by.as_ref().map(|it| &it.query));
+        let mut inner = self.and.iter().chain(&self.and_not).chain(self.or.iter().flatten()).chain(linked);
+        self.null_option.or_else(|| inner.find_map(JsonQuery::find_null))
     }
 }
 
@@ -50,4 +62,6 @@ struct Options {
     offset: Option<usize>,
     then_by: Vec<String>,
     referred_by: Option<Box<Referrers>>,
+    #[serde(skip)]
+    null_option: Option<&'static str>,
 }

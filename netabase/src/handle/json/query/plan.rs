@@ -28,6 +28,11 @@ impl JsonQuery {
         record_type: RecordType<'_>,
         version: &VersionDescriptor,
     ) -> Result<Plan> {
+        if let Some(name) = self.find_null() {
+            return Err(invalid(format!(
+                "`{name}` is null, so it would keep no record from the removal: give it a value, or leave it out"
+            )));
+        }
         self.arranged(self.search(records, record_type, version)?.for_removal(), record_type, version)
     }
 

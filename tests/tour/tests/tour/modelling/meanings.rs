@@ -63,6 +63,10 @@ async fn json_means_what_rust_means(kind: HandleKind) -> Result<()> {
     assert_refused(count(json!({"index": "project", "or": [{"equals": 1}]})).await, "`any_of`");
     assert!(read(json!({"and": [{"index": "parent", "equals": null}]})).is_err());
 
+    let open_end = read(json!({"and": [{"index": "project", "below": null}]})).expect("a query");
+    assert_refused(records.remove_records("issue", &open_end).await, "`below` is null");
+    assert_eq!(records.count("issue", &open_end).await?, 12);
+
     let as_released = json!({
         "index": "project", "equals": null, "starts_with": null, "from": 2, "below": null, "reverse": false, "limit": null, "after": null
     });
@@ -96,6 +100,7 @@ async fn a_sorted_stream_shows_no_outdated_record(kind: HandleKind) -> Result<()
 
     db.remove_record::<Issue>(1_196).await?;
     db.put_record(Issue { priority: 2, ..issue(1_190, 2) }).await?;
+    db.put_record(Issue { priority: 3, ..issue(1_184, 1) }).await?;
     while let Some(issue) = stream.next().await {
         streamed.push(issue?);
     }

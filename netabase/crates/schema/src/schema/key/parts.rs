@@ -78,7 +78,7 @@ impl KeyForm {
         matches!(self.fields()[..], [KeyForm::Spelled(Spelling::Words, _)])
     }
 
-    fn leaves(&self) -> Vec<&KeyForm> {
+    pub(crate) fn leaves(&self) -> Vec<&KeyForm> {
         match self {
             KeyForm::Tuple(_) | KeyForm::Fields(_) => self.fields().into_iter().flat_map(KeyForm::leaves).collect(),
             form => vec![form],

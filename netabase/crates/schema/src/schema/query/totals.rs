@@ -51,8 +51,8 @@ impl<K: Key, V: Key> TotalsPlan<Vec<(K, Totals<V>)>> {
     ) -> Result<Self> {
         let by = by(..).as_field().map_err(invalid)?;
         let form = match (Query::<R>::form(by), K::form()) {
-            (declared, form) if declared.begins_with(&form) => form,
-            (declared, KeyForm::Option(form)) if declared.begins_with(&form) => *form,
+            (declared, form) if begins_with(&declared, &form) => form,
+            (declared, KeyForm::Option(form)) if begins_with(&declared, &form) => *form,
             _ => return Err(wrong_type::<K>("the groups")),
         };
         let adds_option = form != K::form();
@@ -74,6 +74,13 @@ impl<K: Key, V: Key> TotalsPlan<Vec<(K, Totals<V>)>> {
 fn plan<S: Schema, R: RecordOf<S>>(query: &Query<R>, totalled: Totalled) -> Plan {
     let plan = Plan { version: Some(R::__VTABLE.version), ..query.plan::<S>() };
     plan.with_totals(totalled, |id| Query::<R>::form(Some(id)))
+}
+
+/// The key of a float has the layout of an integer.
+fn begins_with(declared: &KeyForm, named: &KeyForm) -> bool {
+    let is_float = |form: &KeyForm| Summand::of(form) == Summand::Float;
+    declared.begins_with(named)
+        && declared.leaves().into_iter().zip(named.leaves()).all(|(one, other)| is_float(one) == is_float(other))
 }
 
 fn field<V: Key, R: Record>(named: Query<R>) -> Result<Option<IndexId>> {

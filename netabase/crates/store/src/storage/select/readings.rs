@@ -1,7 +1,7 @@
 //! Keeps the positions of a sorted result between its pages, so that a stream or a client does not sort for each of them.
 //!
 //! Invariant: the positions only say where to look. Each page judges their records again, in its own view and with its own rights. A
-//! record that was written since the first page may be missing, as in any stream.
+//! record that was added since the first page is missing. One that has moved comes at its old position, so that it is not lost.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -66,7 +66,7 @@ impl Resumed<'_> {
             if let Some((round, value)) = judge.find(key)?
                 && judge.exists(key, &value)?
                 && judge.accepts(key, &value)?
-                && judge.selector.position_in_bounds(key, &value)?.is_some_and(|now| now == *sort_key)
+                && judge.selector.position_in_bounds(key, &value)?.is_some()
             {
                 let index_key = judge.selector.index.map(|_| sort_key.clone());
                 return Ok(Step::Selected(Row { key: key.clone(), index_key, round, value }));
