@@ -60,14 +60,19 @@ impl<'a> Scan<'a> {
     ///
     /// This is only a shortcut: the row at which it ends may be one to skip, too.
     #[inline]
-    pub(super) fn advance_past(&mut self, rows_max: usize, is_skipped: impl Fn(&[u8]) -> bool) -> Result<usize, Error> {
+    pub(super) fn advance_past(
+        &mut self,
+        rows_max: usize,
+        is_skipped: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> Result<usize, Error> {
         let overlay_key = self.overlay_head().map(|(key, _)| &key[..]);
         let before = if self.reverse { Ordering::Greater } else { Ordering::Less };
         let mut skipped = 0;
         if let (None, Some(base)) = (self.in_overlay.take(), &mut self.base) {
             let advanced = base.advance_past(&mut |key, value| {
-                let skips =
-                    skipped < rows_max && overlay_key.is_none_or(|next| key.cmp(next) == before) && is_skipped(value);
+                let skips = skipped < rows_max
+                    && overlay_key.is_none_or(|next| key.cmp(next) == before)
+                    && is_skipped(key, value);
                 skipped += usize::from(skips);
                 skips
             });

@@ -33,6 +33,21 @@ impl Candidates {
         self.covers.len() + self.links.len() + self.unions.len()
     }
 
+    /// Gives each cover another equality of the same side of an `or`.
+    fn into_side(mut self) -> Candidates {
+        let equalities = self.covers.iter().filter_map(|cover| {
+            let (part, bounds) = cover.only_range().filter(|(part, _)| part.keys.is_some())?;
+            Some((cover.meets, (part.index?, first_key(bounds).to_vec())))
+        });
+        let equalities = Vec::from_iter(equalities);
+        for Cover { parts, meets, .. } in &mut self.covers {
+            if let [part] = &mut parts[..] {
+                part.also = equalities.iter().find(|(other, _)| !meets.includes(*other)).map(|(_, key)| key.clone());
+            }
+        }
+        self
+    }
+
     /// Returns the wanted cover that seems best before any row is read.
     pub(super) fn likely(&self, is_wanted: impl Fn(&Cover) -> bool) -> Option<&Cover> {
         self.covers
@@ -116,7 +131,7 @@ impl StoredIndexes<'_> {
     fn add_union(self, found: &mut Candidates, sides: &[Vec<Check>], known: Known<'_>, meets: CheckSet) {
         let around = known.checks.iter().chain(known.outer).filter(|check| matches!(check, Check::Within(..)));
         let around = Vec::from_iter(around.cloned());
-        let sides = Vec::from_iter(sides.iter().map(|checks| self.candidates(checks, &around)));
+        let sides = Vec::from_iter(sides.iter().map(|checks| self.candidates(checks, &around).into_side()));
 
         let likely = sides.iter().map(|side| Some((side.likely(|_| true)?.clone(), side.all_checks)));
         let likely = likely.collect::<Option<Vec<_>>>().map(|covers| Cover::union(covers, meets));
@@ -146,6 +161,7 @@ impl StoredIndexes<'_> {
             keys: has_single_keys.then(Bounds::everything),
             has_repeats: index.many.is_some() && (!has_single_keys || ranges.len() > 1),
             sort_key,
+            also: None,
             ranges,
         })
     }

@@ -1,14 +1,14 @@
 //! Counts the records of a plan, if possible without reading them.
 
 use super::cover::{Cover, Stretch};
-use super::judge::MayRead;
+use super::judge::{Judge, MayRead};
 use super::mixed::PlanRows;
 use super::own_rows::index_row;
 use super::records::{Feed, Select};
 use super::row_bounds::ReadRange;
-use super::{ROWS_PER_SEEK, RUN_ROWS_MAX};
+use super::{ROWS_PER_SEEK, RUN_ROWS_MAX, RowsExt};
 use crate::error::Result;
-use crate::schema::{Bounds, Plan, RecordVtable};
+use crate::schema::{Plan, RecordVtable};
 use crate::storage::Rows;
 
 pub fn count<R: Rows + ?Sized>(
@@ -21,12 +21,30 @@ pub fn count<R: Rows + ?Sized>(
     let limit = plan.limit.map(|limit| limit.saturating_add(plan.offset));
     let with_offset = Plan { limit, offset: 0, ..if plan.after.is_some() { plan.clone() } else { plan.whole() } };
 
+    if may_read.is_none()
+        && let Some(records) = stored_count(source, &with_offset, vtable)?
+    {
+        return Ok(records.saturating_sub(plan.offset as u64));
+    }
+
     let mut select = Select::in_any_order(source, &with_offset, vtable)?.readable(may_read);
     let records = match count_rows(&mut select, &with_offset)? {
         Some(rows) => rows,
         None => select.count_records()?,
     };
     Ok(records.saturating_sub(plan.offset as u64))
+}
+
+/// Returns `None` unless the plan selects each stored record of its type.
+fn stored_count<R: Rows + ?Sized>(source: &R, plan: &Plan, vtable: &RecordVtable) -> Result<Option<u64>> {
+    let is_whole_type = *plan == Plan { version: plan.version, ..Plan::all(plan.record) };
+    let Some(view) = source.view_below().filter(|_| is_whole_type && source.pending().is_none()) else {
+        return Ok(None);
+    };
+    if !Judge::new(source, plan, source.selector(plan, vtable)?)?.hides_none() {
+        return Ok(None);
+    }
+    view.counts.of(plan.record, || rows_in(source, &mut source.scan_plan(plan, vtable)?, u64::MAX)).map(Some)
 }
 
 /// Returns `None` unless there are rows of which each one stands for one selected record.
@@ -43,12 +61,7 @@ fn count_rows<R: Rows + ?Sized>(
     if let (Feed::Own(own), None, false) =
         (feed, &planner, judge.selector.has_conditions() || judge.selector.has_repeats())
     {
-        let is_whole_type = plan.sorted_by().is_none() && plan.after.is_none() && plan.bounds() == Bounds::everything();
-        return match source.view_below().filter(|_| is_whole_type && plan.limit.is_none() && source.pending().is_none())
-        {
-            Some(view) => view.counts.of(plan.record, || rows_in(source, &mut own.rows, u64::MAX)).map(Some),
-            None => rows_in(source, &mut own.rows, limit).map(Some),
-        };
+        return rows_in(source, &mut own.rows, limit).map(Some);
     }
 
     let Some(cover) = planner.as_ref().filter(|_| plan.after.is_none()).and_then(|it| it.exact_cover()) else {
@@ -79,7 +92,7 @@ fn rows_in<R: Rows + ?Sized>(source: &R, rows: &mut PlanRows<'_, R>, limit: u64)
     source.on_rows(ROWS_PER_SEEK)?;
     let mut count = 0;
     while count < limit {
-        let passed = rows.advance_past((limit - count - 1).min(RUN_ROWS_MAX as u64) as usize, |_| true)?;
+        let passed = rows.advance_past((limit - count - 1).min(RUN_ROWS_MAX as u64) as usize, |_, _| true)?;
         // Such a row takes less time than one that a query judges.
         source.on_rows(1 + passed / 2)?;
         count += passed as u64;

@@ -53,6 +53,8 @@ pub(super) struct Part {
     pub(super) has_repeats: bool,
     /// `None` unless the rows of each range are in the order of the result.
     pub(super) sort_key: Option<SortKey>,
+    /// In a side of an `or`: a key in another index, without which that side selects no record.
+    pub(super) also: Option<(IndexId, Vec<u8>)>,
 }
 
 /// Where a row has the index key by which its record is sorted.
@@ -127,7 +129,7 @@ impl Cover {
 
 impl Part {
     pub(super) fn of_records(ranges: Ranges, sort_key: Option<SortKey>) -> Part {
-        Part { index: None, ranges, keys: None, has_repeats: false, sort_key }
+        Part { index: None, ranges, keys: None, has_repeats: false, sort_key, also: None }
     }
 
     /// Returns the rows of one of its ranges. If they are in the order of the result, it leaves out those beyond the stretch.

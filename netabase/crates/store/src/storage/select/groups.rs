@@ -10,9 +10,10 @@ use super::mixed::PlanRows;
 use super::own_rows::{index_row, record_key};
 use super::records::Select;
 use super::tally::{Field, Grouping, Tally, first_fields};
-use super::{ROWS_PER_SEEK, RowsExt};
+use super::{ROWS_PER_SEEK, RUN_ROWS_MAX, RowsExt};
 use crate::error::Result;
 use crate::schema::{Bounds, Condition, KeyForm, Plan, RecordVtable, Selector};
+use crate::storage::layout;
 
 /// The encoded value of a group, and its number of records.
 pub type Group = (Bytes, u64);
@@ -73,7 +74,7 @@ fn count_rows<R: RowsExt + ?Sized>(
     loop {
         rows.on_rows(ROWS_PER_SEEK)?;
         let mut scan = rows.scan_plan(&within(rest.clone()), vtable)?;
-        scan.advance_past(0, |_| false)?;
+        scan.advance_past(0, |_, _| false)?;
         let Some(key) = sort_key(&scan, part)? else { return Ok(()) };
         let group = first_fields(form, key).to_vec();
         if tally.ends_before(&group) {
@@ -111,14 +112,17 @@ fn count_each_row<R: RowsExt + ?Sized>(
     form: &KeyForm,
     tally: &mut Tally<'_>,
 ) -> Result<()> {
+    let prefix_bytes = if part.index.is_some() { layout::INDEX_PREFIX_BYTES } else { layout::RECORD_PREFIX_BYTES };
     while let Some(group) = sort_key(&scan, part)?.map(|key| first_fields(form, key).to_vec())
         && !tally.ends_before(&group)
     {
         let mut records = 0;
         while sort_key(&scan, part)?.is_some_and(|key| key.starts_with(&group)) {
-            records += 1;
-            rows.on_rows(1)?;
-            scan.advance_past(0, |_| false)?;
+            let passed = scan.advance_past(RUN_ROWS_MAX, |row_key, _| {
+                row_key.get(prefix_bytes..).is_some_and(|it| it.starts_with(&group))
+            })?;
+            records += 1 + passed as u64;
+            rows.on_rows(1 + passed)?;
         }
         tally.add_count(&group, records)?;
     }

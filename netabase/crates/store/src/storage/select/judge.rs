@@ -134,11 +134,14 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
         Ok(is_decided || self.selector.position_in_bounds(&row.key, &row.value)?.is_some())
     }
 
-    /// Returns `true` only if the row of a record fails a condition, and one field shows that without decoding.
+    /// Returns a test for the rows of records that fail a condition, as far as one field shows that without decoding.
     #[inline]
-    pub(super) fn plainly_rejects(&self, row_value: &[u8]) -> bool {
-        let value = row_value.get(layout::ROUND_BYTES..).unwrap_or_default();
-        !self.needs_written_values() && self.selector.checks().iter().any(|check| check.plainly_rejects(value))
+    pub(super) fn plainly_rejected(&self, over_index: bool) -> impl Fn(&[u8], &[u8]) -> bool {
+        let checks = if over_index || self.needs_written_values() { &[] } else { self.selector.checks() };
+        move |_, row_value| {
+            let value = row_value.get(layout::ROUND_BYTES..).unwrap_or_default();
+            checks.iter().any(|check| check.plainly_rejects(value))
+        }
     }
 
     /// Returns what the indexes say about the record with a key that an index row has named. `None` if it must be read.

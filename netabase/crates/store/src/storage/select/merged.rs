@@ -7,7 +7,8 @@ use std::collections::binary_heap::PeekMut;
 use super::cover::{Cover, Places, Stretch};
 use super::judge::Judge;
 use super::own_rows::{step_at_key, step_at_record};
-use super::{Row, Step};
+use super::probes::Probes;
+use super::{ROWS_PER_SEEK, Row, Step};
 use crate::error::Result;
 use crate::schema::After;
 use crate::storage::{Rows, Scan};
@@ -27,7 +28,11 @@ impl<'a> Merged<'a> {
         let mut heads = Vec::with_capacity(cover.len());
         for (part, bounds) in cover.ranges() {
             let Some(range) = part.rows(judge.record, bounds, stretch) else { continue };
-            let rows = Box::new((range.scan(judge.source, stretch.reverse)?, part.places(bounds)));
+            let rows = Box::new((
+                range.scan(judge.source, stretch.reverse)?,
+                part.places(bounds),
+                Probes::of_side(judge.record, part),
+            ));
             let mut head = Head { position: Position::default(), rows, reverse: stretch.reverse };
             if head.advance()? {
                 heads.push(head);
@@ -43,19 +48,24 @@ impl<'a> Merged<'a> {
         last.1.clone_from(&next.position.1);
         let (sort_key, key) = &*last;
 
-        let (rows, places) = &*next.rows;
-        let (step, is_placed) = match rows.row().filter(|_| !places.over_index) {
-            Some((row_key, row_value)) => (step_at_record(judge, row_key, row_value)?, false),
-            None => (step_at_key(judge, key)?, judge.skips_records),
-        };
+        let (rows, places, _) = &*next.rows;
+        let record_row = rows.row().filter(|_| !places.over_index);
+        let judged = record_row.map(|(row_key, row_value)| step_at_record(judge, row_key, row_value)).transpose()?;
 
         // Several ranges may have the same record.
+        let mut is_possible = judged.is_some();
         while let Some(mut head) = self.heads.peek_mut().filter(|head| head.position == *last) {
+            is_possible = is_possible || !head.rows.2.exclude(judge.source, key, false)?;
             if !head.advance()? {
                 PeekMut::pop(head);
             }
         }
+        if !is_possible {
+            return judge.source.on_rows(ROWS_PER_SEEK).map(|()| Step::Skipped);
+        }
 
+        let is_placed = judged.is_none() && judge.skips_records;
+        let step = judged.map_or_else(|| step_at_key(judge, key), Ok)?;
         let Step::Selected(row) = step else { return Ok(step) };
         if !is_placed && judge.selector.position_in_bounds(key, &row.value)?.as_ref() != Some(sort_key) {
             return Ok(Step::Skipped);
@@ -78,14 +88,14 @@ impl<'a> Merged<'a> {
 /// A range, and the position of its next record.
 struct Head<'a> {
     position: Position,
-    rows: Box<(Scan<'a>, Places)>,
+    rows: Box<(Scan<'a>, Places, Probes)>,
     reverse: bool,
 }
 
 impl Head<'_> {
     /// Returns `false` at the end.
     fn advance(&mut self) -> Result<bool> {
-        let (rows, places) = &mut *self.rows;
+        let (rows, places, _) = &mut *self.rows;
         let Some(row) = rows.advance()? else { return Ok(false) };
         let (sort_key, key) = places.of(row)?;
         sort_key.clone_into(&mut self.position.0);

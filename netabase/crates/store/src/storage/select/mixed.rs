@@ -160,7 +160,7 @@ pub enum PlanRows<'a, R: ?Sized> {
 impl<R: Rows + ?Sized> PlanRows<'_, R> {
     /// Like [`Scan::advance_past`].
     #[inline]
-    pub(super) fn advance_past(&mut self, rows_max: usize, is_skipped: impl Fn(&[u8]) -> bool) -> Result<usize> {
+    pub(super) fn advance_past(&mut self, rows_max: usize, is_skipped: impl Fn(&[u8], &[u8]) -> bool) -> Result<usize> {
         match self {
             PlanRows::Stored(rows) => rows.advance_past(rows_max, is_skipped),
             PlanRows::Merged(rows) => {

@@ -29,7 +29,7 @@ impl<'a, R: Rows + ?Sized> OwnRows<'a, R> {
     /// Moves to the next row that needs a `step`. Returns how many it has skipped before that one.
     #[inline]
     pub(super) fn advance(&mut self, judge: &Judge<'a, R>, skipped_max: usize) -> Result<usize> {
-        let skipped = self.rows.advance_past(skipped_max, |row| !self.over_index && judge.plainly_rejects(row))?;
+        let skipped = self.rows.advance_past(skipped_max, judge.plainly_rejected(self.over_index))?;
         if skipped > 0 {
             judge.source.on_rows(skipped)?;
         }

@@ -47,6 +47,13 @@ impl Probes {
         Probes { all, decide: met == candidates.all_checks }
     }
 
+    /// Returns the probe for the rows of one side of an `or`.
+    pub(super) fn of_side(record: RecordId, part: &Part) -> Probes {
+        let prefixes = part.also.iter().map(|(index, key)| layout::index_key_prefix(record, *index, key));
+        let probe = |prefix| Probe { prefix, keys: Bounds::everything(), credit: Cell::new(FIRST_CREDIT) };
+        Probes { all: prefixes.map(probe).collect(), decide: false }
+    }
+
     /// Returns `true` only if the record with this key lacks one of the rows. With `asks_all`, it always does so then.
     #[inline]
     pub(super) fn exclude<R: Rows + ?Sized>(&self, source: &R, key: &[u8], asks_all: bool) -> Result<bool> {

@@ -185,7 +185,14 @@ impl<'a, R: Rows + ?Sized> Race<'a, R> {
             let sides = sides.into_iter().map(|side| Race::new(judge, None, side)).collect::<Result<_>>()?;
             tracks.push(Track::Union { sides, won: Vec::new(), meets });
         }
-        Ok(Race { runners: tracks.into_iter().map(Runner::on).collect(), all_checks: candidates.all_checks, cost: 0 })
+
+        // If a cover has only a few rows, reading them costs less than a race for each side of an `or`.
+        let has_cover = tracks.iter().any(|track| matches!(track, Track::Cover(_)));
+        let runner = |track| match track {
+            Track::Union { .. } if has_cover => Runner { cost: 2 * TURN_COST, ..Runner::on(track) },
+            track => Runner::on(track),
+        };
+        Ok(Race { runners: tracks.into_iter().map(runner).collect(), all_checks: candidates.all_checks, cost: 0 })
     }
 
     /// Returns whether this cost pays for another turn.

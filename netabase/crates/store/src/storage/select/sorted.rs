@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::cover::Cover;
 use super::judge::Judge;
 use super::unsorted::Unsorted;
-use super::{Row, Step};
+use super::{ROWS_PER_SEEK, Row, Step};
 use crate::error::{Error, Result};
 use crate::schema::After;
 use crate::storage::Rows;
@@ -58,6 +58,7 @@ impl Sorted {
             };
             let Some(index_key) = judge.selector.position_in_bounds(&row.key, &row.value)? else { continue };
             if needed.start.is_none_or(|start| sorted.is_before(start.keys(), (&index_key, &row.key))) {
+                judge.source.on_rows(if sorted.records.len() < records_max { ROWS_PER_SEEK } else { 0 })?;
                 sorted.insert(index_key, row, records_max, value_bytes_max);
             }
             if sorted.records.len() > SORTED_MAX {

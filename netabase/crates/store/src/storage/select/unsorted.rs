@@ -39,7 +39,7 @@ impl<'a> Unsorted<'a> {
             return Ok(Step::Skipped);
         };
 
-        judge.source.on_rows(rows.advance_past(RUN_ROWS_MAX, |row| !*over_index && judge.plainly_rejects(row))?)?;
+        judge.source.on_rows(rows.advance_past(RUN_ROWS_MAX, judge.plainly_rejected(*over_index))?)?;
         let Some((row_key, row_value)) = rows.row() else {
             self.rows = None;
             return Ok(Step::Skipped);
