@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 /// The most values in one `any_of`.
 const VALUES_MAX: usize = 10_000;
 
-/// A condition in its [normal form](super::normal_form). The cheap kinds sort first.
+/// A condition in its normal form (`normal_form.rs`). The cheap kinds sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Check {
     /// A key in the index is in the ranges. Without an index, the key of the record is.

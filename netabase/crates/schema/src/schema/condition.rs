@@ -43,7 +43,7 @@ impl Eq for ReferrerType {}
 pub struct Target {
     /// `None` if the conditions are those of a type to which the index does not refer.
     pub record: Option<RecordId>,
-    /// As in a [`Plan`].
+    /// As in a [`Plan`](super::Plan).
     pub version: Option<u8>,
     pub conditions: Vec<Condition>,
     /// Whether its query had a limit, an offset or a start. Without them, it would select more than the caller has meant.
