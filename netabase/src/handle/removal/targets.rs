@@ -104,6 +104,6 @@ impl Selected {
 
 fn too_large() -> Error {
     let reason = "its `matching` or `referred_by` reads more than a transaction may, so it cannot be one decision: run the query first, \
-                  and pass its keys to `any_of`";
+                  and remove 200 of its keys at a time with `query.and(range(any_of(keys)))`";
     Error::InvalidCall { call: "remove_records", reason: reason.to_owned() }
 }

@@ -44,6 +44,9 @@ impl JsonQuery {
             plan.then_by.push(ThenBy { index, is_opposite: descending.is_some() != self.reverse });
         }
 
+        if self.order_by.as_ref().is_some_and(|name| name.starts_with('-')) {
+            return Err(invalid("`order_by` takes no `-`: remove it, and add `reverse`".to_owned()));
+        }
         let order = self.order_by.as_deref().map(|name| index_named(record_type, version, name)).transpose()?;
         let has_words = form_or_key(version, order).fields().last().is_some_and(|last| last.is_words());
         plan.order = order.filter(|_| order != plan.index || has_words || !plan.then_by.is_empty());
@@ -127,7 +130,7 @@ impl JsonQuery {
     fn check_sides(&self, sides: &[JsonQuery], version: &VersionDescriptor) -> Result<()> {
         if self.has_no_condition() && sides.iter().any(|side| side.has_no_condition() && side.or.is_none()) {
             return Err(invalid(
-                "`or` adds to a query that selects all records: begin with its first condition".to_owned(),
+                "`or` adds to a query that selects all records: begin with its first condition, and leave no side empty".to_owned(),
             ));
         }
 
@@ -259,7 +262,7 @@ pub(in crate::handle::json) fn stored_name<'n>(version: &'n VersionDescriptor, n
     let exact = names()
         .find(|stored| *stored == name)
         .or_else(|| names().find(|stored| Some(*stored) == name.strip_prefix("by_")));
-    let mut respelled = names().filter(|stored| is_same_word(stored, name));
+    let mut respelled = names().filter(|stored| name.starts_with(char::is_alphabetic) && is_same_word(stored, name));
     exact.or_else(|| respelled.next().filter(|_| respelled.next().is_none())).unwrap_or(name)
 }
 

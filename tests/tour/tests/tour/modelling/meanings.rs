@@ -61,6 +61,7 @@ async fn json_means_what_rust_means(kind: HandleKind) -> Result<()> {
     assert_eq!(count(json!({"or": [by("priority", 1), by("priority", 2)]})).await?, 8);
     assert_eq!(count(json!({"or": []})).await?, 0);
     assert_refused(count(json!({"index": "project", "or": [{"equals": 1}]})).await, "`any_of`");
+    assert_refused(count(json!({"order_by": "-priority"})).await, "`reverse`");
     assert!(read(json!({"and": [{"index": "parent", "equals": null}]})).is_err());
 
     let open_end = read(json!({"and": [{"index": "project", "below": null}]})).expect("a query");
