@@ -120,11 +120,11 @@ macro_rules! ranges {
 }
 
 ranges! {
-    Between<T>, range => (range.0, range.1);
     Range<T>, range => (Bound::Included(range.start), Bound::Excluded(range.end));
     RangeFrom<T>, range => (Bound::Included(range.start), Bound::Unbounded);
     RangeTo<T>, range => (Bound::Unbounded, Bound::Excluded(range.end));
     RangeToInclusive<T>, range => (Bound::Unbounded, Bound::Included(range.end));
+    Between<T>, range => (range.0, range.1);
     RangeInclusive<T>, range => {
         let (first, last) = range.into_inner();
         (Bound::Included(first), Bound::Included(last))
