@@ -10,7 +10,7 @@ use super::plain_field::PlainField;
 use super::plan::Plan;
 use super::record::RecordVtable;
 use super::selector::{Selector, invalid};
-use super::{IndexId, IndexVtable, Ranges, RecordId, normal_form};
+use super::{Bounds, IndexId, IndexVtable, Ranges, RecordId, normal_form};
 use crate::error::{Error, Result};
 
 /// The most values in one `any_of`.
@@ -105,13 +105,27 @@ impl Check {
         vtable: &RecordVtable,
         find: &dyn Fn(IndexId) -> Result<Lookup>,
     ) -> Result<Vec<Check>> {
+        Check::of_list(conditions, false, vtable, find)
+    }
+
+    /// Negations move down to the comparisons before any ranges are joined. So two of them leave no trace.
+    fn of_list(
+        conditions: &[Condition],
+        is_negated: bool,
+        vtable: &RecordVtable,
+        find: &dyn Fn(IndexId) -> Result<Lookup>,
+    ) -> Result<Vec<Check>> {
         let indexed = |id: &IndexId| find(*id).map(|lookup| Indexed::new(lookup, vtable));
-        let mut checks = Vec::with_capacity(conditions.len());
+        let mut parts = Vec::with_capacity(conditions.len());
         for condition in conditions {
             let check = match condition {
                 Condition::Layout(..) => continue,
+                Condition::Not(inner) => {
+                    parts.push(Check::of_list(inner, !is_negated, vtable, find)?);
+                    continue;
+                }
                 Condition::Has(index, bounds) => {
-                    Check::Within(index.as_ref().map(indexed).transpose()?, bounds.clone().into())
+                    Check::in_range(index.as_ref().map(indexed).transpose()?, bounds, vtable)
                 }
                 Condition::In(_, ranges) if ranges.len() > VALUES_MAX => {
                     return Err(invalid(format!(
@@ -119,10 +133,6 @@ impl Check {
                     )));
                 }
                 Condition::In(index, ranges) => Check::Within(index.as_ref().map(indexed).transpose()?, ranges.clone()),
-                Condition::Not(conditions) => {
-                    checks.extend(normal_form::not(Check::all(conditions, vtable, find)?));
-                    continue;
-                }
                 Condition::Refers(id, target) => {
                     Check::Linked(LinkCheck::forward(vtable, indexed(id)?, target)?.into())
                 }
@@ -137,9 +147,26 @@ impl Check {
                     return Err(invalid("the node has no index of words: update the nodes first".to_owned()));
                 }
             };
-            checks.push(check);
+            parts.push(vec![if is_negated { check.negated() } else { check }]);
         }
-        Ok(normal_form::all(checks))
+        Ok(if is_negated { normal_form::any(parts.into_iter()) } else { normal_form::all(parts.into_iter().flatten()) })
+    }
+
+    /// Gives `5..6` the check of `5`.
+    fn in_range(index: Option<Indexed>, bounds: &Bounds, vtable: &RecordVtable) -> Check {
+        let declared = index
+            .filter(|_| bounds.exact().is_none() && (vtable.format)().is_ok())
+            .and_then(|index| index.lookup.declared(vtable));
+        let only = declared.and_then(|index| bounds.single_key(&(index.form)()));
+        Check::Within(index, only.map_or_else(|| bounds.clone(), |key| Bounds::only(key.to_vec())).into())
+    }
+
+    fn negated(self) -> Check {
+        match self {
+            Check::Within(Some(index), ranges) if !index.is_dense => Check::Outside(index, ranges),
+            Check::Within(index, ranges) => Check::Within(index, ranges.others()),
+            check => Check::Not(check.into()),
+        }
     }
 
     /// Returns `true` only if a record fails this check, and one field of its value shows that without decoding.

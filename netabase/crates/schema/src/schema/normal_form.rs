@@ -27,18 +27,7 @@ pub(super) fn all(checks: impl IntoIterator<Item = Check>) -> Vec<Check> {
     if joined.iter().any(is_never_met) { never() } else { joined }
 }
 
-pub(super) fn not(checks: Vec<Check>) -> Vec<Check> {
-    any(checks.into_iter().map(|check| match check {
-        Check::Within(Some(index), ranges) if !index.is_dense => all([Check::Outside(index, ranges)]),
-        Check::Within(index, ranges) => all([Check::Within(index, ranges.others())]),
-        Check::Outside(index, ranges) => all([Check::Within(Some(index), ranges)]),
-        Check::Any(branches) => all(branches.into_iter().flat_map(not)),
-        Check::Not(check) => vec![*check],
-        check => vec![Check::Not(check.into())],
-    }))
-}
-
-fn any(branches: impl Iterator<Item = Vec<Check>>) -> Vec<Check> {
+pub(super) fn any(branches: impl Iterator<Item = Vec<Check>>) -> Vec<Check> {
     let flattened = branches.flat_map(|mut checks| match &mut checks[..] {
         [Check::Any(inner)] => std::mem::take(inner),
         _ => vec![checks],
