@@ -65,6 +65,9 @@ impl Shared {
             }
         }
 
+        if plan.conditions.iter().any(Condition::crosses_reference) {
+            self.translate_targets(&mut translated.get_or_insert_with(|| plan.clone()).conditions);
+        }
         if level < Level::FOURTH && plan.reading.is_some() {
             translated.get_or_insert_with(|| plan.clone()).reading = None;
         }
@@ -74,6 +77,32 @@ impl Shared {
         let mut plan = Plan { version: None, ..translated.unwrap_or_else(|| plan.clone()) };
         remove_phrases(&mut plan.conditions);
         Ok(Some(plan))
+    }
+
+    /// States the conditions at the other end of each reference in the stored version, if their indexes have the same keys there.
+    fn translate_targets(&self, conditions: &mut [Condition]) {
+        for condition in conditions {
+            let (reference, target) = match condition {
+                Condition::Refers(_, target) => (None, target),
+                Condition::ReferredBy(reference, target, _) => (Some(reference), target),
+                Condition::Not(inner) => {
+                    self.translate_targets(inner);
+                    continue;
+                }
+                _ => continue,
+            };
+            self.translate_targets(&mut target.conditions);
+
+            let all = target.record.map(|record| Plan { version: target.version, ..Plan::all(record) });
+            let Some((ours, stored)) = all.and_then(|all| self.newer_than_stored(&all)) else { continue };
+            let mut indexes =
+                Condition::leaves(&target.conditions).into_iter().flatten().chain(reference.as_deref().copied());
+            if indexes.all(|id| ours.counterpart(id, stored).is_some_and(|it| it.change == KeyChange::None)) {
+                reference.into_iter().for_each(|id| *id = earlier_id(*id, ours, stored));
+                target.conditions = earlier_conditions(&target.conditions, ours, stored);
+                target.version = Some(stored);
+            }
+        }
     }
 
     /// Returns the record type, if a plan has failed only because the member's index has other keys.
