@@ -233,6 +233,13 @@ async fn full_disk() -> Result {
     let db = start::<Bank>(&disk.0.path().join("data")).await?;
     let cli = Cli::of(&db, Role::Admin).await?;
     expect(&cli, &[]).await?;
+
+    // A flush that meets the full disk also ends the leadership, which is a second finding.
+    let began = Instant::now();
+    while db.status().await.map(|status| status.durable_round < status.applied_round)? {
+        assert!(began.elapsed() < DEADLINE, "the node does not flush");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
     assert!(fs::write(disk.0.path().join("filler"), vec![1; 100 << 20]).is_err());
     expect_at(&cli, "full-disk", db.peer_id()).await?;
     fs::File::options().write(true).open(disk.0.path().join("filler"))?.set_len(60 << 20)?;
