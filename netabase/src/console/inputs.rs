@@ -179,7 +179,13 @@ impl Inputs {
             ValueType::Float => float(entered()?.trim()).ok_or_else(|| expected("a number such as 1.5"))?,
             ValueType::Text if self.has(Slot::Crlf, path) => entered()?.replace('\n', "\r\n").into(),
             ValueType::Text => entered()?.into(),
-            ValueType::Hex | ValueType::Decimal | ValueType::Uuid | ValueType::Address => entered()?.trim().into(),
+            ValueType::Hex
+            | ValueType::Decimal
+            | ValueType::Uuid
+            | ValueType::Address
+            | ValueType::Date
+            | ValueType::LocalTime
+            | ValueType::Instant => entered()?.trim().into(),
             ValueType::List(of) => {
                 let kept = (0..self.length(path)).map(|at| child(path, at)).filter(|it| !self.has(Slot::Dropped, it));
                 kept.map(|path| self.read(of, &path)).collect::<Result<_>>()?
@@ -218,6 +224,9 @@ pub(super) fn line_hint(kind: &ValueType) -> Option<&'static str> {
         ValueType::Hex => Some("Bytes in hex"),
         ValueType::Uuid => Some("A UUID"),
         ValueType::Address => Some("An address"),
+        ValueType::Date => Some("2026-01-31"),
+        ValueType::LocalTime => Some("2026-01-31T12:30:00"),
+        ValueType::Instant => Some("2026-01-31T12:30:00Z"),
         _ => None,
     }
 }

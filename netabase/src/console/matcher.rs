@@ -14,7 +14,7 @@ use super::model::Folding;
 use super::refused;
 use super::values::plain;
 use crate::error::Result;
-use crate::schema::{Searched, ValueType, ValueTypeInternal as _, lowercase};
+use crate::schema::{Searched, ValueType, ValueTypeInternal as _, instant_from_text, lowercase};
 
 pub(super) struct Matcher<'m> {
     /// The names that lead to the field. Empty for the whole record.
@@ -41,6 +41,7 @@ enum Comparable {
     Float(f64),
     Position(usize),
     Address(SocketAddr),
+    Instant((i128, u32)),
     Text(String),
 }
 
@@ -139,6 +140,9 @@ impl Comparable {
                 let socket = text.trim().parse().or_else(|_| text.trim().parse().map(|ip| SocketAddr::new(ip, 0)));
                 socket.map(Comparable::Address).map_err(|_| "an address".to_owned())
             }
+            ValueType::Date | ValueType::LocalTime | ValueType::Instant => instant_from_text(text.trim())
+                .map(Comparable::Instant)
+                .ok_or_else(|| "a date such as 2026-01-31, or a time such as 2026-01-31T12:30:00".to_owned()),
             ValueType::Hex | ValueType::Uuid => Ok(Comparable::Text(text.trim().replace('-', "").to_ascii_lowercase())),
             _ => Ok(match serde_json::from_str::<Value>(text) {
                 Ok(json) => json.as_f64().map_or_else(|| Comparable::Text(json.to_string()), Comparable::Float),

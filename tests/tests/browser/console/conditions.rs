@@ -1,5 +1,8 @@
 //! The conditions of the console: they select the same records with an index, with a filter and with a scan.
 
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
 use netabase::prelude::*;
 use netabase::tools::Inspector;
 use serde::{Deserialize, Serialize};
@@ -30,6 +33,8 @@ macro_rules! items {
             size: Size,
             $(#[$other])?
             tags: Vec<String>,
+            $(#[$other])?
+            sold: DateTime<Utc>,
             $(#[$words])?
             title: String,
         }
@@ -43,6 +48,7 @@ macro_rules! items {
                     owner: (id % 5 > 0).then(|| pick(&["", "null", "ada", "adam"], 1)),
                     size: [Size::Small, Size::Medium, Size::Large][id as usize % 3],
                     tags: (1..=id % 4).map(|step| pick(&["a", "ab", "m", "x", "z"], step)).collect(),
+                    sold: DateTime::UNIX_EPOCH + Duration::from_millis(500 * id),
                     title: pick(&["Crème brûlée", "The creme is cold", "Cold bread", "--"], 7),
                 }
             }
@@ -68,7 +74,7 @@ const ITEMS: u64 = 300;
 
 type Case = (&'static str, fn(&Plain) -> bool);
 
-const CASES: [Case; 20] = [
+const CASES: [Case; 22] = [
     ("where=netWeight&val=-3", |it| it.net_weight == -3),
     ("where=netWeight&op=not&val=0", |it| it.net_weight != 0),
     ("where=netWeight&op=from&val=-2&where=netWeight&op=below&val=10", |it| (-2..10).contains(&it.net_weight)),
@@ -93,6 +99,8 @@ const CASES: [Case; 20] = [
     ("search=cold+cr", |it| it.title == "The creme is cold"),
     ("search=br&where=id&op=below&val=100", |it| it.title.contains("br") && it.id < 100),
     ("search=adam+cold&in=*", |it| it.owner.as_deref() == Some("adam") && it.title.contains("old")),
+    ("where=sold&op=below&val=1970-01-01T00:00:02Z", |it| it.id < 4),
+    ("where=sold&val=1969-12-31T23:01:00-01:00", |it| it.id == 120),
 ];
 
 fn download(browser: &mut Browser, query: &str) -> Result<Vec<u64>> {

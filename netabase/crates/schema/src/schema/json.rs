@@ -44,7 +44,7 @@ use data_encoding::HEXLOWER;
 use serde_json::{Map, Value};
 
 pub use self::json_schema::{Components, RecordSchemas};
-pub use self::key::{key_from_json, key_from_text, key_to_json, text_prefix};
+pub use self::key::{instant_from_text, key_from_json, key_from_text, key_to_json, text_prefix};
 pub use self::losses::AbsentMember;
 use self::omissions::Omissions;
 use self::read::Reader;

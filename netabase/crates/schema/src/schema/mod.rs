@@ -66,8 +66,8 @@ pub use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
 #[cfg(feature = "json")]
 pub use self::json::{
-    AbsentMember, Components, RecordSchemas, ValueType, ValueTypeInternal, key_from_json, key_from_text, key_to_json,
-    refused_field, text_prefix, typescript, unreadable_value,
+    AbsentMember, Components, RecordSchemas, ValueType, ValueTypeInternal, instant_from_text, key_from_json,
+    key_from_text, key_to_json, refused_field, text_prefix, typescript, unreadable_value,
 };
 #[cfg(feature = "search")]
 pub use self::key::words::Searched;

@@ -11,6 +11,7 @@ mod time;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
+pub use self::time::instant_from_text;
 use super::parse::{self, WrongValue, expected, from_hex, integer};
 use super::read::integer as json_integer;
 use crate::schema::key::spelling::is_same_word;

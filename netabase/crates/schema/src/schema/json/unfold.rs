@@ -114,11 +114,9 @@ impl Unfolding<'_> {
             (Meaning::Uuid, _) => ("Uuid", ValueType::Uuid),
             (Meaning::Decimal, _) => ("Decimal", ValueType::Decimal),
             (Meaning::Address(_), _) => ("Address", ValueType::Address),
-            (Meaning::Date, Purpose::Pages) => ("Date", ValueType::Text),
-            (Meaning::LocalTime | Meaning::Instant, Purpose::Pages) => ("DateTime", ValueType::Text),
-            (Meaning::Date, _) => ("", ValueType::Date),
-            (Meaning::LocalTime, _) => ("", ValueType::LocalTime),
-            (Meaning::Instant, _) => ("", ValueType::Instant),
+            (Meaning::Date, _) => ("Date", ValueType::Date),
+            (Meaning::LocalTime, _) => ("DateTime", ValueType::LocalTime),
+            (Meaning::Instant, _) => ("DateTime", ValueType::Instant),
         };
         self.named(name, kind)
     }

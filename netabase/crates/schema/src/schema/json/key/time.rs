@@ -113,6 +113,11 @@ fn from_number(time: TimeSpelling, text: &str) -> Option<Moment> {
     Some(Moment::from_nanos(sign * nanos))
 }
 
+/// Reads a date or an instant as an index does. Returns the seconds since 1970, and the nanoseconds after them.
+pub fn instant_from_text(text: &str) -> Option<(i128, u32)> {
+    from_text(TimeKind::Utc, text).map(|moment| (moment.seconds, moment.nanos))
+}
+
 /// Reads ISO 8601. A date alone means midnight, and an instant without an offset is in UTC.
 fn from_text(kind: TimeKind, text: &str) -> Option<Moment> {
     let text = text.to_ascii_uppercase();
