@@ -5,7 +5,7 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Device};
-use netabase::{ClientRules, Error, JsonQuery, Result, Schema, Tuning};
+use netabase::{ClientRules, Error, JsonQuery, Limits, Result, Schema, Tuning};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -50,6 +50,7 @@ netabase_tests::test_in_simulation!(
     a_live_query_and_a_device_follow_a_corrected_from,
     an_old_device_keeps_the_new_fields_of_the_elements_that_it_edits,
     the_plan_says_that_a_new_ttl_erases_records,
+    a_device_follows_a_from_that_was_wrong_for_its_last_record_only,
 );
 
 async fn an_eventual_type_is_corrected_in_a_trial() -> Result<()> {
@@ -342,5 +343,60 @@ async fn the_plan_says_that_a_new_ttl_erases_records() -> Result<()> {
     let mut cluster = Cluster::<Old>::start(1).tuning(trial()).await?;
     let plan = deploy::<New>(&mut cluster, 0).await?.upgrade_plan().await?;
     assert_eq!(plan[0].erased, ["each record whose time under the new `ttl` has passed"]);
+    cluster.shutdown().await
+}
+
+#[tokio::test]
+async fn an_old_device_gets_a_write_back_that_leaves_no_room_for_a_new_field() -> Result<()> {
+    scoped!(Old() { text: String });
+    scoped!(New() { text: String, #[netabase(since = 2)] photo: String });
+
+    let directory = tempfile::tempdir().unwrap();
+    let start = Netabase::<New>::start().data_dir(directory.path().join("node")).listen("/ip4/127.0.0.1/tcp/0");
+    let db = start.limits(Limits::default().record_bytes_max(16 << 20)).await?;
+    let stored = New { id: 1, text: String::new(), photo: "p".repeat(16_500_000) };
+    db.put_record(stored.clone()).await?;
+    let invite = db.shared_invite(netabase::Role::Client, Duration::from_secs(600)).await?;
+    let old = Netabase::<Old>::connect(invite).data_dir(directory.path().join("phone")).scoped().await?;
+    old.subscribe(1_u64).await?;
+    old.synced().await?;
+
+    let written = Old { id: 1, text: "t".repeat(600_000) };
+    old.put_record(written.clone()).await?;
+    netabase_tests::wait_until(async || old.refused_writes::<Old>().await.is_ok_and(|it| !it.is_empty())).await;
+    assert!(old.refused_writes::<Old>().await?[0].record == Some(written));
+    assert!(db.get_record::<New>(1).await? == Some(stored));
+    old.shutdown().await?;
+    db.shutdown().await
+}
+
+async fn a_device_follows_a_from_that_was_wrong_for_its_last_record_only() -> Result<()> {
+    const LAST: u64 = 1_500;
+    scoped!(Old() { #[netabase(key)] line: u64 });
+    scoped!(Wrong(version = 2, from = Old) { #[netabase(key)] line: u64, rank: u64 });
+    scoped!(Right(version = 2, from = Old) { #[netabase(key)] line: u64, rank: u64 });
+    impl From<Old> for Wrong {
+        fn from(Old { id, line }: Old) -> Wrong {
+            Wrong { id, line, rank: line % LAST }
+        }
+    }
+    impl From<Old> for Right {
+        fn from(Old { id, line }: Old) -> Right {
+            Right { id, line, rank: line }
+        }
+    }
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    cluster.node(0).put_records((0..=LAST).map(|line| Old { id: 1, line })).await?;
+    deploy::<Right>(&mut cluster, 0).await?;
+    let device = Device::default();
+    let app = cluster.start_device_with::<Wrong>(&device, "ada").await?;
+    app.subscribe(1_u64).await?;
+    app.synced().await?;
+    app.shutdown().await?;
+
+    let app = cluster.start_device_with::<Right>(&device, "ada").await?;
+    assert_eq!(app.get_record::<Right>((1, LAST)).await?.map(|it| it.rank), Some(LAST));
+    app.shutdown().await?;
     cluster.shutdown().await
 }

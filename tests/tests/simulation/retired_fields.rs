@@ -12,6 +12,7 @@ struct Old {
     team: u64,
     #[netabase(index)]
     seen: u8,
+    fax: u8,
     edits: u8,
 }
 
@@ -23,6 +24,9 @@ struct New {
     #[netabase(index, retired = 2)]
     #[serde(skip)]
     seen: u8,
+    #[netabase(retired = 2)]
+    #[serde(skip)]
+    fax: u8,
     edits: u8,
 }
 
@@ -33,7 +37,7 @@ fn an_old_device_removes_nothing_by_a_default_after_an_edit() {
         let device = Device::default();
         let old = cluster.start_device(&device, "ada").await?;
         old.subscribe(1_u64).await?;
-        old.put_record(Old { team: 1, seen: 9, edits: 0 }).await?;
+        old.put_record(Old { team: 1, seen: 9, fax: 9, edits: 0 }).await?;
         old.synced().await?;
 
         cluster.change_schema::<New>()?;
@@ -44,9 +48,9 @@ fn an_old_device_removes_nothing_by_a_default_after_an_edit() {
         node.update_record::<New>(1, |task| task.edits += 1).await?;
         wait_until(async || old.count(Old::by_seen(0)).await.is_ok_and(|count| count == 1)).await;
 
-        for _ in 0..2 {
+        for fax in 0..2 {
             assert!(matches!(old.remove_records(Old::by_seen(..5)).await, Err(netabase::Error::InvalidCall { .. })));
-            old.update_record::<Old>(1, |task| task.edits += 1).await?;
+            old.update_record::<Old>(1, move |task| (task.edits, task.fax) = (task.edits + 1, fax)).await?;
             old.synced().await?;
         }
         assert_eq!(node.get_record::<New>(1).await?.map(|task| task.edits), Some(3));

@@ -14,6 +14,7 @@ use super::adjust::{Deviation, adjust};
 use super::format::attempt;
 use super::present::has_present_time;
 use super::{AnyRecord as _, computed};
+use crate::schema::IndexId;
 use crate::schema::merge::JoinedFields;
 use crate::schema::outline::Outline;
 use crate::schema::record::{Record, RecordVtable};
@@ -77,6 +78,10 @@ impl RecordVtable {
 
     /// Returns whether this program converts a value to another record than `shown`. Fields from a clock do not count.
     pub fn converts_differently(&self, written: &[u8], shown: &[u8]) -> bool {
+        if self.plain_in(self.plain(written), self.version).as_deref() == Some(self.plain(shown)) {
+            return false;
+        }
+
         let outline = |value| self.outline_in(self.plain(value), self.version).map(Outline::with_sorted_maps);
         let [Some(converted), Some(shown)] = [written, shown].map(outline) else { return false };
 
@@ -112,12 +117,34 @@ impl RecordVtable {
 
         // The version of the writer may have retired fields, which a later one would drop. But the default that it has read
         // there must not become a value by which other old programs select.
-        let repeats_default =
-            self.at(writer)?.has_lost_source(self.at(version)?) && seen(self.plain(written))? == wanted;
-        if ours == original && !repeats_default {
+        if ours == original && !self.repeats_lost_default(written, writer, version)? {
             return Some(written.clone());
         }
         Some(self.with_plain(written, &self.plain_of(&ours, version)?))
+    }
+
+    /// Returns whether a value of the version `writer` has the default in an index or a filter whose field `later` has retired.
+    fn repeats_lost_default(&self, written: &[u8], writer: u8, later: u8) -> Option<bool> {
+        let (vtable, later) = (self.at(writer)?, self.at(later)?);
+        if !vtable.has_lost_source(later) {
+            return Some(false);
+        }
+
+        let keys = |plain: &[u8]| {
+            let value = self.decodable(&self.plain_in(plain, writer)?)?;
+            let mut keys = (vtable.converted_keys)(&value).ok()?;
+            if !vtable.filters.is_empty() {
+                keys.extend((vtable.filter_keys)(&value).ok()?);
+            }
+            Some(keys)
+        };
+        let written = self.plain(written);
+        let (ours, defaults) = (keys(written)?, keys(&self.plain_in(written, later.version)?)?);
+        let mut indexes = vtable.indexes.iter().chain(vtable.filters).enumerate();
+        Some(indexes.any(|(position, index)| {
+            vtable.lost_source(IndexId::named(index.name), later).is_some()
+                && ours.get(position) == defaults.get(position)
+        }))
     }
 
     /// Like [`with_unseen_parts`](Self::with_unseen_parts), within a size limit. The error tells the writer what to do.

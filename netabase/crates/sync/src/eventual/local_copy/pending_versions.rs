@@ -13,9 +13,6 @@ use crate::machine::{Versions, stored_descriptor};
 use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Engine, PatchedEngine, Rows, Store, StoreError, View, layout as store_layout};
 
-/// How many records of a type a start compares with their conversion.
-const COMPARED_RECORDS_MAX: usize = 1_024;
-
 /// Call this before the copy is opened. Only a trial ensures that no other node has records in a pending version, so only then may its
 /// fields change.
 pub fn reset_pending_versions(
@@ -90,7 +87,7 @@ fn convert_again(store: &mut Store, record: RecordId) -> Result<()> {
 /// A `From` leaves no trace in the schema, so this compares its results with the stored ones.
 fn has_corrected_from(view: &View, catalog: &Catalog, record: RecordId) -> Result<bool> {
     let Some(vtable) = catalog.record(record).filter(|it| !it.follows_by_attributes(1)) else { return Ok(false) };
-    for row in view.scan_prefix(&layout::timestamp_key(record, &[]))?.take(COMPARED_RECORDS_MAX) {
+    for row in view.scan_prefix(&layout::timestamp_key(record, &[]))? {
         let (row_key, row) = row?;
         if let Some((_, key)) = layout::split_timestamp_key(&row_key)
             && let Some(written) = layout::split_timestamp_value(&row).and_then(|write| write.original)

@@ -44,15 +44,17 @@ impl PartialView {
                 self.complete(draft, record, &key, value)?.map(|value| Write::Put { record, value })
             }
             (Write::Remove { .. }, Some(key), PartialView::OlderProgram(version)) => {
-                match written_record(draft, record, &key)? {
-                    Some((vtable, stored)) if vtable.seen_in(&stored, version).is_none() => Err(invisible_in(version)),
-                    _ => Ok(write.clone()),
-                }
+                if is_invisible(draft, record, &key, version)? { Err(invisible_in(version)) } else { Ok(write.clone()) }
             }
             _ => Ok(write.clone()),
         };
         Ok(complete.map_err(|reason| Refusal::undecodable(record, reason)))
     }
+}
+
+/// Returns whether a record is stored that has no form in this version.
+pub(super) fn is_invisible(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], version: u8) -> Result<bool> {
+    Ok(written_record(draft, record, key)?.is_some_and(|(vtable, stored)| vtable.seen_in(&stored, version).is_none()))
 }
 
 /// Returns the type of a stored record, and its value as it was written.

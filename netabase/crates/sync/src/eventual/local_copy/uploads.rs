@@ -32,7 +32,7 @@ use super::scope_pages::scope_vector;
 use super::scope_sizes::{REMOVED_FACTOR, Room};
 use super::stored::{contribution_by, stored_contribution, stored_value};
 use super::unread::refuse_unread;
-use super::unseen::PartialView;
+use super::unseen::{PartialView, is_invisible};
 use super::writes::Writes;
 use crate::collections::SortedMap;
 use crate::error::Result;
@@ -187,7 +187,7 @@ fn accept(
 
     let app_version = rules.older_versions.get(&record).copied();
     if let Some((row, version)) = accepted.write.as_mut().zip(writer_version(rows, app_version, stored.as_ref())) {
-        keep_unseen_fields(&parts.draft, row, PartialView::OlderProgram(version))?;
+        keep_unseen_fields(&parts.draft, row, version)?;
     }
 
     let (after, others) = preview_with_waiting(parts, &mut accepted, &current)?;
@@ -260,7 +260,7 @@ fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&Current
 
 /// Adds the fields of the stored record that the app on the device lacks. If it cannot see the record at all, its write wins
 /// as it is, like any later one.
-fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, view: PartialView) -> Result<()> {
+fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, version: u8) -> Result<(), NotStored> {
     let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut row.content else { return Ok(()) };
     let program = draft.program();
     let Some((vtable, value)) = program.catalog().record(row.record).zip(program.with_merged_fields(row.record, plain))
@@ -268,8 +268,10 @@ fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, view: PartialView) -
         return Ok(());
     };
 
-    if let Ok(complete) = view.complete(draft, row.record, &row.key, &value)? {
-        *plain = complete.slice_ref(vtable.plain(&complete));
+    match PartialView::OlderProgram(version).complete(draft, row.record, &row.key, &value)? {
+        Ok(complete) => *plain = complete.slice_ref(vtable.plain(&complete)),
+        Err(_) if is_invisible(draft, row.record, &row.key, version)? => {}
+        Err(reason) => return Err(invalid(reason).into()),
     }
     Ok(())
 }
