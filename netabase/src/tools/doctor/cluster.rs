@@ -55,10 +55,10 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
     let problem = match (&node.health, others(true).next()) {
         (None, None) => {
             let problem = format!("Node {id} does not answer at {addresses}, and no other node is connected to it.");
-            let advice = format!(
-                "Start it again, or run `netabase doctor --dir` on its directory. If it is gone for good, run `netabase remove {}`.",
-                id.trim_start_matches('…')
-            );
+            let mut advice = "Start it again, or run `netabase doctor --dir` on its directory.".to_owned();
+            if quorum(survey).is_none() {
+                advice += &format!(" If it is gone for good, run `netabase remove {}`.", id.trim_start_matches('…'));
+            }
             return Some(Finding::new(Fault::MissingMember, Some(node.peer), problem, advice));
         }
         (None, Some(_)) if others(false).next().is_none() && is_behind_nat(survey, node) => return None,
