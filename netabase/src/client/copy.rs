@@ -220,7 +220,6 @@ impl CopyFiles {
                     .into(),
             })?;
         }
-        crate::eventual::reset_corrected_conversions(Arc::clone(&self.engine), &catalog)?;
         let parts = EventualParts {
             cluster: client.target().cluster,
             catalog,

@@ -26,11 +26,13 @@ macro_rules! scoped {
     };
 }
 
+pub(crate) use scoped;
+
 fn trial() -> Tuning {
     Tuning::default().upgrade_trial(true)
 }
 
-async fn deploy<S: Schema>(cluster: &mut Cluster<impl Schema>, node: usize) -> Result<Netabase<S>> {
+pub(crate) async fn deploy<S: Schema>(cluster: &mut Cluster<impl Schema>, node: usize) -> Result<Netabase<S>> {
     cluster.change_schema::<S>()?;
     cluster.stop(node).await?;
     cluster.restart(node).await?;

@@ -9,6 +9,7 @@ mod groups;
 mod locks;
 mod machines;
 mod operators;
+mod own_conversions;
 mod purges;
 mod removals;
 mod repairs;

@@ -70,8 +70,9 @@ impl RecordVtable {
 
     /// Returns the error for a condition on this version's `index`, if `later` no longer stores one of its fields.
     pub fn lost_source(&self, index: IndexId, later: &RecordVtable) -> Option<String> {
-        let definition =
-            self.index_or_filter(index)?.definition.filter(|_| later.follows_by_attributes(self.version))?;
+        let definition = self.index_or_filter(index)?.definition?;
+        // No `into` brings back a field that was retired before it.
+        let later = later.versions().find(|later| later.follows_by_attributes(self.version))?;
         // A function may read any field.
         let is_source = |position| definition.contains(&format!("({position})")) || definition.contains(" with ");
         let mut fields = self.field_names.iter().zip(later.field_names).enumerate();

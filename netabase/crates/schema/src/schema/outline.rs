@@ -6,6 +6,7 @@ mod combine;
 mod omit;
 mod origins;
 mod serializer;
+mod unedited;
 
 use serde::ser::{SerializeStruct, SerializeTuple};
 use serde::{Serialize, Serializer};

@@ -26,6 +26,7 @@ mod beginning;
 mod checksums;
 mod contributions;
 mod convert;
+mod corrected;
 mod device;
 mod draft;
 mod effect;
@@ -97,7 +98,7 @@ use self::own_writers::OwnWriters;
 pub use self::own_writes::READ_EARLIER;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 use self::parts::Parts;
-pub use self::pending_versions::{reset_corrected_conversions, reset_pending_versions};
+pub use self::pending_versions::reset_pending_versions;
 use self::program::Program;
 pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
 pub(super) use self::received::RefusedRow;
@@ -166,7 +167,7 @@ impl LocalCopy {
         let mut store = Store::open(engine)?;
         // A retired type stays readable and writable here, until the cluster has agreed to remove it.
         let newest = catalog.records().map(|(record, vtable)| (record, vtable.version)).collect();
-        pending_versions::reset_corrected_renames(&mut store, catalog)?;
+        corrected::reset_corrected_conversions(&mut store, catalog)?;
         let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &newest)?;
 
         let view = store.view();

@@ -76,17 +76,19 @@ impl RecordVtable {
         self.versions().any(|vtable| vtable.has_own_from) && outline(whole) != outline(earlier)
     }
 
-    /// Returns whether this program converts a value to another record than `shown`. Fields from a clock do not count.
+    /// Returns whether this program converts a value to another record than `shown`. Fields from a clock or by chance do not count.
     pub fn converts_differently(&self, written: &[u8], shown: &[u8]) -> bool {
         if self.plain_in(self.plain(written), self.version).as_deref() == Some(self.plain(shown)) {
             return false;
         }
 
         let outline = |value| self.outline_in(self.plain(value), self.version).map(Outline::with_sorted_maps);
-        let [Some(converted), Some(shown)] = [written, shown].map(outline) else { return false };
+        let [Some(converted), Some(again), Some(shown)] = [written, written, shown].map(outline) else { return false };
 
-        let mut fields = converted.parts().into_iter().zip(shown.parts());
-        fields.any(|((_, converted), (_, shown))| converted != shown && !has_present_time(converted))
+        let mut fields = converted.parts().into_iter().zip(again.parts()).zip(shown.parts());
+        fields.any(|(((_, converted), (_, again)), (_, shown))| {
+            converted != shown && converted == again && !has_present_time(converted)
+        })
     }
 
     /// Returns the written value with the parts of the stored one that a program with the version `writer` cannot see.
@@ -107,11 +109,19 @@ impl RecordVtable {
         let wanted = seen(&self.plain_in(self.plain(written), version)?)?;
         let mut ours = original.clone();
         ours.keep_fields(&theirs, &(self.at(writer)?.format)().ok()?.added);
-        for position in 0..theirs.top_level_parts() {
-            if let Some(candidate) = ours.with_part_of(&theirs, position)
-                && self.plain_of(&candidate, version).and_then(|plain| seen(&plain)).as_ref() == Some(&wanted)
-            {
-                ours = candidate;
+        let mut merged = None;
+        if !self.at(version)?.follows_by_attributes(writer)
+            && let Some(read) = self.outline_in(&self.plain_in(stored, writer)?, version)
+        {
+            merged.insert(ours.clone()).keep_unedited(&read, &theirs);
+        }
+        for source in merged.iter().chain([&theirs]) {
+            for position in 0..source.top_level_parts() {
+                if let Some(candidate) = ours.with_part_of(source, position)
+                    && self.plain_of(&candidate, version).and_then(|plain| seen(&plain)).as_ref() == Some(&wanted)
+                {
+                    ours = candidate;
+                }
             }
         }
 

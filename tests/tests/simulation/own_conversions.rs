@@ -1,0 +1,127 @@
+//! Hand-written conversions and defaults of eventual records lose no value, and give all copies the same one.
+
+use std::collections::{BTreeMap, HashSet};
+
+use netabase::prelude::*;
+use netabase::testing::{Cluster, Device};
+use netabase::{Result, Schema};
+use serde::{Deserialize, Serialize};
+
+use crate::corrections::{deploy, scoped};
+
+netabase_tests::test_in_simulation!(
+    an_old_app_changes_only_the_nested_values_that_it_edits,
+    a_hash_set_costs_an_old_app_no_new_field,
+    a_later_from_keeps_the_guard_of_a_retired_field,
+    nodes_and_devices_follow_a_corrected_default,
+);
+
+async fn open<S: Schema>(cluster: &Cluster<impl Schema>, device: &Device) -> Result<Netabase<S>> {
+    let app = cluster.start_device_with::<S>(device, "ada").await?;
+    app.subscribe(1_u64).await?;
+    app.synced().await?;
+    Ok(app)
+}
+
+async fn an_old_app_changes_only_the_nested_values_that_it_edits() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Line {
+        id: u8,
+        price: u32,
+        count: u8,
+    }
+    scoped!(Euros() { lines: Vec<Line>, fees: BTreeMap<u8, u32> });
+    scoped!(Cents(version = 2, from = Euros, into = Euros) { lines: Vec<Line>, fees: BTreeMap<u8, u32> });
+    impl From<Euros> for Cents {
+        fn from(Euros { id, mut lines, mut fees }: Euros) -> Cents {
+            lines.iter_mut().map(|line| &mut line.price).chain(fees.values_mut()).for_each(|price| *price *= 100);
+            Cents { id, lines, fees }
+        }
+    }
+    impl From<Cents> for Euros {
+        fn from(Cents { id, mut lines, mut fees }: Cents) -> Euros {
+            lines.iter_mut().map(|line| &mut line.price).chain(fees.values_mut()).for_each(|price| *price /= 100);
+            lines.retain(|line| line.price > 0);
+            fees.retain(|_, fee| *fee > 0);
+            Euros { id, lines, fees }
+        }
+    }
+    let lines = |lines: &[_]| lines.iter().map(|&(id, price, count)| Line { id, price, count }).collect();
+
+    let mut cluster = Cluster::<Euros>::start(1).await?;
+    let db = deploy::<Cents>(&mut cluster, 0).await?;
+    let stored = lines(&[(1, 50, 1), (2, 1_020, 1), (3, 1_030, 1), (4, 1_040, 1)]);
+    db.put_record(Cents { id: 1, lines: stored, fees: [(1, 50), (2, 250), (3, 350)].into() }).await?;
+
+    let old = open::<Euros>(&cluster, &Device::default()).await?;
+    old.put_record(Euros { id: 1, lines: lines(&[(4, 10, 2), (3, 11, 1)]), fees: [(2, 2), (4, 4)].into() }).await?;
+    old.synced().await?;
+
+    let [order] = &db.query(Cents::all()).await?[..] else { panic!("there is one order") };
+    assert_eq!(order.lines, lines(&[(1, 50, 1), (4, 1_040, 2), (3, 1_100, 1)]));
+    assert_eq!(order.fees, [(1, 50), (2, 250), (4, 400)].into());
+    old.shutdown().await?;
+    cluster.shutdown().await
+}
+
+async fn a_hash_set_costs_an_old_app_no_new_field() -> Result<()> {
+    scoped!(Old() { tags: HashSet<u8>, steps: Vec<u8> });
+    scoped!(New() { tags: HashSet<u8>, steps: Vec<u8>, #[netabase(since = 2)] due: u8 });
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    let db = deploy::<New>(&mut cluster, 0).await?;
+    let stored = New { id: 1, tags: (0..20).collect(), steps: vec![1, 2], due: 7 };
+    db.put_record(stored.clone()).await?;
+    cluster.client_with::<Old>().await?.update_record::<Old>(1, |task| task.steps.reverse()).await?;
+    assert_eq!(db.query(New::all()).await?, [New { steps: vec![2, 1], ..stored }]);
+    cluster.shutdown().await
+}
+
+async fn a_later_from_keeps_the_guard_of_a_retired_field() -> Result<()> {
+    scoped!(First() { #[netabase(index)] seen: u8 });
+    scoped!(Second() { #[netabase(index, retired = 2)] #[serde(skip)] seen: u8 });
+    scoped!(Third(version = 3, from = Second, into = Second) { rank: u8 });
+    impl From<Second> for Third {
+        fn from(old: Second) -> Third {
+            Third { id: old.id, rank: 0 }
+        }
+    }
+    impl From<Third> for Second {
+        fn from(new: Third) -> Second {
+            Second { id: new.id, seen: 0 }
+        }
+    }
+
+    let mut cluster = Cluster::<First>::start(1).await?;
+    let db = deploy::<Third>(&mut cluster, 0).await?;
+    db.put_record(Third { id: 1, rank: 1 }).await?;
+    for old in [cluster.client_with::<First>().await?, open(&cluster, &Device::default()).await?] {
+        assert!(old.remove_records(First::by_seen(..5)).await.is_err());
+        old.shutdown().await?;
+    }
+    assert_eq!(db.count(Third::all()).await?, 1);
+    cluster.shutdown().await
+}
+
+async fn nodes_and_devices_follow_a_corrected_default() -> Result<()> {
+    fn yes() -> bool {
+        true
+    }
+    scoped!(Old() {});
+    scoped!(Wrong() { #[netabase(since = 2)] private: bool });
+    scoped!(Right() { #[netabase(since = 2)] #[serde(default = "yes")] private: bool });
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    cluster.node(0).put_record(Old { id: 1 }).await?;
+    deploy::<Wrong>(&mut cluster, 0).await?.finish_upgrade().await?;
+    let device = Device::default();
+    open::<Wrong>(&cluster, &device).await?.shutdown().await?;
+
+    let db = deploy::<Right>(&mut cluster, 0).await?;
+    let app = open::<Right>(&cluster, &device).await?;
+    for handle in [&db, &app] {
+        assert_eq!(handle.query(Right::all()).await?, [Right { id: 1, private: true }]);
+    }
+    app.shutdown().await?;
+    cluster.shutdown().await
+}
