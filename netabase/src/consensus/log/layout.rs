@@ -20,6 +20,7 @@ use crate::command::{Entry, EntryId};
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 pub(crate) use crate::consensus::message::LastSeen;
 use crate::schema::codec;
+use crate::storage::journal::BLOCK_BYTES;
 
 /// Increased with every change of a table, key or value in this file.
 pub(super) const FORMAT: u32 = 3;
@@ -47,12 +48,13 @@ pub(super) struct JournalGroup {
 
 impl JournalGroup {
     /// Returns the payload for the journal. A group without records needs none.
-    pub(super) fn encode<'b>(&self, buffer: &'b mut Vec<u8>) -> io::Result<&'b [u8]> {
-        buffer.clear();
-        if !self.records.is_empty() {
-            codec::encode_into(self, buffer).map_err(io::Error::other)?;
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+        if self.records.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(buffer)
+        let mut payload = Vec::with_capacity(self.body_bytes() + BLOCK_BYTES);
+        codec::encode_into(self, &mut payload).map_err(io::Error::other)?;
+        Ok(payload)
     }
 
     pub(super) fn body_bytes(&self) -> usize {

@@ -41,7 +41,7 @@ pub(super) fn spawn(
     let (queue, mut inbox, status, alive) = Queue::new();
     let copier = Copier::new(queue.downgrade());
     let epoch = lock(&mirror).epoch;
-    let writer = Writer { copier, journal, payload: Vec::new(), file, mirror, size, epoch, status };
+    let writer = Writer { copier, journal, file, mirror, size, epoch, status };
     let shared = Arc::clone(&writer.status.task);
     let task = async move {
         writer.run(&mut inbox).await;
@@ -58,8 +58,6 @@ pub(super) fn spawn(
 pub(super) struct Writer {
     copier: Copier,
     pub(super) journal: Journal,
-    /// The buffer for each group of the journal.
-    payload: Vec<u8>,
     pub(super) file: LogFile,
     pub(super) mirror: Arc<Mutex<Mirror>>,
     size: Arc<Mutex<LogSize>>,
@@ -160,7 +158,7 @@ impl Writer {
         // After a copy, few rows remain, so restart the ring now.
         if !(has_copied && self.journal.is_half_full())
             && let Some(journaled) = self.journal_group(group)
-            && self.journal.append(journaled.encode(&mut self.payload)?)?
+            && self.journal.append(&journaled.encode()?)?
         {
             self.copy_if_due(group.iter().filter_map(|request| request.op.pruned_round()).max())?;
             return Ok(Committed::InJournal(journaled.records));

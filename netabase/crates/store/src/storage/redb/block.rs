@@ -166,13 +166,9 @@ impl Packer {
 
         self.rows += 1;
         key.clone_into(&mut self.last_key);
-        match new_value {
-            Some(value) if value.len() > BLOCK_BYTES => self.end_block_with(value),
-            Some(value) => {
-                self.last_value_at = self.values.len();
-                self.values.extend_from_slice(value);
-            }
-            None => {}
+        if let Some(value) = new_value {
+            self.last_value_at = self.values.len();
+            self.values.extend_from_slice(value);
         }
     }
 
@@ -181,19 +177,13 @@ impl Packer {
     }
 
     fn end_block(&mut self) {
-        self.end_block_with(&[]);
-    }
-
-    /// Copies the last value only once.
-    fn end_block_with(&mut self, last_value: &[u8]) {
         if self.heads.is_empty() {
             return;
         }
-        let mut bytes = Vec::with_capacity(NUMBER_BYTES_MAX + self.bytes() + last_value.len());
+        let mut bytes = Vec::with_capacity(NUMBER_BYTES_MAX + self.heads.len() + self.values.len());
         put_number(&mut bytes, self.heads.len());
         bytes.append(&mut self.heads);
         bytes.append(&mut self.values);
-        bytes.extend_from_slice(last_value);
         self.last_value_at = 0;
         self.rows = 0;
         self.blocks.push(Block { key: std::mem::take(&mut self.last_key), bytes });

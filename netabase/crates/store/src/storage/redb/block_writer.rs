@@ -10,8 +10,8 @@ use super::block_cursor::Stored;
 use super::{Slice, from_redb};
 use crate::storage::engine::{NewRow, StoreError, Usage};
 
-/// A run of new rows stays in the cache of the processor, and the next one reuses its memory.
-const RUN_BYTES_MAX: usize = 128 << 10;
+/// Bounds the memory of a long run of new rows.
+const RUN_BYTES_MAX: usize = 1 << 20;
 const PAGE_BYTES: usize = 4_096;
 /// What redb adds to a value in a page of its own.
 const OVERHEAD_BYTES: usize = 12;
