@@ -14,6 +14,7 @@ netabase_tests::test_in_simulation!(
     a_hash_set_costs_an_old_app_no_new_field,
     a_later_from_keeps_the_guard_of_a_retired_field,
     nodes_and_devices_follow_a_corrected_default,
+    an_old_device_gets_an_added_into_when_the_records_are_stored_again,
 );
 
 async fn open<S: Schema>(cluster: &Cluster<impl Schema>, device: &Device) -> Result<Netabase<S>> {
@@ -123,5 +124,38 @@ async fn nodes_and_devices_follow_a_corrected_default() -> Result<()> {
         assert_eq!(handle.query(Right::all()).await?, [Right { id: 1, private: true }]);
     }
     app.shutdown().await?;
+    cluster.shutdown().await
+}
+
+async fn an_old_device_gets_an_added_into_when_the_records_are_stored_again() -> Result<()> {
+    scoped!(Old() { euros: u64 });
+    scoped!(OneWay(version = 2, from = Old) { cents: u64 });
+    scoped!(BothWays(version = 2, from = Old, into = Old) { cents: u64 });
+    impl From<Old> for OneWay {
+        fn from(Old { id, euros }: Old) -> OneWay {
+            OneWay { id, cents: euros * 100 }
+        }
+    }
+    impl From<Old> for BothWays {
+        fn from(Old { id, euros }: Old) -> BothWays {
+            BothWays { id, cents: euros * 100 }
+        }
+    }
+    impl From<BothWays> for Old {
+        fn from(BothWays { id, cents }: BothWays) -> Old {
+            Old { id, euros: cents / 100 }
+        }
+    }
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    deploy::<OneWay>(&mut cluster, 0).await?.put_record(OneWay { id: 1, cents: 700 }).await?;
+    let device = Device::default();
+    open::<Old>(&cluster, &device).await?.shutdown().await?;
+
+    let db = deploy::<BothWays>(&mut cluster, 0).await?;
+    db.put_records(db.query(BothWays::all()).await?).await?;
+    let old = open::<Old>(&cluster, &device).await?;
+    assert_eq!(old.query(Old::all()).await?, [Old { id: 1, euros: 7 }]);
+    old.shutdown().await?;
     cluster.shutdown().await
 }
