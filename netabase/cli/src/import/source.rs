@@ -165,7 +165,7 @@ impl<'s> Source<'s> {
                 ))
             }
             (Some(written), Some(own)) if own != written => Err(format!(
-                "the record has version {own}, but this cluster writes version {written}: upgrade the older cluster first, or convert the record and change its `version`"
+                "the record has version {own}, but this cluster writes version {written}: convert the record and change its `version`, or import it with a program of version {own} and then upgrade the older cluster"
             )),
             _ => Ok(line),
         }

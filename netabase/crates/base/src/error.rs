@@ -257,7 +257,7 @@ pub enum Error {
     /// The index is new and not built yet, and this query cannot do without it.
     #[error(
         "the index `{index}` of `{record}` is still being built: call `wait_for_index` first, or search without the \
-         index. A trial of the schema must end with `finish_upgrade` before that"
+         index. A trial of the schema must end with `finish_upgrade` before that. A `Store` builds it when it is opened again"
     )]
     IndexNotReady {
         /// The stored name of the record type.
