@@ -14,6 +14,8 @@ netabase_tests::test_in_simulation!(
     a_hash_set_costs_an_old_app_no_new_field,
     a_later_from_keeps_the_guard_of_a_retired_field,
     nodes_and_devices_follow_a_corrected_default,
+    made_up_ids_move_no_value_to_another_element,
+    an_edit_of_combined_fields_spares_the_other_elements,
     an_old_device_gets_an_added_into_when_the_records_are_stored_again,
 );
 
@@ -108,21 +110,27 @@ async fn nodes_and_devices_follow_a_corrected_default() -> Result<()> {
     fn yes() -> bool {
         true
     }
-    scoped!(Old() {});
-    scoped!(Wrong() { #[netabase(since = 2)] private: bool });
-    scoped!(Right() { #[netabase(since = 2)] #[serde(default = "yes")] private: bool });
+    scoped!(Old() { edits: u8 });
+    scoped!(Wrong() {
+        edits: u8, #[netabase(since = 2)] private: bool });
+    scoped!(Right() {
+        edits: u8, #[netabase(since = 2)] #[serde(default = "yes")] private: bool });
 
     let mut cluster = Cluster::<Old>::start(1).await?;
-    cluster.node(0).put_record(Old { id: 1 }).await?;
-    deploy::<Wrong>(&mut cluster, 0).await?.finish_upgrade().await?;
+    cluster.node(0).put_record(Old { id: 1, edits: 0 }).await?;
+    let db = deploy::<Wrong>(&mut cluster, 0).await?;
+    db.finish_upgrade().await?;
+    db.put_record(Wrong { id: 2, edits: 0, private: false }).await?;
+    cluster.client_with::<Old>().await?.put_record(Old { id: 2, edits: 1 }).await?;
     let device = Device::default();
     open::<Wrong>(&cluster, &device).await?.shutdown().await?;
 
     let db = deploy::<Right>(&mut cluster, 0).await?;
     let app = open::<Right>(&cluster, &device).await?;
     for handle in [&db, &app] {
-        assert_eq!(handle.query(Right::all()).await?, [Right { id: 1, private: true }]);
+        assert_eq!(handle.get_record::<Right>(1).await?.map(|it| it.private), Some(true));
     }
+    assert_eq!(db.get_record::<Right>(2).await?, Some(Right { id: 2, edits: 1, private: false }));
     app.shutdown().await?;
     cluster.shutdown().await
 }
@@ -157,5 +165,63 @@ async fn an_old_device_gets_an_added_into_when_the_records_are_stored_again() ->
     let old = open::<Old>(&cluster, &device).await?;
     assert_eq!(old.query(Old::all()).await?, [Old { id: 1, euros: 7 }]);
     old.shutdown().await?;
+    cluster.shutdown().await
+}
+
+async fn made_up_ids_move_no_value_to_another_element() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Member {
+        id: u8,
+        name: String,
+        is_admin: bool,
+    }
+    scoped!(Old() { names: Vec<String> });
+    scoped!(New(version = 2, from = Old, into = Old) { members: Vec<Member> });
+    impl From<Old> for New {
+        fn from(Old { id, names }: Old) -> New {
+            New { id, members: (0..).zip(names).map(|(id, name)| Member { id, name, is_admin: false }).collect() }
+        }
+    }
+    impl From<New> for Old {
+        fn from(New { id, members }: New) -> Old {
+            Old { id, names: members.into_iter().map(|member| member.name).collect() }
+        }
+    }
+    let team = |names: &str| Old { id: 1, names: names.chars().map(String::from).collect() };
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    let db = deploy::<New>(&mut cluster, 0).await?;
+    let old = cluster.client_with::<Old>().await?;
+    let mut stored = New::from(team("abc"));
+    stored.members[0].is_admin = true;
+
+    for (names, expected) in [("bc", ""), ("eabc", "a"), ("cba", "a")] {
+        db.put_record(stored.clone()).await?;
+        old.put_record(team(names)).await?;
+        let members = db.query(New::all()).await?.remove(0).members;
+        assert_eq!(String::from_iter(members.into_iter().filter(|it| it.is_admin).map(|it| it.name)), expected);
+    }
+    cluster.shutdown().await
+}
+
+async fn an_edit_of_combined_fields_spares_the_other_elements() -> Result<()> {
+    scoped!(Net() { prices: Vec<u32> });
+    scoped!(Discounted(version = 2, from = Net, into = Net) { prices: Vec<(u32, u32)> });
+    impl From<Net> for Discounted {
+        fn from(Net { id, prices }: Net) -> Discounted {
+            Discounted { id, prices: prices.into_iter().map(|price| (price, 0)).collect() }
+        }
+    }
+    impl From<Discounted> for Net {
+        fn from(Discounted { id, prices }: Discounted) -> Net {
+            Net { id, prices: prices.into_iter().map(|(price, discount)| price - discount).collect() }
+        }
+    }
+
+    let mut cluster = Cluster::<Net>::start(1).await?;
+    let db = deploy::<Discounted>(&mut cluster, 0).await?;
+    db.put_record(Discounted { id: 1, prices: vec![(10, 2), (20, 3)] }).await?;
+    cluster.client_with::<Net>().await?.put_record(Net { id: 1, prices: vec![1, 17] }).await?;
+    assert_eq!(db.query(Discounted::all()).await?[0].prices, [(1, 0), (20, 3)]);
     cluster.shutdown().await
 }

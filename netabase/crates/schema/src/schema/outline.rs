@@ -12,6 +12,7 @@ use serde::ser::{SerializeStruct, SerializeTuple};
 use serde::{Serialize, Serializer};
 
 use self::serializer::Outliner;
+pub(super) use self::unedited::Edit;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outline {

@@ -47,7 +47,7 @@ fn fields(element: &Outline) -> Vec<(Option<&'static str>, &Outline)> {
     }
 }
 
-fn id(element: &Outline) -> Option<&Outline> {
+pub(super) fn id(element: &Outline) -> Option<&Outline> {
     let (_, id) = fields(element).into_iter().find(|(name, _)| *name == Some("id"))?;
     Some(id).filter(|id| **id != Outline::Option(None))
 }

@@ -40,10 +40,19 @@ pub(in crate::schema) fn drops_present_time<R: Record, E: Record>(record: &R, ea
     has_new_time || stored.find(&has_nested_time).is_some()
 }
 
-pub(super) fn has_present_time(value: &Outline) -> bool {
+fn has_present_time(value: &Outline) -> bool {
+    has_time_of(value, 0)
+}
+
+/// Also recognizes a default such as "30 days ago".
+pub(super) fn has_nearby_time(value: &Outline) -> bool {
+    has_present_time(value) || has_time_of(value, DEADLINE_DAYS)
+}
+
+fn has_time_of(value: &Outline, days_ago: i128) -> bool {
     #[expect(clippy::disallowed_methods, reason = "the default of a field may read the same clock")]
     let now_s = i128::from(netabase_base::clock::now_ms() / 1_000);
-    value.find(&|part| is_present(part, now_s)).is_some()
+    value.find(&|part| is_present(part, now_s - days_ago * DAY_S)).is_some()
 }
 
 /// Allows a day in each direction, for time zones and rounded times. A small number of days is no deadline, since it may be any constant.

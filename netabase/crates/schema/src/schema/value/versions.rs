@@ -12,11 +12,11 @@ use bytes::Bytes;
 
 use super::adjust::{Deviation, adjust};
 use super::format::attempt;
-use super::present::has_present_time;
+use super::present::has_nearby_time;
 use super::{AnyRecord as _, computed};
 use crate::schema::IndexId;
 use crate::schema::merge::JoinedFields;
-use crate::schema::outline::Outline;
+use crate::schema::outline::{Edit, Outline};
 use crate::schema::record::{Record, RecordVtable};
 
 /// Encodes a record without the nested fields that later versions have added. `None` if it has a variant of a later version.
@@ -87,7 +87,7 @@ impl RecordVtable {
 
         let mut fields = converted.parts().into_iter().zip(again.parts()).zip(shown.parts());
         fields.any(|(((_, converted), (_, again)), (_, shown))| {
-            converted != shown && converted == again && !has_present_time(converted)
+            converted != shown && converted == again && !has_nearby_time(converted)
         })
     }
 
@@ -109,11 +109,15 @@ impl RecordVtable {
         let wanted = seen(&self.plain_in(self.plain(written), version)?)?;
         let mut ours = original.clone();
         ours.keep_fields(&theirs, &(self.at(writer)?.format)().ok()?.added);
-        let mut merged = None;
+        let mut merged = Vec::new();
         if !self.at(version)?.follows_by_attributes(writer)
             && let Some(read) = self.outline_in(&self.plain_in(stored, writer)?, version)
         {
-            merged.insert(ours.clone()).keep_unedited(&read, &theirs);
+            merged.extend([false, true].map(|enters_elements| {
+                let mut merged = ours.clone();
+                Edit { written: &wanted, enters_elements }.keep_unedited(&mut merged, &read, &theirs);
+                merged
+            }));
         }
         for source in merged.iter().chain([&theirs]) {
             for position in 0..source.top_level_parts() {
@@ -125,9 +129,10 @@ impl RecordVtable {
             }
         }
 
-        // The version of the writer may have retired fields, which a later one would drop. But the default that it has read
-        // there must not become a value by which other old programs select.
-        if ours == original && !self.repeats_lost_default(written, writer, version)? {
+        // The record returns to an earlier version only for a value that the later one would drop, as in a retired field. But the
+        // default that the writer has read in another such field must not become a value by which old programs select.
+        let needs_its_version = written[0] == version || seen(self.plain(written))? != wanted;
+        if ours == original && needs_its_version && !self.repeats_lost_default(written, writer, version)? {
             return Some(written.clone());
         }
         Some(self.with_plain(written, &self.plain_of(&ours, version)?))
