@@ -15,6 +15,7 @@ netabase_tests::test_in_simulation!(
     a_later_from_keeps_the_guard_of_a_retired_field,
     nodes_and_devices_follow_a_corrected_default,
     made_up_ids_move_no_value_to_another_element,
+    a_list_of_numbers_gives_real_ids,
     an_edit_of_combined_fields_spares_the_other_elements,
     an_old_device_gets_an_added_into_when_the_records_are_stored_again,
 );
@@ -199,6 +200,7 @@ async fn made_up_ids_move_no_value_to_another_element() -> Result<()> {
         db.put_record(stored.clone()).await?;
         old.put_record(team(names)).await?;
         let members = db.query(New::all()).await?.remove(0).members;
+        assert!(members.contains(&stored.members[2]), "{members:?}");
         assert_eq!(String::from_iter(members.into_iter().filter(|it| it.is_admin).map(|it| it.name)), expected);
     }
     cluster.shutdown().await
@@ -223,5 +225,39 @@ async fn an_edit_of_combined_fields_spares_the_other_elements() -> Result<()> {
     db.put_record(Discounted { id: 1, prices: vec![(10, 2), (20, 3)] }).await?;
     cluster.client_with::<Net>().await?.put_record(Net { id: 1, prices: vec![1, 17] }).await?;
     assert_eq!(db.query(Discounted::all()).await?[0].prices, [(1, 0), (20, 3)]);
+    cluster.shutdown().await
+}
+
+async fn a_list_of_numbers_gives_real_ids() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Member {
+        id: u64,
+        is_admin: bool,
+    }
+    scoped!(Old() { users: Vec<u32> });
+    scoped!(New(version = 2, from = Old, into = Old) { members: Vec<Member> });
+    impl From<Old> for New {
+        fn from(Old { id, users }: Old) -> New {
+            New { id, members: users.into_iter().map(|id| Member { id: id.into(), is_admin: false }).collect() }
+        }
+    }
+    impl From<New> for Old {
+        fn from(New { id, members }: New) -> Old {
+            Old { id, users: members.into_iter().map(|member| member.id as u32).collect() }
+        }
+    }
+    let team = |users: &[u32]| New {
+        id: 1,
+        members: users.iter().map(|&id| Member { id: id.into(), is_admin: id == 2 }).collect(),
+    };
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    let db = deploy::<New>(&mut cluster, 0).await?;
+    let old = cluster.client_with::<Old>().await?;
+    for users in [&[2, 3][..], &[1, 9, 3], &[3, 1, 2], &[1, 2, 3, 4], &[1, 2]] {
+        db.put_record(team(&[1, 2, 3])).await?;
+        old.put_record(Old { id: 1, users: users.to_vec() }).await?;
+        assert_eq!(db.query(New::all()).await?, [team(users)]);
+    }
     cluster.shutdown().await
 }

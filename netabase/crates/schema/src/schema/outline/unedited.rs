@@ -79,10 +79,8 @@ impl Edit<'_> {
     }
 
     fn keep_in_list(&self, ours: &mut Vec<Outline>, read: &[Outline], stored: &[Outline]) {
-        // `From` may have made up the ids, for example from the places.
-        let has_ids =
-            |part: &Outline| matches!(part, Outline::Seq(list) if list.iter().map(id).eq(ours.iter().map(id)));
-        let origins = if self.written.find(&has_ids).is_some() { origins } else { origins_without_ids };
+        let has_made_up_ids = self.has_made_up_ids(ours, read);
+        let origins = if has_made_up_ids { origins_without_ids } else { origins };
 
         let mut sources = origins(read, stored);
         if read.len() == stored.len() && sources.contains(&None) {
@@ -93,6 +91,9 @@ impl Edit<'_> {
             if let Some(origin) = origin
                 && let Some(source) = sources[origin]
             {
+                if has_made_up_ids && let Some(id) = id(&read[origin]) {
+                    set_id(element, Some(id));
+                }
                 self.keep_in_element(element, &read[origin], &stored[source]);
             }
         }
@@ -105,6 +106,16 @@ impl Edit<'_> {
         }
     }
 
+    /// Returns whether `From` gives each place the same id, whichever element the writer has put there.
+    fn has_made_up_ids(&self, ours: &[Outline], read: &[Outline]) -> bool {
+        let shows_id = |(ours, written): (&Outline, &Outline)| {
+            let is_id = |part: &Outline| id(ours).is_some_and(|id| widened(id) == widened(part));
+            written.find(&is_id).is_some()
+        };
+        let shows_ids = |part: &Outline| matches!(part, Outline::Seq(list) if list.len() == ours.len() && ours.iter().zip(list).all(shows_id));
+        ours.iter().zip(read).all(|(ours, read)| id(ours) == id(read)) && self.written.find(&shows_ids).is_none()
+    }
+
     fn keep_in_element(&self, ours: &mut Outline, read: &Outline, stored: &Outline) {
         if self.enters_elements || ours == read {
             self.keep_unedited(ours, read, stored);
@@ -114,10 +125,27 @@ impl Edit<'_> {
 
 fn origins_without_ids(now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>> {
     let [mut now, mut earlier] = [now.to_vec(), earlier.to_vec()];
-    for element in now.iter_mut().chain(&mut earlier) {
-        if let Outline::Struct(_, fields) = element {
-            fields.retain(|(name, _)| *name != "id");
-        }
-    }
+    now.iter_mut().chain(&mut earlier).for_each(|element| set_id(element, None));
     origins(&now, &earlier)
+}
+
+fn set_id(element: &mut Outline, id: Option<&Outline>) {
+    if let Outline::Struct(_, fields) = element
+        && let Some((_, value)) = fields.iter_mut().find(|(name, _)| *name == "id")
+    {
+        *value = id.cloned();
+    }
+}
+
+/// Makes equal numbers of different types equal. Any other value is the error.
+fn widened(value: &Outline) -> Result<i128, &Outline> {
+    Ok(match *value {
+        Outline::U8(number) => number.into(),
+        Outline::U16(number) => number.into(),
+        Outline::U32(number) => number.into(),
+        Outline::U64(number) => number.into(),
+        Outline::I32(number) => number.into(),
+        Outline::I64(number) => number.into(),
+        _ => return Err(value),
+    })
 }
