@@ -302,7 +302,7 @@ fn check_content(draft: &CopyDraft<'_>, row: &Row, bytes_max: usize) -> Result<(
     let effect = Effect::of_value(draft, draft.rows(), row.record, &row.key, &row.content, value.clone())?;
     match value.zip(program.catalog().record(row.record)).filter(|_| effect.shows_record()) {
         Some((value, vtable)) => Ok(vtable.check_computed_keys(&value).map_err(invalid)?),
-        None => Err(invalid("the member cannot decode, convert or index it under its key: correct its values").into()),
+        None => Err(invalid("its value is not a record with its key, or a `From` or an index fails for it").into()),
     }
 }
 
