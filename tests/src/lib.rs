@@ -10,6 +10,7 @@ pub mod machine;
 #[cfg(target_os = "linux")]
 pub mod net;
 mod note;
+mod port;
 mod processes;
 pub mod random_schema;
 pub mod tracker;
@@ -22,6 +23,7 @@ use netabase::testing::Cluster;
 pub use netabase::testing::Random;
 use netabase::{Netabase, Schema};
 pub use note::{Note, NoteV2, StoredNote};
+pub use port::free_port;
 pub use processes::{Processes, Program, VERSION, cpu_time_of_this_thread};
 pub use waiting::{DEADLINE, next_change, wait_until, write_until_accepted};
 

@@ -1,6 +1,5 @@
 //! Clients over TCP: they connect with an invite, return with their key, and switch to another member.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,8 +13,7 @@ fn note(id: u64) -> Note {
 }
 
 fn address() -> String {
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port is free");
-    format!("/ip4/127.0.0.1/tcp/{}", free.port())
+    format!("/ip4/127.0.0.1/tcp/{}", netabase_tests::free_port())
 }
 
 async fn found_cluster(directory: &Path) -> netabase::Result<Netabase<Note>> {

@@ -1,7 +1,5 @@
 //! A page that keeps a copy of the eventually consistent records, in a browser that is killed.
 
-use std::net::{Ipv4Addr, TcpListener};
-
 use netabase::{Netabase, Record as _, Role};
 use netabase_tests::{TestError, wait_until};
 
@@ -15,7 +13,7 @@ use super::{BROWSER_KILLS, NOTES, count, failed, page};
 async fn a_copy_keeps_its_records_when_the_browser_is_killed() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
-    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr()).map_err(failed)?.port();
+    let port = netabase_tests::free_port();
     let start_line =
         Netabase::<Memo>::start().data_dir(dir.path().join("node")).listen(format!("/ip4/127.0.0.1/tcp/{port}/ws"));
     let node = start_line.clone().await.map_err(failed)?;

@@ -1,7 +1,6 @@
 //! Pages that are written in JavaScript, and share one database between their tabs.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 
 use netabase::{Netabase, Role};
@@ -19,7 +18,7 @@ const NOTES_OF_TAB_MAX: u64 = 1_000_000;
 
 /// Returns how to start the only member, always with the same address.
 pub(crate) fn member(dir: &Path) -> Result<netabase::Start<Records>, TestError> {
-    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr()).map_err(failed)?.port();
+    let port = netabase_tests::free_port();
     Ok(Netabase::start().data_dir(dir.join("member")).listen(format!("/ip4/127.0.0.1/tcp/{port}/ws")))
 }
 

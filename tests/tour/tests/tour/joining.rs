@@ -1,6 +1,5 @@
 //! Invites over TCP: which nodes may join, the reasons for refusals, and how members find each other after a restart.
 
-use std::net::TcpListener;
 use std::path::Path;
 
 use netabase::{Error, Invite, Netabase, NetabaseSchema, Role};
@@ -14,8 +13,7 @@ fn note(id: u64) -> Note {
 
 /// Returns a free loopback address, which a node can use again after a restart.
 fn address() -> String {
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port is free");
-    format!("/ip4/127.0.0.1/tcp/{}", free.port())
+    format!("/ip4/127.0.0.1/tcp/{}", netabase_tests::free_port())
 }
 
 async fn found_cluster(directory: &Path, address: &str) -> netabase::Result<Netabase<Note>> {

@@ -1,17 +1,11 @@
 //! A cluster whose members listen only on WebSocket, as for browsers.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
 use netabase::{Netabase, Record as _, Role, Start};
-use netabase_tests::{Note, write_until_accepted};
+use netabase_tests::{Note, free_port, write_until_accepted};
 use tempfile::TempDir;
-
-fn free_port() -> u16 {
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-    free.expect("a port is free").port()
-}
 
 /// Returns the start line of a member, with which it also starts again.
 fn start_line(directory: &Path) -> Start<Note> {
