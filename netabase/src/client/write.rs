@@ -13,7 +13,7 @@ use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::Round;
-use crate::cluster::client_message::{Read, Request, WriteId};
+use crate::cluster::client_message::{Read, Request, ServerError, WriteId};
 use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
@@ -137,6 +137,10 @@ impl Shared {
             let is_lost = match &answer {
                 Err(RequestFailure::NotSent) => id.repeated,
                 Err(failure) if failure.is_permanent() => id.repeated,
+                // A member gives these answers before it looks for the first request, for example just after its restart.
+                Err(RequestFailure::ServerError(
+                    ServerError::Elsewhere { .. } | ServerError::Removed | ServerError::NotAuthorized { .. },
+                )) => id.repeated,
                 // A member that stops refuses requests that it has begun.
                 Err(RequestFailure::Lost | RequestFailure::Refused(_)) => true,
                 _ => false,

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use netabase::testing::{Cluster, spawn};
-use netabase::{Change, Counter, Error, Netabase, NetabaseSchema, Record, Tuning};
+use netabase::{Change, ClientRules, Counter, Error, Netabase, NetabaseSchema, Record, Tuning};
 use netabase_tests::{Note, next_change, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 test_in_simulation!(
     a_watch_reports_a_change_of_the_member,
+    an_addition_counts_once_if_its_member_restarts_before_the_answer,
     each_addition_counts_once_when_messages_are_lost,
     a_client_works_at_a_member_without_a_majority
 );
@@ -232,6 +233,43 @@ async fn each_addition_counts_once_when_members_crash() -> netabase::Result<()> 
         Ok(())
     };
     check_additions(Cluster::<Site>::start(3).await?, crashes).await.map(drop)
+}
+
+/// Regression test: a restarted member that did not know the client yet refused a repeated write, which was then sent as a new one.
+async fn an_addition_counts_once_if_its_member_restarts_before_the_answer() -> netabase::Result<()> {
+    let rules = ClientRules::<Site, u64>::new(|_: &str| Some(1))
+        .allow_reads(|_: &u64, _: &Page| true)
+        .allow_writes(|_: &u64, _: Option<&Page>, _: Option<&Page>| true);
+    let mut cluster = Cluster::<Site>::start(3).client_rules(rules).await?;
+    let db = cluster.user_with::<Site>("ada").await?;
+    db.put_record(Page { id: 7, visits: Counter::default() }).await?;
+    same_records(&cluster).await;
+
+    let visits = async |node: Netabase<Site>| node.get_record::<Page>(7).await.ok()?.map(|page| page.visits.value());
+    for expected in 1..=3 {
+        (0..3).for_each(|node| cluster.delay_disk(node, Some(Duration::from_millis(10)..Duration::from_millis(11))));
+        let db = db.clone();
+        let addition = spawn(async move { db.update_record::<Page>(7, |page| page.visits.add(1)).await });
+        let (began, mut member) = (Instant::now(), 0);
+        while visits(cluster.node(member)).await != Some(expected) {
+            assert!(began.elapsed() < netabase_tests::DEADLINE);
+            member = (member + 1) % 3;
+            sleep(Duration::from_millis(1)).await;
+        }
+        // The write becomes durable, but its answer is lost.
+        cluster.lose_messages(1_000);
+        sleep(Duration::from_millis(50)).await;
+        cluster.crash(member).await;
+        cluster.calm();
+        sleep(Duration::from_millis(100) * expected as u32).await;
+        cluster.restart(member).await?;
+
+        let outcome = addition.await.expect("the caller does not panic");
+        assert!(outcome.err().is_none_or(|error| error.may_have_happened()));
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(visits(cluster.node(member)).await, Some(expected));
+    }
+    cluster.shutdown().await
 }
 
 /// The member recognises a write that it has received before.
