@@ -84,6 +84,7 @@ impl Edit<'_> {
 
         let mut sources = origins(read, stored);
         if read.len() == stored.len() && sources.contains(&None) {
+            // `into` has kept each element, but has changed one beyond recognition.
             sources = (0..read.len()).map(Some).collect();
         }
 
@@ -112,8 +113,13 @@ impl Edit<'_> {
             let is_id = |part: &Outline| id(ours).is_some_and(|id| widened(id) == widened(part));
             written.find(&is_id).is_some()
         };
-        let shows_ids = |part: &Outline| matches!(part, Outline::Seq(list) if list.len() == ours.len() && ours.iter().zip(list).all(shows_id));
-        ours.iter().zip(read).all(|(ours, read)| id(ours) == id(read)) && self.written.find(&shows_ids).is_none()
+        let shows_ids = |part: &Outline| {
+            let Outline::Seq(list) = part else { return false };
+            list.len() == ours.len() && ours.iter().zip(list).all(shows_id)
+        };
+        // The search reads the whole record, so it comes last.
+        let writer_has_ids = || ours.iter().all(|it| id(it).is_some()) && self.written.find(&shows_ids).is_some();
+        ours.iter().zip(read).all(|(ours, read)| id(ours) == id(read)) && !writer_has_ids()
     }
 
     fn keep_in_element(&self, ours: &mut Outline, read: &Outline, stored: &Outline) {

@@ -119,6 +119,7 @@ impl RecordVtable {
                 merged
             }));
         }
+        // Each source keeps more than the one before it, so the last one that the writer cannot notice wins.
         for source in merged.iter().chain([&theirs]) {
             for position in 0..source.top_level_parts() {
                 if let Some(candidate) = ours.with_part_of(source, position)
