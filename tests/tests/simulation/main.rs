@@ -26,6 +26,7 @@ mod time_limits;
 mod tracker;
 mod trials;
 mod turns;
+mod unseen_values;
 mod upgrade_queries;
 mod users;
 

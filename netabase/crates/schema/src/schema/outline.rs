@@ -14,7 +14,6 @@ use serde::ser::{SerializeStruct, SerializeTuple};
 use serde::{Serialize, Serializer};
 
 use self::serializer::Outliner;
-pub(super) use self::unedited::Edit;
 pub(super) use self::varied::varied_in;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Outline;
+use super::{Outline, Path};
 
 /// A path in which `None` stands for all elements of a list or a map.
 type Column = Vec<Option<usize>>;
@@ -21,6 +21,28 @@ impl Outline {
             return Vec::new();
         }
         ours.into_iter().zip(theirs).map(|((_, ours), (_, theirs))| (ours, theirs)).collect()
+    }
+
+    /// Returns whether each part of this value is that of one of the others.
+    pub(in crate::schema) fn is_mix_of(&self, first: &Outline, second: &Outline) -> bool {
+        if self == first || self == second {
+            return true;
+        }
+        let mut parts = self.paired_parts(first).into_iter().zip(self.paired_parts(second)).peekable();
+        parts.peek().is_some() && parts.all(|((part, first), (_, second))| part.is_mix_of(first, second))
+    }
+
+    /// Returns the names that lead to the first collection that has more elements in the other value.
+    pub(in crate::schema) fn lacks_elements_of(&self, other: &Outline) -> Option<Path> {
+        let [ours, theirs] = [self, other].map(Outline::parts);
+        if matches!(other, Outline::Seq(_) | Outline::Map(_)) && ours.len() < theirs.len() {
+            return Some(Path::new());
+        }
+        theirs.into_iter().enumerate().find_map(|(position, (name, theirs))| {
+            let ours = if name.is_some() { ours.iter().find(|it| it.0 == name) } else { ours.get(position) };
+            let rest = ours.map_or(&Outline::Unit, |it| it.1).lacks_elements_of(theirs)?;
+            Some(name.into_iter().chain(rest).collect())
+        })
     }
 
     /// Returns the paths of the parts that differ, one level below this path.

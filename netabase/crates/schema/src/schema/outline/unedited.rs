@@ -13,15 +13,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Outline;
 use super::origins::{id, origins};
 
-pub(in crate::schema) struct Edit<'e> {
-    /// The edited record in the version of its writer.
-    pub(in crate::schema) written: &'e Outline,
+impl Outline {
+    /// Returns this edited value with the lost parts: first without those of the edited elements, and then with all.
+    /// `written` is the same record in the version of its writer.
+    pub(in crate::schema) fn with_unedited(&self, written: &Outline, read: &Outline, stored: &Outline) -> [Outline; 2] {
+        [false, true].map(|enters_elements| {
+            let mut merged = self.clone();
+            Edit { written, enters_elements }.keep_unedited(&mut merged, read, stored);
+            merged
+        })
+    }
+}
+
+struct Edit<'e> {
+    written: &'e Outline,
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
-    pub(in crate::schema) enters_elements: bool,
+    enters_elements: bool,
 }
 
 impl Edit<'_> {
-    pub(in crate::schema) fn keep_unedited(&self, ours: &mut Outline, read: &Outline, stored: &Outline) {
+    fn keep_unedited(&self, ours: &mut Outline, read: &Outline, stored: &Outline) {
         if ours == read {
             return ours.clone_from(stored);
         }
@@ -30,6 +41,13 @@ impl Edit<'_> {
             (Outline::Option(Some(ours)), Outline::Option(Some(read)), Outline::Option(Some(stored)))
             | (Outline::Newtype(ours), Outline::Newtype(read), Outline::Newtype(stored)) => {
                 self.keep_unedited(ours, read, stored);
+            }
+            (Outline::Option(Some(ours)), Outline::Option(None), Outline::Option(Some(stored))) => {
+                match (&mut **ours, &**stored) {
+                    (Outline::Seq(ours), Outline::Seq(stored)) => self.keep_in_list(ours, &[], stored),
+                    (Outline::Map(ours), Outline::Map(stored)) => self.keep_in_map(ours, &[], stored),
+                    _ => {}
+                }
             }
             (Outline::Tuple(ours), Outline::Tuple(read), Outline::Tuple(stored)) => {
                 for (ours, (read, stored)) in ours.iter_mut().zip(read.iter().zip(stored)) {
@@ -107,7 +125,9 @@ impl Edit<'_> {
         }
 
         // `into` has left out the other elements. The writer may have entered one of them again.
-        if let Some(shown) = sources.into_iter().collect::<Option<BTreeSet<usize>>>() {
+        // If a shown one was not recognised, it stays, too: the writer then reads a difference, and its edit is refused.
+        if stored.len() > read.len() {
+            let shown = BTreeSet::from_iter(sources.into_iter().flatten());
             for (place, hidden) in
                 stored.iter().enumerate().filter(|(place, it)| !shown.contains(place) && !new.contains(it))
             {

@@ -8,22 +8,33 @@
 //! ```
 //! Invariant: a stored part stays only if the writer would read no difference. That holds for a field that it lacks, and also for
 //! 1,050 cents if it has left 10 euros as they were.
+//! A write that has no room for the unseen elements of a collection is refused.
+
+mod merge;
 
 use bytes::Bytes;
 
+use self::merge::Merge;
 use super::versions::invisible_in;
-use crate::schema::outline::{Edit, Outline};
+use crate::schema::outline::{Outline, place};
 use crate::schema::record::RecordVtable;
 
-/// Each attempt to keep a single nested part converts the whole record. Those of one write may convert this much.
-const WORK_BYTES_MAX: usize = 4 << 20;
-/// A set of two elements has the same order in every second read.
-const REPEATED_READS: usize = 24;
+/// A written value with the stored parts that its writer cannot see.
+struct Completed {
+    value: Bytes,
+    /// Why the write must be refused. The value then has both the edit and those parts, for a program that can show them to its user.
+    conflict: Option<String>,
+}
 
 impl RecordVtable {
-    /// Like [`with_unseen_parts`](Self::with_unseen_parts), within a size limit. The error tells the writer what to do.
+    /// Like [`with_unseen_parts`](Self::with_unseen_parts), but fails for a conflict with those parts, or above a size. The error tells
+    /// the writer what to do.
     pub fn completed(&self, written: &Bytes, stored: &[u8], writer: u8, bytes_max: usize) -> Result<Bytes, String> {
-        let complete = self.with_unseen_parts(written, stored, writer).ok_or_else(|| invisible_in(writer))?;
+        let complete = match self.merge_with_stored(written, stored, writer) {
+            Some(Completed { value, conflict: None }) => value,
+            Some(Completed { conflict: Some(reason), .. }) => return Err(reason),
+            None => return Err(invisible_in(writer)),
+        };
         if self.plain(&complete).len() > bytes_max {
             return Err(format!(
                 "with the fields that version {writer} lacks, it exceeds {bytes_max} bytes: shorten it"
@@ -35,35 +46,41 @@ impl RecordVtable {
     /// Returns the written value with the parts of the stored one that a program with the version `writer` cannot see.
     /// `None` if it cannot see the stored record at all.
     pub fn with_unseen_parts(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<Bytes> {
+        self.merge_with_stored(written, stored, writer).map(|completed| completed.value)
+    }
+
+    fn merge_with_stored(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<Completed> {
+        let accepted = |value| Some(Completed { value, conflict: None });
         let version = *written.first()?.max(stored.first()?);
+        let encoded = |record: &Outline| Some(self.with_plain(written, &self.plain_of(record, version)?));
         let stored = self.plain(stored);
         let mut theirs = self.outline_in(stored, version)?;
-        let original = self.outline_in(self.plain(written), version)?;
 
-        let as_written = self.sorted_outline_in(self.plain(written), writer)?;
+        let mut merge = Merge::new(self, self.plain(written), version, writer)?;
+        let original = merge.ours.clone();
+        let [as_written, wanted] = merge.accepted_reads();
         let as_stored = self.sorted_outline_in(stored, writer)?;
         if as_stored == as_written {
-            return Some(self.with_plain(written, stored));
+            return accepted(self.with_plain(written, stored));
         }
 
-        let wanted = self.sorted_outline_in(&self.plain_in(self.plain(written), version)?, writer)?;
-        let mut merge = Merge {
-            vtable: self,
-            version,
-            writer,
-            as_written,
-            wanted,
-            wanted_round_trip: None,
-            ours: original.clone(),
-        };
+        let has_own_from = !self.at(version)?.follows_by_attributes(writer);
+        let is_stable = !has_own_from || merge.find_stable_reads(&theirs);
         merge.ours.keep_fields(&theirs, &(self.at(writer)?.format)().ok()?.added);
-        if !self.at(version)?.follows_by_attributes(writer)
-            && let Some(read) = self.outline_in(&self.plain_in(stored, writer)?, version)
-        {
-            merge.keep_unedited(&read, &theirs, WORK_BYTES_MAX / stored.len().max(written.len()));
+        if has_own_from && let Some(read) = self.outline_in(&self.plain_in(stored, writer)?, version) {
+            let unedited @ [_, with_all] = &merge.ours.with_unedited(&wanted, &read, &theirs);
+            let refused = |reason| Some(Completed { value: encoded(with_all)?, conflict: Some(reason) });
+            if !is_stable {
+                return refused(varying_into(writer));
+            }
+            merge.take_unedited(unedited, stored.len().max(written.len()));
+            if let Some(path) = merge.ours.lacks_elements_of(with_all) {
+                return refused(unseen_elements(writer, &path));
+            }
 
             // Say `From` hashes a new PIN, and `into` shows none. The writer cannot read its edit, but the old hash must not return.
-            if let Some(visible) = merge.without_unreadable_edits(&as_stored) {
+            let visible = without_unreadable_edits(&as_written, &wanted, &as_stored);
+            if let Some(visible) = visible.and_then(|it| self.outline_in(&self.plain_of(&it, writer)?, version)) {
                 // A value from the clock may differ, too, but then also in a second conversion.
                 let again = self.outline_in(self.plain(written), version)?;
                 for position in 0..original.top_level_parts() {
@@ -77,11 +94,8 @@ impl RecordVtable {
         merge.take_fields(&theirs);
 
         // The record returns to an earlier version only for a value that the later one would drop, as in a retired field.
-        let needs_its_version = written[0] == version || merge.as_written != merge.wanted;
-        if merge.ours == original && needs_its_version {
-            return Some(written.clone());
-        }
-        Some(self.with_plain(written, &self.plain_of(&merge.ours, version)?))
+        let needs_its_version = written[0] == version || as_written != wanted;
+        accepted(if merge.ours == original && needs_its_version { written.clone() } else { encoded(&merge.ours)? })
     }
 
     /// For an update before the switch, which `into` has turned into `written`. Returns it with the stored values that `From` has
@@ -98,18 +112,9 @@ impl RecordVtable {
         let theirs = self.outline_in(stored, version)?;
         let read = self.outline_in(&self.plain_in(stored, self.version)?, version).filter(|read| *read != theirs)?;
 
-        let wanted = self.sorted_outline_in(written, self.version)?;
-        let ours = self.outline_in(written, version)?;
-        let mut merge = Merge {
-            vtable: self,
-            version,
-            writer: self.version,
-            as_written: wanted.clone(),
-            wanted,
-            wanted_round_trip: None,
-            ours,
-        };
-        merge.keep_unedited(&read, &theirs, WORK_BYTES_MAX / stored.len().max(written.len()));
+        let mut merge = Merge::new(self, written, version, self.version)?;
+        let [_, wanted] = merge.accepted_reads();
+        merge.take_unedited(&merge.ours.with_unedited(&wanted, &read, &theirs), stored.len().max(written.len()));
         self.plain_of(&merge.ours, version)
     }
 
@@ -117,103 +122,28 @@ impl RecordVtable {
     pub fn with_edit(&self, other: &[u8], read: &[u8], edited: &[u8]) -> Option<Vec<u8>> {
         let outline = |plain| self.outline_in(plain, self.version);
         let written = outline(edited)?;
-        let mut result = written.clone();
-        let edit = Edit { written: &written, enters_elements: true };
-        edit.keep_unedited(&mut result, &outline(read)?, &outline(other)?);
-        self.plain_of(&result, self.version)
+        let [_, with_all] = written.with_unedited(&written, &outline(read)?, &outline(other)?);
+        self.plain_of(&with_all, self.version)
     }
 }
 
-struct Merge<'v> {
-    vtable: &'v RecordVtable,
-    /// The version of the result.
-    version: u8,
-    writer: u8,
-    as_written: Outline,
-    /// What the writer would read without the stored parts. It differs from that in a retired field, or through a wrong `into`.
-    wanted: Outline,
-    /// Decides instead of these two if the writer reads something else each time, such as the elements of a `HashSet` in a list.
-    wanted_round_trip: Option<Outline>,
-    /// The result so far.
-    ours: Outline,
+/// Returns the written record without the edits whose fields the writer would read as before. `None` if there are none.
+fn without_unreadable_edits(written: &Outline, read_after: &Outline, before: &Outline) -> Option<Outline> {
+    let unchanged = (0..before.top_level_parts()).filter(|at| read_after.with_part_of(before, *at).is_none());
+    let visible = unchanged.fold(written.clone(), |record, at| record.with_part_of(before, at).unwrap_or(record));
+    (visible != *written).then_some(visible)
 }
 
-impl Merge<'_> {
-    /// Takes back what a hand-written conversion has lost between `stored` and `read`, and the writer has not edited.
-    fn keep_unedited(&mut self, read: &Outline, stored: &Outline, mut attempts_left: usize) {
-        let [with_whole_elements, with_all] = [false, true].map(|enters_elements| {
-            let mut merged = self.ours.clone();
-            Edit { written: &self.wanted, enters_elements }.keep_unedited(&mut merged, read, stored);
-            merged
-        });
-        if self.take(with_all.clone()) {
-            return;
-        }
-        if self.writer < self.version
-            && (0..REPEATED_READS).any(|_| self.read(&self.ours).as_ref() != Some(&self.wanted))
-        {
-            self.wanted_round_trip = self.round_trip(&self.ours).map(Outline::with_sorted_maps);
-        }
-        self.take_fields(&with_whole_elements);
-        self.take_fields(&with_all);
+fn unseen_elements(writer: u8, path: &[&str]) -> String {
+    format!(
+        "this edit would drop elements of {} that version {writer} does not show: make it with the updated program",
+        place(path)
+    )
+}
 
-        // Say `into` subtracts a discount from a price that the writer has edited. The discount must go, but a note next to it stays.
-        let mut refused = self.ours.differing_parts(&with_all, &[]);
-        while let Some(outer) = refused.pop().filter(|_| attempts_left > 0) {
-            for path in self.ours.differing_parts(&with_all, &outer).into_iter().take(attempts_left) {
-                attempts_left -= 1;
-                if !self.ours.with_nested_part_of(&with_all, &path).is_some_and(|candidate| self.take(candidate)) {
-                    refused.push(path);
-                }
-            }
-        }
-
-        // In the rest of a large edit, each field stays in all elements or in none.
-        for column in self.ours.differing_columns(&with_all) {
-            let mut candidate = self.ours.clone();
-            candidate.take_column(&with_all, &column);
-            self.take(candidate);
-        }
-    }
-
-    /// Converts the written record without the edits whose fields the writer would read as before. `None` if there are none.
-    fn without_unreadable_edits(&self, before: &Outline) -> Option<Outline> {
-        let unchanged = (0..before.top_level_parts()).filter(|at| self.wanted.with_part_of(before, *at).is_none());
-        let visible =
-            unchanged.fold(self.as_written.clone(), |record, at| record.with_part_of(before, at).unwrap_or(record));
-        if visible == self.as_written {
-            return None;
-        }
-        self.vtable.outline_in(&self.vtable.plain_of(&visible, self.writer)?, self.version)
-    }
-
-    fn take_fields(&mut self, source: &Outline) {
-        for position in 0..source.top_level_parts() {
-            if let Some(candidate) = self.ours.with_part_of(source, position) {
-                self.take(candidate);
-            }
-        }
-    }
-
-    /// Makes this the result, unless the writer would read a difference. Returns whether it did.
-    fn take(&mut self, candidate: Outline) -> bool {
-        let is_same = match &self.wanted_round_trip {
-            Some(wanted) => self.round_trip(&candidate).is_some_and(|it| it.with_sorted_maps() == *wanted),
-            None => self.read(&candidate).is_some_and(|read| read == self.wanted || read == self.as_written),
-        };
-        if is_same {
-            self.ours = candidate;
-        }
-        is_same
-    }
-
-    fn read(&self, record: &Outline) -> Option<Outline> {
-        self.vtable.sorted_outline_in(&self.vtable.plain_of(record, self.version)?, self.writer)
-    }
-
-    /// Converts a record to the version of the writer, and back.
-    fn round_trip(&self, record: &Outline) -> Option<Outline> {
-        let plain = self.vtable.plain_of(record, self.version)?;
-        self.vtable.outline_in(&self.vtable.plain_in(&plain, self.writer)?, self.version)
-    }
+fn varying_into(writer: u8) -> String {
+    format!(
+        "`into` gives version {writer} another record each time, so this edit could reset newer values: make it with the updated \
+         program, or let `into` sort what it takes from a `HashSet` or `HashMap`, and use no clock"
+    )
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::erased::remember;
 use super::later_writes;
-use super::refused::{hand_over, hand_over_if_hidden, hand_over_removal};
+use super::refused::{hand_over, hand_over_if_hidden, hand_over_value};
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
 use super::unsent::{first_part, unsent_rows};
@@ -62,7 +62,7 @@ pub(in crate::eventual::local_copy) fn settle(
             if is_shown && sent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
                 // The tombstone has lost against a later write, so the device shows the record without its merged fields.
                 if reason == WriteRefusal::NotAllowed && unsent.iter().all(is_only_removal) {
-                    hand_over_removal(&mut parts.draft, record, key, reason)?;
+                    hand_over_value(&mut parts.draft, record, key, None, reason)?;
                 } else {
                     hand_over(parts, record, key, reason)?;
                 }

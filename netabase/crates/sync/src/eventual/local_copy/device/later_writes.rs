@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::refused::hand_over_value;
 use super::subscriber::Subscriber;
 use super::subscription::{Subscription, is_unsent};
 use crate::error::Result;
-use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::pages::read_content;
@@ -26,6 +26,7 @@ use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::{Content, CurrentWrite, Row, WritePosition};
 use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in};
+use crate::eventual::{WriteRefusal, layout};
 use crate::schema::{RecordId, codec};
 use crate::storage::{Rows, version_gap, version_gap_name};
 
@@ -227,11 +228,11 @@ pub(in crate::eventual::local_copy) fn fetch_unknown_forms(
 }
 
 /// Prepares the current write to a record for another program. Returns its new content if the previous program has made it
-/// without the fields that this one has.
+/// without the fields that this one has. If it conflicts with them, the app gets it back.
 pub(in crate::eventual::local_copy) fn change_program(
     draft: &mut CopyDraft<'_>,
     record: RecordId,
-    key: &[u8],
+    key: &Bytes,
     write: &CurrentWrite,
     content: &Content,
 ) -> Result<Option<Content>> {
@@ -245,10 +246,28 @@ pub(in crate::eventual::local_copy) fn change_program(
     if content.value() == Some(&replaced.written) || !is_unsent(draft, record, key, write)? {
         return Ok(None);
     }
-    Ok(with_fields_of(draft, record, content, &replaced))
+
+    let value = match with_fields_of(draft, record, content, &replaced) {
+        Some(Ok(complete)) => complete,
+        // Only a hand-written `From` leads to a conflict, and its records have no merged fields.
+        Some(Err(reason)) if content.generation().is_none() => {
+            hand_over_value(draft, record, key, content.value().cloned(), WriteRefusal::Invalid { reason })?;
+            replaced.written
+        }
+        Some(Err(_)) | None => return Ok(None),
+    };
+    Ok(Some(match content.generation() {
+        Some(generation) => Content::PlainFields { generation, value },
+        None => Content::Record(value),
+    }))
 }
 
-fn with_fields_of(draft: &CopyDraft<'_>, record: RecordId, own: &Content, replaced: &LaterWrite) -> Option<Content> {
+fn with_fields_of(
+    draft: &CopyDraft<'_>,
+    record: RecordId,
+    own: &Content,
+    replaced: &LaterWrite,
+) -> Option<Result<Bytes, String>> {
     let program = draft.program();
     let vtable = program.catalog().record(record)?;
     let mut ours = program.with_merged_fields(record, own.value()?)?;
@@ -262,12 +281,10 @@ fn with_fields_of(draft: &CopyDraft<'_>, record: RecordId, own: &Content, replac
     }
     let theirs = program.with_merged_fields(record, &replaced.written)?;
 
-    let complete = vtable.with_unseen_parts(&ours, &theirs, replaced.reader)?;
-    let value = complete.slice_ref(vtable.plain(&complete));
-    Some(match own.generation() {
-        Some(generation) => Content::PlainFields { generation, value },
-        None => Content::Record(value),
-    })
+    // The write of an app that could not see the record wins as it is. The member checks the size.
+    vtable.seen_in(&theirs, replaced.reader)?;
+    let complete = vtable.completed(&ours, &theirs, replaced.reader, usize::MAX);
+    Some(complete.map(|value| value.slice_ref(vtable.plain(&value))))
 }
 
 #[cfg(test)]

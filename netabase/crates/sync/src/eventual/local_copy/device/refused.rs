@@ -61,13 +61,15 @@ pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, re
     Ok(bytes + keep(parts, id, record, key)?)
 }
 
-pub(super) fn hand_over_removal(
+/// Does the same for a value without merged fields, or for a removal.
+pub(super) fn hand_over_value(
     draft: &mut CopyDraft<'_>,
     record: RecordId,
     key: &Bytes,
+    value: Option<Bytes>,
     reason: WriteRefusal,
 ) -> Result<usize> {
-    store(draft, &Refused { id: next_id(draft)?, record, key: key.clone(), value: None, reason })
+    store(draft, &Refused { id: next_id(draft)?, record, key: key.clone(), value, reason })
 }
 
 fn store(draft: &mut CopyDraft<'_>, refused: &Refused) -> Result<usize> {
