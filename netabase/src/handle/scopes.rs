@@ -102,7 +102,8 @@ impl<S: Schema> Netabase<S> {
     /// If you drop the future, the write may be made and still be in the list. The call can be repeated.
     ///
     /// # Errors
-    /// As [`put_record`](Self::put_record), for example while the scope is denied. The write then stays in the list.
+    /// As [`put_record`](Self::put_record), for example while the scope is denied. [`Error::InvalidCall`] if an older
+    /// app has made the write, and it conflicts with values that this app could not see. The write then stays in the list.
     pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
         device(&self.origin, "retry_refused_write")?.retry(id).await
     }

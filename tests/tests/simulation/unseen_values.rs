@@ -14,9 +14,13 @@ netabase_tests::test_in_simulation!(
     an_old_client_cannot_clear_a_list_that_it_sees_in_part,
     a_device_gets_such_an_edit_back_also_after_its_update,
     an_edit_of_a_sum_drops_no_element,
-    a_list_that_reads_as_none_keeps_its_elements,
+    an_optional_list_keeps_its_elements,
     an_inexact_conversion_changes_only_the_edited_value,
     an_edit_fails_if_no_two_conversions_agree,
+    labels_stay_with_elements_that_into_filters_rounds_and_sorts,
+    an_edit_fails_if_from_splits_an_element,
+    a_new_hash_gets_no_byte_of_the_old_one,
+    a_new_element_cannot_take_the_id_of_a_hidden_one,
 );
 
 scoped!(OnePhone() { phone: Option<u8> });
@@ -71,9 +75,9 @@ async fn a_device_gets_such_an_edit_back_also_after_its_update() -> Result<()> {
         assert_eq!(db.query(Phones::all()).await?, [Phones { id: 1, phones: vec![1, 2, 3] }]);
 
         let [refused] = &app.refused_writes::<Phones>().await?[..] else { panic!("one write is refused") };
-        app.retry_refused_write(refused.id).await?;
-        app.synced().await?;
-        assert_eq!(db.query(Phones::all()).await?, [Phones { id: 1, phones: vec![2, 3] }]);
+        assert_eq!(refused.record, Some(Phones { id: 1, phones: vec![2, 3] }));
+        let refusal = app.retry_refused_write(refused.id).await.expect_err("only the user knows what was meant");
+        assert!(refusal.to_string().contains("`phones`"), "{refusal}");
         app.shutdown().await?;
     }
     cluster.shutdown().await
@@ -106,7 +110,7 @@ async fn an_edit_of_a_sum_drops_no_element() -> Result<()> {
     cluster.shutdown().await
 }
 
-async fn a_list_that_reads_as_none_keeps_its_elements() -> Result<()> {
+async fn an_optional_list_keeps_its_elements() -> Result<()> {
     scoped!(Optional(version = 2, from = OnePhone, into = OnePhone) { phones: Option<Vec<u16>> });
     impl From<OnePhone> for Optional {
         fn from(old: OnePhone) -> Optional {
@@ -121,9 +125,13 @@ async fn a_list_that_reads_as_none_keeps_its_elements() -> Result<()> {
 
     let mut cluster = Cluster::<OnePhone>::start(1).await?;
     let db = deploy::<Optional>(&mut cluster, 0).await?;
-    db.put_record(Optional { id: 1, phones: Some(vec![300]) }).await?;
-    cluster.client_with::<OnePhone>().await?.put_record(OnePhone { id: 1, phone: Some(9) }).await?;
-    assert_eq!(db.query(Optional::all()).await?, [Optional { id: 1, phones: Some(vec![300, 9]) }]);
+    let old = cluster.client_with::<OnePhone>().await?;
+    for (phones, phone) in [(vec![300], Some(9)), (vec![1, 2], None)] {
+        let stored = Optional { id: 1, phones: Some(phones) };
+        db.put_record(stored.clone()).await?;
+        old.put_record(OnePhone { id: 1, phone }).await.expect_err("a number is unseen");
+        assert_eq!(db.query(Optional::all()).await?, [stored]);
+    }
     cluster.shutdown().await
 }
 
@@ -175,5 +183,114 @@ async fn an_edit_fails_if_no_two_conversions_agree() -> Result<()> {
     let refusal = old.put_record(OnePhone { id: 1, phone: Some(99) }).await.expect_err("any number may be meant");
     assert!(refusal.to_string().contains("let `into` sort"), "{refusal}");
     assert_eq!(db.query(Unordered::all()).await?, [stored]);
+    cluster.shutdown().await
+}
+
+async fn labels_stay_with_elements_that_into_filters_rounds_and_sorts() -> Result<()> {
+    scoped!(Euros() { prices: Vec<u32> });
+    scoped!(Cents(version = 2, from = Euros, into = Euros) { prices: Vec<(char, u32)> });
+    impl From<Euros> for Cents {
+        fn from(old: Euros) -> Cents {
+            Cents { id: old.id, prices: old.prices.into_iter().map(|euros| ('a', euros * 100)).collect() }
+        }
+    }
+    impl From<Cents> for Euros {
+        fn from(new: Cents) -> Euros {
+            let mut prices = Vec::from_iter(new.prices.iter().filter(|it| it.0 != 'x').map(|it| it.1 / 100));
+            prices.sort_unstable();
+            Euros { id: new.id, prices }
+        }
+    }
+
+    let mut cluster = Cluster::<Euros>::start(1).await?;
+    let db = deploy::<Cents>(&mut cluster, 0).await?;
+    let old = cluster.client_with::<Euros>().await?;
+    for (prices, expected) in [
+        (vec![1], vec![('x', 100), ('c', 150)]),
+        (vec![1, 3], vec![('x', 100), ('c', 150), ('b', 300)]),
+        (vec![1, 2, 7], vec![('x', 100), ('c', 150), ('b', 250), ('a', 700)]),
+    ] {
+        db.put_record(Cents { id: 1, prices: vec![('x', 100), ('b', 250), ('c', 150)] }).await?;
+        old.put_record(Euros { id: 1, prices }).await?;
+        assert_eq!(db.query(Cents::all()).await?, [Cents { id: 1, prices: expected }]);
+    }
+    cluster.shutdown().await
+}
+
+async fn an_edit_fails_if_from_splits_an_element() -> Result<()> {
+    scoped!(Joined() { names: String });
+    scoped!(Listed(version = 2, from = Joined, into = Joined) { names: Vec<String> });
+    impl From<Joined> for Listed {
+        fn from(old: Joined) -> Listed {
+            Listed { id: old.id, names: old.names.split(',').map(String::from).collect() }
+        }
+    }
+    impl From<Listed> for Joined {
+        fn from(new: Listed) -> Joined {
+            Joined { id: new.id, names: new.names.join(",") }
+        }
+    }
+
+    let mut cluster = Cluster::<Joined>::start(1).await?;
+    let db = deploy::<Listed>(&mut cluster, 0).await?;
+    let stored = Listed { id: 1, names: vec!["a,b".into()] };
+    db.put_record(stored.clone()).await?;
+
+    let old = cluster.client_with::<Joined>().await?;
+    old.put_record(Joined { id: 1, names: "a,b,c".into() }).await.expect_err("the first name would become two");
+    assert_eq!(db.query(Listed::all()).await?, [stored]);
+    cluster.shutdown().await
+}
+
+async fn a_new_hash_gets_no_byte_of_the_old_one() -> Result<()> {
+    scoped!(Plain() { pin: u8 });
+    scoped!(Hashed(version = 2, from = Plain, into = Plain) { hash: [u8; 16] });
+    impl From<Plain> for Hashed {
+        fn from(old: Plain) -> Hashed {
+            Hashed { id: old.id, hash: (1_u128 << old.pin).to_be_bytes() }
+        }
+    }
+    impl From<Hashed> for Plain {
+        fn from(new: Hashed) -> Plain {
+            Plain { id: new.id, pin: 0 }
+        }
+    }
+
+    let mut cluster = Cluster::<Plain>::start(1).await?;
+    let db = deploy::<Hashed>(&mut cluster, 0).await?;
+    db.put_record(Hashed::from(Plain { id: 1, pin: 40 })).await?;
+    cluster.client_with::<Plain>().await?.put_record(Plain { id: 1, pin: 80 }).await?;
+    assert_eq!(db.query(Hashed::all()).await?, [Plain { id: 1, pin: 80 }.into()]);
+    cluster.shutdown().await
+}
+
+async fn a_new_element_cannot_take_the_id_of_a_hidden_one() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Step {
+        id: u8,
+        is_archived: bool,
+    }
+    scoped!(Open() { steps: Vec<u8> });
+    scoped!(All(version = 2, from = Open, into = Open) { steps: Vec<Step> });
+    impl From<Open> for All {
+        fn from(old: Open) -> All {
+            All { id: old.id, steps: old.steps.into_iter().map(|id| Step { id, is_archived: false }).collect() }
+        }
+    }
+    impl From<All> for Open {
+        fn from(new: All) -> Open {
+            Open { id: new.id, steps: new.steps.iter().filter(|it| !it.is_archived).map(|it| it.id).collect() }
+        }
+    }
+
+    let mut cluster = Cluster::<Open>::start(1).await?;
+    let db = deploy::<All>(&mut cluster, 0).await?;
+    let archived = Step { id: 1, is_archived: true };
+    db.put_record(All { id: 1, steps: vec![archived.clone()] }).await?;
+
+    let old = cluster.client_with::<Open>().await?;
+    old.put_record(Open { id: 1, steps: vec![1] }).await.expect_err("the id is taken");
+    old.put_record(Open { id: 1, steps: vec![2] }).await?;
+    assert_eq!(db.query(All::all()).await?[0].steps, [archived, Step { id: 2, is_archived: false }]);
     cluster.shutdown().await
 }

@@ -3,9 +3,11 @@
 //! Two values are the same to Netabase if their outlines are. This needs no `PartialEq`, and finds the field that differs.
 
 mod combine;
+mod made_up_ids;
 mod nested;
 mod omit;
 mod origins;
+mod probe;
 mod serializer;
 mod unedited;
 mod varied;
@@ -14,6 +16,7 @@ use serde::ser::{SerializeStruct, SerializeTuple};
 use serde::{Serialize, Serializer};
 
 use self::serializer::Outliner;
+pub(super) use self::unedited::Unedited;
 pub(super) use self::varied::varied_in;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

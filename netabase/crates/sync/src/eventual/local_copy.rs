@@ -84,7 +84,7 @@ pub(super) use self::device::corrected_forms::FormCheck;
 pub(super) use self::device::doubts::doubted_since_ms;
 pub(super) use self::device::later_writes::rows_without_form;
 pub(super) use self::device::recovery::Recovery;
-pub(super) use self::device::refused::{refused_after, to_store_again};
+pub(super) use self::device::refused::{check_retry, refused_after, to_store_again};
 use self::device::subscriber::Subscriber;
 pub(super) use self::device::subscription::{Subscription, subscriptions};
 use self::draft::{CopyDraft, Rounds};

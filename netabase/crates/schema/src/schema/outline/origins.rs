@@ -1,7 +1,7 @@
 //! Finds the elements of an edited list in the earlier list.
 //!
 //! An unchanged element is found wherever it has moved. A changed one is found by its field `id`. Without that, a renamed element
-//! looks like a replaced one. It is then found by its first text, or else by its place.
+//! looks like a replaced one. It is then found by its first text, or else by its place after the last element that was found.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,12 +29,27 @@ pub(super) fn origins(now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>
         }
     }
 
-    for (at, (element, before)) in now.iter().zip(earlier).enumerate() {
-        // Several drafts may have the same id, until they get real ones.
-        let has_other_id = id(before).is_some_and(|old| theirs[old].len() == 1 && Some(old) != id(element));
-        let is_similar = fields(element).len() > 1 && differences(element, before) == 1;
-        if !has_other_id && (now.len() == earlier.len() || is_similar) {
-            link(at, at);
+    let mut start = 0;
+    let mut place = 0;
+    for run in origins.chunk_by_mut(|one, next| one.is_none() && next.is_none()) {
+        let changed = &now[start..start + run.len()];
+        start += run.len();
+        if let [Some(origin)] = run {
+            place = *origin + 1;
+            continue;
+        }
+
+        let gone = &earlier[place..taken.range(place..).next().copied().unwrap_or(earlier.len())];
+        for (offset, (element, before)) in changed.iter().zip(gone).enumerate() {
+            // Several drafts may have the same id, until they get real ones.
+            let has_other_id = id(before).is_some_and(|old| theirs[old].len() == 1 && Some(old) != id(element));
+            let is_similar = |before| fields(element).len() > 1 && differences(element, before) == 1;
+            // Any of these may have moved up to this place.
+            let mut rivals = gone[offset + 1..].iter().take(gone.len().saturating_sub(changed.len()));
+            let stays = now.len() == earlier.len() && changed.len() == gone.len();
+            if !has_other_id && (stays || is_similar(before) && !rivals.any(is_similar)) {
+                run[offset] = Some(place + offset);
+            }
         }
     }
     origins
@@ -117,6 +132,13 @@ mod tests {
         assert_eq!(origins(&["name"], "c a b", "a b c"), "201");
         assert_eq!(origins(&["name"], "a x b", "a b"), "0-1");
         assert_eq!(origins(&["name"], "b x", "a b"), "1-");
+    }
+
+    #[test]
+    fn a_removal_gives_no_element_the_place_of_another() {
+        assert_eq!(origins(&["name", "size"], "b0 x0", "a0 b0 c0"), "12");
+        assert_eq!(origins(&["name", "size"], "b0 x0 y0", "a0 b0 c0"), "12-");
+        assert_eq!(origins(&["name", "size"], "x0", "a0 b0"), "-");
     }
 
     #[test]

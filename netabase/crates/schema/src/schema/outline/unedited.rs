@@ -10,18 +10,39 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Outline;
+use super::made_up_ids::{give_free_ids, has_made_up_ids, origins_without_ids, set_id};
 use super::origins::{id, origins};
+use super::probe::{Probe, inside, shown_forms};
+use super::{Outline, Path};
+
+/// From this length on, a run of bytes is one value, such as a hash.
+const BINARY_BYTES_MIN: usize = 16;
+
+/// An edited record with the lost parts.
+pub(in crate::schema) struct Unedited {
+    pub(in crate::schema) with_all: Outline,
+    /// Without those of the edited elements.
+    pub(in crate::schema) with_whole_elements: Outline,
+    /// A field in which the edit leaves no certain place for a lost part.
+    pub(in crate::schema) conflict: Option<Path>,
+}
 
 impl Outline {
-    /// Returns this edited value with the lost parts: first without those of the edited elements, and then with all.
-    /// `written` is the same record in the version of its writer.
-    pub(in crate::schema) fn with_unedited(&self, written: &Outline, read: &Outline, stored: &Outline) -> [Outline; 2] {
-        [false, true].map(|enters_elements| {
+    /// `written` is this edited record in the version of its writer.
+    pub(in crate::schema) fn with_unedited(
+        &self,
+        written: &Outline,
+        read: &Outline,
+        stored: &Outline,
+        probe: Probe<'_>,
+    ) -> Unedited {
+        let [(with_all, conflict), (with_whole_elements, _)] = [true, false].map(|enters_elements| {
             let mut merged = self.clone();
-            Edit { written, enters_elements }.keep_unedited(&mut merged, read, stored);
-            merged
-        })
+            let mut edit = Edit { written, enters_elements, path: Path::new(), conflict: None };
+            edit.keep_unedited(&mut merged, read, stored, probe);
+            (merged, edit.conflict)
+        });
+        Unedited { with_all, with_whole_elements, conflict }
     }
 }
 
@@ -29,90 +50,107 @@ struct Edit<'e> {
     written: &'e Outline,
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
     enters_elements: bool,
+    path: Path,
+    conflict: Option<Path>,
 }
 
 impl Edit<'_> {
-    fn keep_unedited(&self, ours: &mut Outline, read: &Outline, stored: &Outline) {
+    fn keep_unedited(&mut self, ours: &mut Outline, read: &Outline, stored: &Outline, probe: Probe<'_>) {
         if ours == read {
             return ours.clone_from(stored);
         }
+        if read == stored || is_binary(ours) && ours.parts().len() == stored.parts().len() {
+            return;
+        }
 
+        let at = |position| inside(probe, || stored.clone(), position);
         match (ours, read, stored) {
             (Outline::Option(Some(ours)), Outline::Option(Some(read)), Outline::Option(Some(stored)))
             | (Outline::Newtype(ours), Outline::Newtype(read), Outline::Newtype(stored)) => {
-                self.keep_unedited(ours, read, stored);
+                self.keep_unedited(ours, read, stored, &at(0));
             }
-            (Outline::Option(Some(ours)), Outline::Option(None), Outline::Option(Some(stored))) => {
-                match (&mut **ours, &**stored) {
-                    (Outline::Seq(ours), Outline::Seq(stored)) => self.keep_in_list(ours, &[], stored),
-                    (Outline::Map(ours), Outline::Map(stored)) => self.keep_in_map(ours, &[], stored),
-                    _ => {}
-                }
-            }
+            // The writer has cleared a collection that it saw in part, or has filled a field that only seemed empty.
+            (Outline::Option(_), ..) if members(stored) > members(read) => self.note_conflict(),
             (Outline::Tuple(ours), Outline::Tuple(read), Outline::Tuple(stored)) => {
-                for (ours, (read, stored)) in ours.iter_mut().zip(read.iter().zip(stored)) {
-                    self.keep_unedited(ours, read, stored);
+                for (position, (ours, (read, stored))) in ours.iter_mut().zip(read.iter().zip(stored)).enumerate() {
+                    self.keep_unedited(ours, read, stored, &at(position));
                 }
             }
             (Outline::Struct(_, ours), Outline::Struct(_, read), Outline::Struct(_, stored)) => {
-                for ((_, ours), ((_, read), (_, stored))) in ours.iter_mut().zip(read.iter().zip(stored)) {
-                    self.keep_in_part(ours, read.as_ref(), stored.as_ref());
+                let fields = ours.iter_mut().zip(read.iter().zip(stored));
+                for (position, ((name, ours), ((_, read), (_, stored)))) in fields.enumerate() {
+                    self.path.push(name);
+                    self.keep_in_part(ours, read.as_ref(), stored.as_ref(), &at(position));
+                    self.path.pop();
                 }
             }
             (Outline::Variant(ours), Outline::Variant(read), Outline::Variant(stored))
                 if ours.name == read.name && ours.name == stored.name =>
             {
-                self.keep_in_part(&mut ours.fields, read.fields.as_ref(), stored.fields.as_ref());
+                self.keep_in_part(&mut ours.fields, read.fields.as_ref(), stored.fields.as_ref(), &at(0));
             }
-            (Outline::Seq(ours), Outline::Seq(read), Outline::Seq(stored)) => self.keep_in_list(ours, read, stored),
-            (Outline::Map(ours), Outline::Map(read), Outline::Map(stored)) => self.keep_in_map(ours, read, stored),
+            (Outline::Seq(ours), Outline::Seq(read), Outline::Seq(stored)) => {
+                self.keep_in_list(ours, read, stored, probe)
+            }
+            (Outline::Map(ours), Outline::Map(read), Outline::Map(stored)) => {
+                self.keep_in_map(ours, read, stored, probe)
+            }
             _ => {}
         }
     }
 
     /// For a part that may be absent.
-    fn keep_in_part(&self, ours: &mut Option<Outline>, read: Option<&Outline>, stored: Option<&Outline>) {
+    fn keep_in_part(
+        &mut self,
+        ours: &mut Option<Outline>,
+        read: Option<&Outline>,
+        stored: Option<&Outline>,
+        probe: Probe<'_>,
+    ) {
         if ours.as_ref() == read {
             *ours = stored.cloned();
         } else if let (Some(ours), Some(read), Some(stored)) = (ours, read, stored) {
-            self.keep_unedited(ours, read, stored);
+            self.keep_unedited(ours, read, stored, probe);
+        } else if stored.map_or(0, members) > read.map_or(0, members) {
+            self.note_conflict();
         }
     }
 
     fn keep_in_map(
-        &self,
+        &mut self,
         ours: &mut Vec<(Outline, Outline)>,
         read: &[(Outline, Outline)],
         stored: &[(Outline, Outline)],
+        probe: Probe<'_>,
     ) {
         let read = BTreeMap::from_iter(read.iter().map(|(key, value)| (key, value)));
         let places = BTreeMap::from_iter(ours.iter().map(|(key, _)| key.clone()).zip(0_usize..));
-        for (key, stored) in stored {
+        for entry @ (key, stored) in stored {
             match (places.get(key), read.get(key)) {
-                (Some(&place), Some(read)) => self.keep_in_element(&mut ours[place].1, read, stored),
-                (None, None) => ours.push((key.clone(), stored.clone())),
+                (Some(&place), Some(read)) => {
+                    let probe = inside(probe, || Outline::Map(vec![entry.clone()]), 1);
+                    self.keep_in_element(&mut ours[place].1, read, stored, &probe);
+                }
+                (Some(&place), None) if members(stored) > 0 && ours[place].1 != *stored => self.note_conflict(),
+                (None, None) => ours.push(entry.clone()),
                 _ => {}
             }
         }
     }
 
-    fn keep_in_list(&self, ours: &mut Vec<Outline>, read: &[Outline], stored: &[Outline]) {
-        let has_made_up_ids = self.has_made_up_ids(ours, read);
+    fn keep_in_list(&mut self, ours: &mut Vec<Outline>, read: &[Outline], stored: &[Outline], probe: Probe<'_>) {
+        let has_made_up_ids = has_made_up_ids(self.written, ours, read);
         let origins = if has_made_up_ids { origins_without_ids } else { origins };
-
-        let mut sources = origins(read, stored);
-        if read.len() == stored.len() && sources.contains(&None) {
-            // `into` has kept each element, but has changed one beyond recognition.
-            sources = (0..read.len()).map(Some).collect();
-        }
+        let (sources, hidden) = self.sources(read, stored, probe, origins);
 
         let origins = origins(ours, read);
         if has_made_up_ids {
-            let kept = origins.iter().filter_map(|origin| id(&stored[sources[(*origin)?]?]));
-            give_free_ids(ours, &origins, &kept.collect());
+            let kept = origins.iter().filter_map(|origin| sources[(*origin)?]).chain(hidden.iter().copied());
+            give_free_ids(ours, &origins, &kept.filter_map(|source| id(&stored[source])).collect());
         }
         let new = ours.iter().zip(&origins).filter(|(_, origin)| origin.is_none());
         let new = BTreeSet::from_iter(new.map(|(element, _)| element.clone()));
+        let new_ids = BTreeSet::from_iter(new.iter().filter_map(id));
         for (origin, element) in origins.into_iter().zip(ours.iter_mut()) {
             if let Some(origin) = origin
                 && let Some(source) = sources[origin]
@@ -120,77 +158,77 @@ impl Edit<'_> {
                 if has_made_up_ids && let Some(id) = id(&read[origin]) {
                     set_id(element, Some(id));
                 }
-                self.keep_in_element(element, &read[origin], &stored[source]);
+                let probe = inside(probe, || Outline::Seq(vec![stored[source].clone()]), 0);
+                self.keep_in_element(element, &read[origin], &stored[source], &probe);
             }
         }
 
-        // `into` has left out the other elements. The writer may have entered one of them again.
-        // If a shown one was not recognised, it stays, too: the writer then reads a difference, and its edit is refused.
-        if stored.len() > read.len() {
-            let shown = BTreeSet::from_iter(sources.into_iter().flatten());
-            for (place, hidden) in
-                stored.iter().enumerate().filter(|(place, it)| !shown.contains(place) && !new.contains(it))
-            {
-                ours.insert(place.min(ours.len()), hidden.clone());
+        // The writer may have entered a hidden element again.
+        for place in hidden.into_iter().filter(|place| !new.contains(&stored[*place])) {
+            if id(&stored[place]).is_some_and(|hidden| new_ids.contains(hidden)) {
+                self.note_conflict();
             }
+            ours.insert(place.min(ours.len()), stored[place].clone());
         }
     }
 
-    /// Returns whether `From` gives each place the same id, whichever element the writer has put there.
-    fn has_made_up_ids(&self, ours: &[Outline], read: &[Outline]) -> bool {
-        let shows_id = |(ours, written): (&Outline, &Outline)| {
-            let is_id = |part: &Outline| id(ours).is_some_and(|id| widened(id) == widened(part));
-            written.find(&is_id).is_some()
-        };
-        let shows_ids = |part: &Outline| {
-            let Outline::Seq(list) = part else { return false };
-            list.len() == ours.len() && ours.iter().zip(list).all(shows_id)
-        };
-        // The search reads the whole record, so it comes last.
-        let writer_has_ids = || ours.iter().all(|it| id(it).is_some()) && self.written.find(&shows_ids).is_some();
-        ours.iter().zip(read).all(|(ours, read)| id(ours) == id(read)) && !writer_has_ids()
+    /// Returns the position of the stored element behind each one that was read, and the positions of the hidden ones.
+    fn sources(
+        &mut self,
+        read: &[Outline],
+        stored: &[Outline],
+        probe: Probe<'_>,
+        origins: fn(&[Outline], &[Outline]) -> Vec<Option<usize>>,
+    ) -> (Vec<Option<usize>>, Vec<usize>) {
+        let probed = shown_forms(probe, stored, read.len());
+        let is_probed = probed.is_some();
+        let (owners, forms): (Vec<usize>, Vec<Outline>) =
+            probed.map_or_else(|| stored.iter().cloned().enumerate().unzip(), |forms| forms.into_iter().unzip());
+
+        let mut found = origins(read, &forms);
+        if read.len() == forms.len() && found.contains(&None) {
+            // Each element is shown, but one has changed beyond recognition.
+            found = (0..read.len()).map(Some).collect();
+        }
+        let sources = Vec::from_iter(found.into_iter().map(|form| Some(owners[form?])));
+        let shown = BTreeSet::from_iter(sources.iter().flatten());
+        let hidden = Vec::from_iter((0..stored.len()).filter(|place| !shown.contains(place)));
+
+        if shown.len() < sources.iter().flatten().count() {
+            // `From` has split an element.
+            self.note_conflict();
+            return (vec![None; read.len()], hidden);
+        }
+        if !is_probed && sources.contains(&None) && !hidden.is_empty() {
+            self.note_conflict();
+            return (sources, Vec::new());
+        }
+        (sources, hidden)
     }
 
-    fn keep_in_element(&self, ours: &mut Outline, read: &Outline, stored: &Outline) {
+    fn note_conflict(&mut self) {
+        self.conflict.get_or_insert_with(|| self.path.clone());
+    }
+
+    fn keep_in_element(&mut self, ours: &mut Outline, read: &Outline, stored: &Outline, probe: Probe<'_>) {
         if self.enters_elements || ours == read {
-            self.keep_unedited(ours, read, stored);
+            self.keep_unedited(ours, read, stored, probe);
         }
     }
 }
 
-fn origins_without_ids(now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>> {
-    let [mut now, mut earlier] = [now.to_vec(), earlier.to_vec()];
-    now.iter_mut().chain(&mut earlier).for_each(|element| set_id(element, None));
-    origins(&now, &earlier)
-}
-
-/// Say `From` numbers `[new, a, b]` as 0, 1, 2, and `a` and `b` keep their ids 0 and 1. The new element then needs the 2.
-fn give_free_ids(ours: &mut [Outline], origins: &[Option<usize>], kept: &BTreeSet<&Outline>) {
-    let mut free = Vec::from_iter(ours.iter().filter_map(id).filter(|id| !kept.contains(id)).cloned());
-    for (element, _) in ours.iter_mut().zip(origins).rev().filter(|(_, origin)| origin.is_none()) {
-        if let Some(id) = free.pop() {
-            set_id(element, Some(&id));
-        }
+/// Returns the number of elements or fields.
+fn members(value: &Outline) -> usize {
+    match value {
+        Outline::Option(Some(inner)) | Outline::Newtype(inner) => members(inner),
+        Outline::Seq(elements) if !is_binary(value) => elements.len(),
+        Outline::Map(entries) => entries.len(),
+        Outline::Struct(_, fields) => fields.len(),
+        _ => 0,
     }
 }
 
-fn set_id(element: &mut Outline, id: Option<&Outline>) {
-    if let Outline::Struct(_, fields) = element
-        && let Some((_, value)) = fields.iter_mut().find(|(name, _)| *name == "id")
-    {
-        *value = id.cloned();
-    }
-}
-
-/// Makes equal numbers of different types equal. Any other value is the error.
-fn widened(value: &Outline) -> Result<i128, &Outline> {
-    Ok(match *value {
-        Outline::U8(number) => number.into(),
-        Outline::U16(number) => number.into(),
-        Outline::U32(number) => number.into(),
-        Outline::U64(number) => number.into(),
-        Outline::I32(number) => number.into(),
-        Outline::I64(number) => number.into(),
-        _ => return Err(value),
-    })
+fn is_binary(value: &Outline) -> bool {
+    let (Outline::Seq(elements) | Outline::Tuple(elements)) = value else { return false };
+    elements.len() >= BINARY_BYTES_MIN && elements.iter().all(|element| matches!(element, Outline::U8(_)))
 }

@@ -8,7 +8,7 @@
 //! ```
 //! Invariant: a stored part stays only if the writer would read no difference. That holds for a field that it lacks, and also for
 //! 1,050 cents if it has left 10 euros as they were.
-//! A write that has no room for the unseen elements of a collection is refused.
+//! A write that has no room for unseen elements, or for an unseen struct, is refused.
 
 mod merge;
 
@@ -16,13 +16,13 @@ use bytes::Bytes;
 
 use self::merge::Merge;
 use super::versions::invisible_in;
-use crate::schema::outline::{Outline, place};
+use crate::schema::outline::{Outline, Unedited, place};
 use crate::schema::record::RecordVtable;
 
 /// A written value with the stored parts that its writer cannot see.
 struct Completed {
     value: Bytes,
-    /// Why the write must be refused. The value then has both the edit and those parts, for a program that can show them to its user.
+    /// Why the write must be refused. The value is then only fit to be shown to its user.
     conflict: Option<String>,
 }
 
@@ -49,6 +49,11 @@ impl RecordVtable {
         self.merge_with_stored(written, stored, writer).map(|completed| completed.value)
     }
 
+    /// Returns why [`with_unseen_parts`](Self::with_unseen_parts) gives a value that must not be stored.
+    pub fn conflict_with_unseen_parts(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<String> {
+        self.merge_with_stored(written, stored, writer)?.conflict
+    }
+
     fn merge_with_stored(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<Completed> {
         let accepted = |value| Some(Completed { value, conflict: None });
         let version = *written.first()?.max(stored.first()?);
@@ -68,14 +73,14 @@ impl RecordVtable {
         let is_stable = !has_own_from || merge.find_stable_reads(&theirs);
         merge.ours.keep_fields(&theirs, &(self.at(writer)?.format)().ok()?.added);
         if has_own_from && let Some(read) = self.outline_in(&self.plain_in(stored, writer)?, version) {
-            let unedited @ [_, with_all] = &merge.ours.with_unedited(&wanted, &read, &theirs);
+            let unedited @ Unedited { with_all, conflict, .. } = &merge.with_unedited(&wanted, &read, &theirs);
             let refused = |reason| Some(Completed { value: encoded(with_all)?, conflict: Some(reason) });
             if !is_stable {
                 return refused(varying_into(writer));
             }
             merge.take_unedited(unedited, stored.len().max(written.len()));
-            if let Some(path) = merge.ours.lacks_elements_of(with_all) {
-                return refused(unseen_elements(writer, &path));
+            if let Some(path) = conflict.clone().or_else(|| merge.ours.lacks_elements_of(with_all)) {
+                return refused(unseen_values(writer, &path));
             }
 
             // Say `From` hashes a new PIN, and `into` shows none. The writer cannot read its edit, but the old hash must not return.
@@ -114,7 +119,7 @@ impl RecordVtable {
 
         let mut merge = Merge::new(self, written, version, self.version)?;
         let [_, wanted] = merge.accepted_reads();
-        merge.take_unedited(&merge.ours.with_unedited(&wanted, &read, &theirs), stored.len().max(written.len()));
+        merge.take_unedited(&merge.with_unedited(&wanted, &read, &theirs), stored.len().max(written.len()));
         self.plain_of(&merge.ours, version)
     }
 
@@ -122,8 +127,8 @@ impl RecordVtable {
     pub fn with_edit(&self, other: &[u8], read: &[u8], edited: &[u8]) -> Option<Vec<u8>> {
         let outline = |plain| self.outline_in(plain, self.version);
         let written = outline(edited)?;
-        let [_, with_all] = written.with_unedited(&written, &outline(read)?, &outline(other)?);
-        self.plain_of(&with_all, self.version)
+        let unedited = written.with_unedited(&written, &outline(read)?, &outline(other)?, &|_| None);
+        self.plain_of(&unedited.with_all, self.version)
     }
 }
 
@@ -134,9 +139,9 @@ fn without_unreadable_edits(written: &Outline, read_after: &Outline, before: &Ou
     (visible != *written).then_some(visible)
 }
 
-fn unseen_elements(writer: u8, path: &[&str]) -> String {
+fn unseen_values(writer: u8, path: &[&str]) -> String {
     format!(
-        "this edit would drop elements of {} that version {writer} does not show: make it with the updated program",
+        "this edit conflicts with values in {} that version {writer} does not show: edit the current record in the updated program",
         place(path)
     )
 }

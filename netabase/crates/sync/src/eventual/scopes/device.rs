@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::ScopeId;
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::local_copy::{Batch, refused_after, subscriptions, to_store_again};
+use crate::eventual::local_copy::{Batch, check_retry, refused_after, subscriptions, to_store_again};
 use crate::eventual::progress::{Progress, SyncProgress};
 use crate::eventual::row::Vector;
 use crate::eventual::{Author, EventualRecords, downloaded};
@@ -209,7 +209,7 @@ impl Device {
 
     /// Makes a refused write again, and dismisses it. Does nothing if it was dismissed.
     pub async fn retry(&self, id: u64) -> Result<()> {
-        let Some(Refused { record, key, value, .. }) = self.refused_with_id(id)? else { return Ok(()) };
+        let Some(Refused { record, key, value, .. }) = self.write_to_retry(id)? else { return Ok(()) };
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
         // Overlapping calls have computed the same changes, which must count once.
         let request = RequestId(super::hash(b"retry", &id.to_be_bytes()));
@@ -222,10 +222,12 @@ impl Device {
         self.dismiss(id).await
     }
 
-    fn refused_with_id(&self, id: u64) -> Result<Option<Refused>> {
+    fn write_to_retry(&self, id: u64) -> Result<Option<Refused>> {
         let view = self.records.view();
         let found = refused_after(&view, id.saturating_sub(1))?.next().transpose()?.filter(|refused| refused.id == id);
-        found.map(|refused| to_store_again(&view, self.records.catalog(), refused)).transpose()
+        let Some(refused) = found else { return Ok(None) };
+        check_retry(&view, self.records.catalog(), &refused)?;
+        to_store_again(&view, self.records.catalog(), refused).map(Some)
     }
 
     pub async fn dismiss(&self, id: u64) -> Result<()> {

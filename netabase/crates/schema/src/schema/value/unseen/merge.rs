@@ -1,9 +1,11 @@
 //! Takes stored parts into a written record, as long as its writer would read no difference.
 
-use crate::schema::outline::Outline;
+use std::cell::Cell;
+
+use crate::schema::outline::{Outline, Unedited};
 use crate::schema::record::RecordVtable;
 
-/// Each attempt to keep a single nested part converts the whole record. Those of one write may convert this much.
+/// Each probe, and each attempt to keep a single nested part, converts the whole record. Either may convert this much for one write.
 const WORK_BYTES_MAX: usize = 4 << 20;
 /// A set of two elements has the same order in every second read.
 const REPEATED_READS: usize = 24;
@@ -61,8 +63,21 @@ impl<'v> Merge<'v> {
         })
     }
 
-    /// Takes as much as possible from the results of [`Outline::with_unedited`], for a record of this size.
-    pub(super) fn take_unedited(&mut self, [with_whole_elements, with_all]: &[Outline; 2], bytes: usize) {
+    /// Returns the result so far with what the conversions have lost between `stored` and `read`.
+    pub(super) fn with_unedited(&self, written: &Outline, read: &Outline, stored: &Outline) -> Unedited {
+        // The conversions may panic for a record that no program has made.
+        let bytes_left = Cell::new(if cfg!(panic = "abort") { 0 } else { WORK_BYTES_MAX });
+        let probe = |record| {
+            let left = Some(bytes_left.get()).filter(|left| *left > 0)?;
+            let plain = self.vtable.plain_of(&record, self.version)?;
+            bytes_left.set(left.saturating_sub(plain.len()));
+            self.vtable.outline_in(&self.vtable.plain_in(&plain, self.writer)?, self.version)
+        };
+        self.ours.with_unedited(written, read, stored, &probe)
+    }
+
+    /// Takes as many of these parts as possible, for a record of this size.
+    pub(super) fn take_unedited(&mut self, Unedited { with_whole_elements, with_all, .. }: &Unedited, bytes: usize) {
         // An inexact conversion may round an edited value, while one next to it reads as it was written.
         if let Some(read) = self.read(with_all).filter(|read| read.is_mix_of(&self.wanted, &self.as_written)) {
             self.wanted = read;

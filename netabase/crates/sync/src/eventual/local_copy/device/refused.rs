@@ -8,7 +8,7 @@ use super::kept::{keep, with_later_changes};
 use super::later_writes::hides_record;
 use super::subscription::Subscription;
 use super::unsent::unsent_rows;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
 use crate::eventual::local_copy::contributions::Contributions;
@@ -48,6 +48,19 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
     // The app reports a value that cannot be decoded.
     let changes = vtable.merged.and_then(|fields| merge::as_changes(fields, &shown, Some(&stored)).ok());
     Ok(Refused { value: changes.or(Some(shown)), ..refused })
+}
+
+/// Fails for the write of an earlier app that conflicts with values which that app could not see.
+pub(in crate::eventual) fn check_retry(rows: &dyn Rows, catalog: &Catalog, refused: &Refused) -> Result<()> {
+    if let Some((vtable, written)) = catalog.record(refused.record).zip(refused.value.as_ref())
+        && let Some(&writer) = written.first().filter(|version| **version < vtable.version)
+        && let Some(stored) = stored_value(rows, refused.record, &refused.key)?
+        && let Some(reason) = vtable.conflict_with_unseen_parts(written, &stored, writer)
+    {
+        let reason = format!("{reason}. Then dismiss this write");
+        return Err(Error::InvalidCall { call: "retry_refused_write", reason });
+    }
+    Ok(())
 }
 
 /// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.
