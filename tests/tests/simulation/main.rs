@@ -10,6 +10,7 @@ mod fuzz_corpus;
 mod groups;
 mod locks;
 mod machines;
+mod moved_elements;
 mod old_copies;
 mod operators;
 mod own_conversions;

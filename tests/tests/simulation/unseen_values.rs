@@ -1,6 +1,7 @@
 //! The edit of an old app keeps the values that `into` does not show, or it is refused.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use netabase::Result;
 use netabase::prelude::*;
@@ -58,10 +59,12 @@ async fn a_device_gets_such_an_edit_back_also_after_its_update() -> Result<()> {
     let mut cluster = Cluster::<OnePhone>::start(1).await?;
     let db = deploy::<Phones>(&mut cluster, 0).await?;
     for is_sent_by_old_app in [true, false] {
-        db.put_record(Phones { id: 1, phones: vec![1, 2, 3] }).await?;
+        db.put_record(Phones { id: 1, phones: vec![1, 2] }).await?;
         let device = Device::default();
         let old = open::<OnePhone>(&cluster, &device).await?;
         cluster.take_offline(&device);
+        db.put_record(Phones { id: 1, phones: vec![1, 2, 3] }).await?;
+        tokio::time::sleep(Duration::from_secs(60)).await;
         old.put_record(OnePhone { id: 1, phone: None }).await?;
         if is_sent_by_old_app {
             cluster.heal();

@@ -3,7 +3,8 @@
 //! Two values are the same to Netabase if their outlines are. This needs no `PartialEq`, and finds the field that differs.
 
 mod combine;
-mod made_up_ids;
+mod made_up;
+mod moved;
 mod nested;
 mod omit;
 mod origins;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::moved::ById;
 use super::origins::origins;
 use super::{Outline, WrittenField};
 use crate::schema::shape::Added;
@@ -52,18 +53,29 @@ impl Outline {
             return;
         }
 
+        let written = self.clone();
+        self.keep_in_place(other, kept);
+        let [written, theirs] = [&written, other].map(ById::of);
+        self.for_each_part(&mut |part| {
+            if let Some(theirs) = written.get(part).and(theirs.get(part)) {
+                part.keep_in_place(theirs, kept);
+            }
+        });
+    }
+
+    fn keep_in_place(&mut self, other: &Outline, kept: &[Added]) {
         match (self, other) {
             (Outline::Option(Some(ours)), Outline::Option(Some(theirs)))
-            | (Outline::Newtype(ours), Outline::Newtype(theirs)) => ours.keep_fields(theirs, kept),
+            | (Outline::Newtype(ours), Outline::Newtype(theirs)) => ours.keep_in_place(theirs, kept),
             (Outline::Tuple(ours), Outline::Tuple(theirs)) => {
-                ours.iter_mut().zip(theirs).for_each(|(ours, theirs)| ours.keep_fields(theirs, kept));
+                ours.iter_mut().zip(theirs).for_each(|(ours, theirs)| ours.keep_in_place(theirs, kept));
             }
             (Outline::Seq(ours), Outline::Seq(theirs)) => keep_in_elements(ours, theirs, kept),
             (Outline::Map(ours), Outline::Map(theirs)) => {
                 let theirs: BTreeMap<_, _> = theirs.iter().map(|(key, value)| (key, value)).collect();
                 for (key, value) in ours {
                     if let Some(theirs) = theirs.get(key) {
-                        value.keep_fields(theirs, kept);
+                        value.keep_in_place(theirs, kept);
                     }
                 }
             }
@@ -76,7 +88,7 @@ impl Outline {
                     (Some(Outline::Struct(_, ours)), Some(Outline::Struct(_, theirs))) => {
                         keep_in_fields(ours, theirs, owner, kept);
                     }
-                    (Some(ours), Some(theirs)) => ours.keep_fields(theirs, kept),
+                    (Some(ours), Some(theirs)) => ours.keep_in_place(theirs, kept),
                     _ => {}
                 }
             }
@@ -120,7 +132,7 @@ fn keep_in_fields(ours: &mut [WrittenField], theirs: &[WrittenField], owner: Own
         if is_among(kept, owner, name) {
             ours.clone_from(theirs);
         } else if let Some((ours, theirs)) = ours.as_mut().zip(theirs.as_ref()) {
-            ours.keep_fields(theirs, kept);
+            ours.keep_in_place(theirs, kept);
         }
     }
 }
@@ -130,7 +142,7 @@ fn keep_in_elements(ours: &mut [Outline], theirs: &[Outline], kept: &[Added]) {
     let origins = origins(&seen(ours), &seen(theirs));
     for (element, origin) in ours.iter_mut().zip(origins) {
         if let Some(origin) = origin {
-            element.keep_fields(&theirs[origin], kept);
+            element.keep_in_place(&theirs[origin], kept);
         }
     }
 }

@@ -67,13 +67,18 @@ pub(super) fn id(element: &Outline) -> Option<&Outline> {
     Some(id).filter(|id| **id != Outline::Option(None))
 }
 
+pub(super) fn first_text(element: &Outline) -> Option<&Outline> {
+    fields(element)
+        .into_iter()
+        .map(|(_, field)| field)
+        .find(|field| matches!(field, Outline::Text(_) | Outline::Bytes(_)))
+}
+
 /// Returns the positions of the elements by their `id`, or else by their first text. A number may be a quantity or a position.
 fn by_identity(elements: &[Outline]) -> BTreeMap<&Outline, Vec<usize>> {
-    let is_text = |field: &&Outline| matches!(field, Outline::Text(_) | Outline::Bytes(_));
     let mut positions = BTreeMap::<_, Vec<usize>>::new();
     for (at, element) in elements.iter().enumerate() {
-        let first = || fields(element).into_iter().map(|(_, field)| field).find(is_text);
-        if let Some(identity) = id(element).or_else(first) {
+        if let Some(identity) = id(element).or_else(|| first_text(element)) {
             positions.entry(identity).or_default().push(at);
         }
     }

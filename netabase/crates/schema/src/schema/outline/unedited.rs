@@ -8,11 +8,14 @@
 //! ```
 //! All values have the same version.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod lists;
 
-use super::made_up_ids::{give_free_ids, has_made_up_ids, origins_without_ids, set_id};
-use super::origins::{id, origins};
-use super::probe::{Probe, inside, shown_forms};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ptr;
+
+use super::made_up::id_and_text;
+use super::moved::ById;
+use super::probe::{Probe, inside};
 use super::{Outline, Path};
 
 /// From this length on, a run of bytes is one value, such as a hash.
@@ -38,8 +41,9 @@ impl Outline {
     ) -> Unedited {
         let [(with_all, conflict), (with_whole_elements, _)] = [true, false].map(|enters_elements| {
             let mut merged = self.clone();
-            let mut edit = Edit { written, enters_elements, path: Path::new(), conflict: None };
+            let mut edit = Edit { written, enters_elements, path: Path::new(), found: BTreeSet::new(), conflict: None };
             edit.keep_unedited(&mut merged, read, stored, probe);
+            edit.keep_in_moved(&mut merged, [self, read, stored].map(ById::of));
             (merged, edit.conflict)
         });
         Unedited { with_all, with_whole_elements, conflict }
@@ -51,11 +55,14 @@ struct Edit<'e> {
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
     enters_elements: bool,
     path: Path,
+    /// The addresses of the stored structs that were found in their places.
+    found: BTreeSet<*const Outline>,
     conflict: Option<Path>,
 }
 
 impl Edit<'_> {
     fn keep_unedited(&mut self, ours: &mut Outline, read: &Outline, stored: &Outline, probe: Probe<'_>) {
+        self.found.extend(matches!(stored, Outline::Struct(..)).then_some(ptr::from_ref(stored)));
         if ours == read {
             return ours.clone_from(stored);
         }
@@ -99,6 +106,20 @@ impl Edit<'_> {
         }
     }
 
+    /// Does the same for the structs that have got nothing back in their places.
+    fn keep_in_moved(&mut self, ours: &mut Outline, [edited, read, stored]: [ById<'_>; 3]) {
+        let with_real_ids = BTreeSet::from_iter(self.written.nested_structs().into_iter().filter_map(id_and_text));
+        ours.for_each_part(&mut |part| {
+            if edited.get(part) == Some(part)
+                && id_and_text(part).is_some_and(|it| with_real_ids.contains(&it))
+                && let Some((read, stored)) = read.get(part).zip(stored.get(part))
+                && !self.found.contains(&ptr::from_ref(stored))
+            {
+                self.keep_in_element(part, read, stored, &|_| None);
+            }
+        });
+    }
+
     /// For a part that may be absent.
     fn keep_in_part(
         &mut self,
@@ -136,74 +157,6 @@ impl Edit<'_> {
                 _ => {}
             }
         }
-    }
-
-    fn keep_in_list(&mut self, ours: &mut Vec<Outline>, read: &[Outline], stored: &[Outline], probe: Probe<'_>) {
-        let has_made_up_ids = has_made_up_ids(self.written, ours, read);
-        let origins = if has_made_up_ids { origins_without_ids } else { origins };
-        let (sources, hidden) = self.sources(read, stored, probe, origins);
-
-        let origins = origins(ours, read);
-        if has_made_up_ids {
-            let kept = origins.iter().filter_map(|origin| sources[(*origin)?]).chain(hidden.iter().copied());
-            give_free_ids(ours, &origins, &kept.filter_map(|source| id(&stored[source])).collect());
-        }
-        let new = ours.iter().zip(&origins).filter(|(_, origin)| origin.is_none());
-        let new = BTreeSet::from_iter(new.map(|(element, _)| element.clone()));
-        let new_ids = BTreeSet::from_iter(new.iter().filter_map(id));
-        for (origin, element) in origins.into_iter().zip(ours.iter_mut()) {
-            if let Some(origin) = origin
-                && let Some(source) = sources[origin]
-            {
-                if has_made_up_ids && let Some(id) = id(&read[origin]) {
-                    set_id(element, Some(id));
-                }
-                let probe = inside(probe, || Outline::Seq(vec![stored[source].clone()]), 0);
-                self.keep_in_element(element, &read[origin], &stored[source], &probe);
-            }
-        }
-
-        // The writer may have entered a hidden element again.
-        for place in hidden.into_iter().filter(|place| !new.contains(&stored[*place])) {
-            if id(&stored[place]).is_some_and(|hidden| new_ids.contains(hidden)) {
-                self.note_conflict();
-            }
-            ours.insert(place.min(ours.len()), stored[place].clone());
-        }
-    }
-
-    /// Returns the position of the stored element behind each one that was read, and the positions of the hidden ones.
-    fn sources(
-        &mut self,
-        read: &[Outline],
-        stored: &[Outline],
-        probe: Probe<'_>,
-        origins: fn(&[Outline], &[Outline]) -> Vec<Option<usize>>,
-    ) -> (Vec<Option<usize>>, Vec<usize>) {
-        let probed = shown_forms(probe, stored, read.len());
-        let is_probed = probed.is_some();
-        let (owners, forms): (Vec<usize>, Vec<Outline>) =
-            probed.map_or_else(|| stored.iter().cloned().enumerate().unzip(), |forms| forms.into_iter().unzip());
-
-        let mut found = origins(read, &forms);
-        if read.len() == forms.len() && found.contains(&None) {
-            // Each element is shown, but one has changed beyond recognition.
-            found = (0..read.len()).map(Some).collect();
-        }
-        let sources = Vec::from_iter(found.into_iter().map(|form| Some(owners[form?])));
-        let shown = BTreeSet::from_iter(sources.iter().flatten());
-        let hidden = Vec::from_iter((0..stored.len()).filter(|place| !shown.contains(place)));
-
-        if shown.len() < sources.iter().flatten().count() {
-            // `From` has split an element.
-            self.note_conflict();
-            return (vec![None; read.len()], hidden);
-        }
-        if !is_probed && sources.contains(&None) && !hidden.is_empty() {
-            self.note_conflict();
-            return (sources, Vec::new());
-        }
-        (sources, hidden)
     }
 
     fn note_conflict(&mut self) {

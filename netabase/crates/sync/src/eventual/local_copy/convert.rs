@@ -90,22 +90,20 @@ pub(super) fn convert_rows(
         let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
         let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
         let content = read_content(draft.rows(), record, &key, &write)?;
-        let completed = change_program(draft, record, &key, &write, &content)?;
-        if content == Content::Removal {
+        let mut row = Row::new(record, key, write.timestamp, write.sequence, content);
+        let is_changed = change_program(draft, &mut row, &write)?;
+        if row.content == Content::Removal {
             continue;
         }
 
-        let is_changed = completed.is_some();
-        let content = completed.unwrap_or(content);
-        let was_shown = draft.remove_record_row(record, &key)?;
-        let mut effect = Effect::of_content(draft, record, &key, &content)?;
+        let was_shown = draft.remove_record_row(record, &row.key)?;
+        let mut effect = Effect::of_content(draft, record, &row.key, &row.content)?;
         if was_shown {
             // The record is still the same, so watchers get no change.
             effect.changes.change = None;
         }
         count_unread(draft, record, None, effect.original.as_ref())?;
 
-        let row = Row::new(record, key, write.timestamp, write.sequence, content);
         if is_changed {
             writes.store(draft, &row, Some(write), effect)?;
         } else {

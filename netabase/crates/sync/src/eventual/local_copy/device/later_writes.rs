@@ -24,7 +24,7 @@ use crate::eventual::local_copy::pages::read_content;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::damaged;
-use crate::eventual::row::{Content, CurrentWrite, Row, WritePosition};
+use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WritePosition};
 use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in};
 use crate::eventual::{WriteRefusal, layout};
 use crate::schema::{RecordId, codec};
@@ -32,6 +32,9 @@ use crate::storage::{Rows, version_gap, version_gap_name};
 
 /// The size of the rows in one request for forms.
 pub(super) const FORMS_BYTES_MAX: usize = 256 << 10;
+
+/// An upload with this time loses against any write, so the member answers with its own record. A time of 0 would mean "now".
+const UNDONE: HybridTime = HybridTime(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LaterWrite {
@@ -227,39 +230,37 @@ pub(in crate::eventual::local_copy) fn fetch_unknown_forms(
     Ok(())
 }
 
-/// Prepares the current write to a record for another program. Returns its new content if the previous program has made it
-/// without the fields that this one has. If it conflicts with them, the app gets it back.
+/// Prepares the current write to a record for another program. If the previous one has made it without the fields that this one has,
+/// it gets them, or the app gets it back. Returns whether its row has changed.
 pub(in crate::eventual::local_copy) fn change_program(
     draft: &mut CopyDraft<'_>,
-    record: RecordId,
-    key: &Bytes,
+    row: &mut Row,
     write: &CurrentWrite,
-    content: &Content,
-) -> Result<Option<Content>> {
+) -> Result<bool> {
+    let Row { record, ref key, ref content, .. } = *row;
     // An old form would lack fields that this program has, and its next write would then reset them.
     if let Some(later) = LaterWrite::of(draft, record, content, Form::Unknown) {
-        return store(draft, record, key, Some(&later)).map(|()| None);
+        return store(draft, record, key, Some(&later)).map(|()| false);
     }
 
-    let Some(replaced) = LaterWrite::load(draft.rows(), record, key)? else { return Ok(None) };
+    let Some(replaced) = LaterWrite::load(draft.rows(), record, key)? else { return Ok(false) };
     store(draft, record, key, None)?;
     if content.value() == Some(&replaced.written) || !is_unsent(draft, record, key, write)? {
-        return Ok(None);
+        return Ok(false);
     }
 
-    let value = match with_fields_of(draft, record, content, &replaced) {
-        Some(Ok(complete)) => complete,
+    row.content = match (with_fields_of(draft, record, content, &replaced), content.generation()) {
+        (Some(Ok(value)), Some(generation)) => Content::PlainFields { generation, value },
+        (Some(Ok(value)), None) => Content::Record(value),
         // Only a hand-written `From` leads to a conflict, and its records have no merged fields.
-        Some(Err(reason)) if content.generation().is_none() => {
+        (Some(Err(reason)), None) => {
             hand_over_value(draft, record, key, content.value().cloned(), WriteRefusal::Invalid { reason })?;
-            replaced.written
+            row.timestamp.time = UNDONE;
+            Content::Record(replaced.written)
         }
-        Some(Err(_)) | None => return Ok(None),
+        _ => return Ok(false),
     };
-    Ok(Some(match content.generation() {
-        Some(generation) => Content::PlainFields { generation, value },
-        None => Content::Record(value),
-    }))
+    Ok(true)
 }
 
 fn with_fields_of(
