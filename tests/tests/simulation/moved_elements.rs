@@ -1,5 +1,7 @@
 //! The new values of an element stay with it when an old app changes its place.
 
+use std::collections::BTreeMap;
+
 use netabase::Result;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
@@ -12,6 +14,11 @@ netabase_tests::test_in_simulation!(
     a_converted_card_keeps_it_too,
     a_converted_id_still_tells_the_cards_apart,
     a_label_by_place_moves_no_value_and_a_hidden_element_follows_its_predecessor,
+    ids_of_another_list_give_a_new_card_no_value,
+    a_card_gets_no_value_of_the_one_that_it_replaces,
+    an_unchanged_element_needs_no_id_to_move,
+    a_renamed_key_drops_no_hidden_element,
+    a_move_fails_if_from_numbers_the_keys_of_a_map,
 );
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -125,5 +132,128 @@ async fn a_label_by_place_moves_no_value_and_a_hidden_element_follows_its_predec
         let dues = Vec::from_iter(db.query(Steps::all()).await?[0].steps.iter().map(|step| step.due));
         assert_eq!(dues, expected, "{steps}");
     }
+    cluster.shutdown().await
+}
+
+async fn a_move_fails_if_from_numbers_the_keys_of_a_map() -> Result<()> {
+    scoped!(Letters() { steps: String });
+    scoped!(Numbered(version = 2, from = Letters, into = Letters) { steps: BTreeMap<u8, (char, u8)> });
+    impl From<Letters> for Numbered {
+        fn from(old: Letters) -> Numbered {
+            Numbered { id: old.id, steps: (0..).zip(old.steps.chars().map(|text| (text, 0))).collect() }
+        }
+    }
+    impl From<Numbered> for Letters {
+        fn from(new: Numbered) -> Letters {
+            Letters { id: new.id, steps: new.steps.values().map(|step| step.0).collect() }
+        }
+    }
+
+    let mut cluster = Cluster::<Letters>::start(1).await?;
+    let db = deploy::<Numbered>(&mut cluster, 0).await?;
+    db.put_record(Numbered { id: 1, steps: [(0, ('a', 1)), (1, ('b', 2))].into() }).await?;
+
+    let old = cluster.client_with::<Letters>().await?;
+    old.put_record(Letters { id: 1, steps: "b".into() }).await.expect_err("`b` would get the value of `a`");
+    old.put_record(Letters { id: 1, steps: "ax".into() }).await?;
+    assert_eq!(db.query(Numbered::all()).await?[0].steps, [(0, ('a', 1)), (1, ('x', 2))].into());
+    cluster.shutdown().await
+}
+
+async fn ids_of_another_list_give_a_new_card_no_value() -> Result<()> {
+    scoped!(New(since(2, "Card::due")) { columns: [Vec<Card>; 2] });
+
+    let mut cluster = Cluster::<Old>::start(1).await?;
+    let db = deploy::<New>(&mut cluster, 0).await?;
+    db.put_record(New { id: 1, columns: [vec![card(2, "a"), card(1, "b")], vec![card(1, "c")]] }).await?;
+    cluster.client_with::<Old>().await?.update_record::<Old>(1, move_and_rename).await?;
+    assert_eq!(db.query(New::all()).await?[0].columns[1], [card(1, "c"), Card { due: 0, ..card(2, "x") }]);
+    cluster.shutdown().await
+}
+
+async fn a_card_gets_no_value_of_the_one_that_it_replaces() -> Result<()> {
+    scoped!(Slots() { current: Option<OldCard>, next: Option<OldCard> });
+    scoped!(Declared(since(2, "Card::due")) { current: Option<Card>, next: Option<Card> });
+    scoped!(Converted(version = 2, from = Slots, into = Slots) { current: Option<Card>, next: Option<Card> });
+    impl From<Slots> for Converted {
+        fn from(old: Slots) -> Converted {
+            let convert = |OldCard { id, text }| Card { id, text, due: 0 };
+            Converted { id: old.id, current: old.current.map(convert), next: old.next.map(convert) }
+        }
+    }
+    impl From<Converted> for Slots {
+        fn from(new: Converted) -> Slots {
+            let convert = |Card { id, text, .. }| OldCard { id, text };
+            Slots { id: new.id, current: new.current.map(convert), next: new.next.map(convert) }
+        }
+    }
+
+    let advance = |slots: &mut Slots| slots.current = slots.next.replace(OldCard { id: 0, text: "x".into() });
+    macro_rules! check {
+        ($new:ident) => {{
+            let mut cluster = Cluster::<Slots>::start(1).await?;
+            let db = deploy::<$new>(&mut cluster, 0).await?;
+            db.put_record($new { id: 1, current: Some(card(1, "a")), next: Some(card(2, "b")) }).await?;
+            cluster.client_with::<Slots>().await?.update_record::<Slots>(1, advance).await?;
+            let expected = $new { id: 1, current: Some(card(2, "b")), next: Some(card(0, "x")) };
+            assert_eq!(db.query($new::all()).await?, [expected]);
+            cluster.shutdown().await
+        }};
+    }
+    check!(Declared)?;
+    check!(Converted)
+}
+
+async fn an_unchanged_element_needs_no_id_to_move() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Step {
+        text: String,
+        due: u8,
+    }
+    scoped!(Texts() { lists: [Vec<String>; 2] });
+    scoped!(Steps(version = 2, from = Texts, into = Texts) { lists: [Vec<Step>; 2] });
+    impl From<Texts> for Steps {
+        fn from(old: Texts) -> Steps {
+            Steps { id: old.id, lists: old.lists.map(|it| it.into_iter().map(|text| Step { text, due: 0 }).collect()) }
+        }
+    }
+    impl From<Steps> for Texts {
+        fn from(new: Steps) -> Texts {
+            Texts { id: new.id, lists: new.lists.map(|it| it.into_iter().map(|step| step.text).collect()) }
+        }
+    }
+
+    let mut cluster = Cluster::<Texts>::start(1).await?;
+    let db = deploy::<Steps>(&mut cluster, 0).await?;
+    let step = Step { text: "a".into(), due: 7 };
+    db.put_record(Steps { id: 1, lists: [vec![step.clone()], vec![]] }).await?;
+    cluster.client_with::<Texts>().await?.update_record::<Texts>(1, |record| record.lists.reverse()).await?;
+    assert_eq!(db.query(Steps::all()).await?[0].lists, [vec![], vec![step]]);
+    cluster.shutdown().await
+}
+
+async fn a_renamed_key_drops_no_hidden_element() -> Result<()> {
+    scoped!(Positive() { lists: BTreeMap<char, Vec<i8>> });
+    scoped!(All(version = 2, from = Positive, into = Positive) { lists: BTreeMap<char, Vec<i8>> });
+    impl From<Positive> for All {
+        fn from(Positive { id, lists }: Positive) -> All {
+            All { id, lists }
+        }
+    }
+    impl From<All> for Positive {
+        fn from(All { id, mut lists }: All) -> Positive {
+            lists.values_mut().for_each(|list| list.retain(|number| *number > 0));
+            Positive { id, lists }
+        }
+    }
+
+    let mut cluster = Cluster::<Positive>::start(1).await?;
+    let db = deploy::<All>(&mut cluster, 0).await?;
+    let stored = All { id: 1, lists: [('a', vec![1, -1])].into() };
+    db.put_record(stored.clone()).await?;
+
+    let old = cluster.client_with::<Positive>().await?;
+    old.put_record(Positive { id: 1, lists: [('b', vec![1])].into() }).await.expect_err("a number is unseen");
+    assert_eq!(db.query(All::all()).await?, [stored]);
     cluster.shutdown().await
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::moved::ById;
-use super::origins::origins;
+use super::moved::{ByIdentity, has_other_id};
+use super::origins::{id, origins};
 use super::{Outline, WrittenField};
 use crate::schema::shape::Added;
 
@@ -55,9 +55,11 @@ impl Outline {
 
         let written = self.clone();
         self.keep_in_place(other, kept);
-        let [written, theirs] = [&written, other].map(ById::of);
+        let [written, theirs] = [&written, other].map(ByIdentity::of);
         self.for_each_part(&mut |part| {
-            if let Some(theirs) = written.get(part).and(theirs.get(part)) {
+            if let Some(theirs) = written.get(part).and(theirs.get(part))
+                && (id(part).is_some() || part.without(kept) == theirs.without(kept))
+            {
                 part.keep_in_place(theirs, kept);
             }
         });
@@ -65,6 +67,7 @@ impl Outline {
 
     fn keep_in_place(&mut self, other: &Outline, kept: &[Added]) {
         match (self, other) {
+            (Outline::Option(Some(ours)), Outline::Option(Some(theirs))) if has_other_id(ours, theirs) => {}
             (Outline::Option(Some(ours)), Outline::Option(Some(theirs)))
             | (Outline::Newtype(ours), Outline::Newtype(theirs)) => ours.keep_in_place(theirs, kept),
             (Outline::Tuple(ours), Outline::Tuple(theirs)) => {
@@ -74,7 +77,7 @@ impl Outline {
             (Outline::Map(ours), Outline::Map(theirs)) => {
                 let theirs: BTreeMap<_, _> = theirs.iter().map(|(key, value)| (key, value)).collect();
                 for (key, value) in ours {
-                    if let Some(theirs) = theirs.get(key) {
+                    if let Some(theirs) = theirs.get(key).filter(|theirs| !has_other_id(value, theirs)) {
                         value.keep_in_place(theirs, kept);
                     }
                 }

@@ -28,6 +28,12 @@ pub(super) fn fields_by_place(probe: Probe<'_>, element: &Outline) -> Vec<&'stat
     first.iter().zip(second).filter(|(first, second)| first != second).map(|((name, _), _)| *name).collect()
 }
 
+/// Returns whether the last entry of a stored map gets another key if it is alone.
+pub(super) fn has_keys_by_place(probe: Probe<'_>, stored: &[(Outline, Outline)]) -> bool {
+    let Some(last) = stored.iter().max() else { return false };
+    matches!(probe(Outline::Map(vec![last.clone()])), Some(Outline::Map(forms)) if forms.len() == 1 && forms[0].0 != last.0)
+}
+
 pub(super) fn origins_without(ignored: &[&str], now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>> {
     let [mut now, mut earlier] = [now.to_vec(), earlier.to_vec()];
     for element in now.iter_mut().chain(&mut earlier) {
@@ -38,9 +44,21 @@ pub(super) fn origins_without(ignored: &[&str], now: &[Outline], earlier: &[Outl
     origins(&now, &earlier)
 }
 
-/// Returns the id and the first text of a struct. If the writer's version has the same ones, the id is not made up.
-pub(super) fn id_and_text(element: &Outline) -> Option<(Result<i128, &Outline>, Option<&Outline>)> {
-    Some((widened(id(element)?), first_text(element)))
+/// The structs that have an id in the version of the writer, each by its first text, or else by that id.
+pub(super) struct RealIds<'o>(BTreeSet<Result<i128, &'o Outline>>);
+
+impl<'o> RealIds<'o> {
+    pub(super) fn of(written: &'o Outline) -> RealIds<'o> {
+        RealIds(written.nested_structs().into_iter().filter_map(text_or_id).collect())
+    }
+
+    pub(super) fn include(&self, converted: &Outline) -> bool {
+        text_or_id(converted).is_some_and(|it| self.0.contains(&it))
+    }
+}
+
+fn text_or_id(element: &Outline) -> Option<Result<i128, &Outline>> {
+    id(element).map(|id| widened(first_text(element).unwrap_or(id)))
 }
 
 /// Say `From` numbers `[new, a, b]` as 0, 1, 2, and `a` and `b` keep their ids 0 and 1. The new element then needs the 2.

@@ -1,33 +1,42 @@
-//! Finds a struct with an `id` anywhere in a record, for a writer that has moved it to another list.
+//! Finds a struct anywhere in a record, for a writer that has moved it to another list. Its identity is its `id`, or its first text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Outline;
-use super::origins::id;
+use super::origins::{first_text, id};
 
-/// The structs inside of a record by their type and id. `None` where these are not unique.
-pub(super) struct ById<'o>(BTreeMap<(&'static str, Outline), Option<&'o Outline>>);
+/// The structs inside of a record. A type is left out if an identity repeats, since each list may then have its own ids.
+pub(super) struct ByIdentity<'o>(BTreeMap<(&'static str, Outline), &'o Outline>);
 
-impl<'o> ById<'o> {
-    pub(super) fn of(record: &'o Outline) -> ById<'o> {
+impl<'o> ByIdentity<'o> {
+    pub(super) fn of(record: &'o Outline) -> ByIdentity<'o> {
         let mut structs = BTreeMap::new();
+        let mut repeating = BTreeSet::new();
         for part in record.nested_structs() {
-            if let Some(key) = type_and_id(part) {
-                structs.entry(key).and_modify(|repeated| *repeated = None).or_insert(Some(part));
+            if let Some(key @ (name, _)) = type_and_identity(part)
+                && structs.insert(key, part).is_some()
+            {
+                repeating.insert(name);
             }
         }
-        ById(structs)
+        structs.retain(|(name, _), _| !repeating.contains(name));
+        ByIdentity(structs)
     }
 
-    /// Returns the only struct with the type and the id of this one.
+    /// Returns the struct with the type and the identity of this one.
     pub(super) fn get(&self, other: &Outline) -> Option<&'o Outline> {
-        *self.0.get(&type_and_id(other)?)?
+        self.0.get(&type_and_identity(other)?).copied()
     }
 }
 
-fn type_and_id(part: &Outline) -> Option<(&'static str, Outline)> {
+fn type_and_identity(part: &Outline) -> Option<(&'static str, Outline)> {
     let Outline::Struct(name, _) = part else { return None };
-    Some((name, id(part)?.clone()))
+    Some((name, id(part).or_else(|| first_text(part))?.clone()))
+}
+
+/// Returns whether another struct has taken the place of this one.
+pub(super) fn has_other_id(now: &Outline, earlier: &Outline) -> bool {
+    id(now).zip(id(earlier)).is_some_and(|(now, earlier)| now != earlier)
 }
 
 impl Outline {

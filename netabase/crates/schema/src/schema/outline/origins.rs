@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Outline;
 
+/// Bounds the search for a changed element if a long list was replaced.
+const REMOVED_NEIGHBOURS_MAX: usize = 64;
+
 /// Returns for each element of a list its position in the earlier list. A new one has none.
 pub(super) fn origins(now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>> {
     let mut origins = unchanged(now, earlier);
@@ -40,15 +43,20 @@ pub(super) fn origins(now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>
         }
 
         let gone = &earlier[place..taken.range(place..).next().copied().unwrap_or(earlier.len())];
-        for (offset, (element, before)) in changed.iter().zip(gone).enumerate() {
-            // Several drafts may have the same id, until they get real ones.
-            let has_other_id = id(before).is_some_and(|old| theirs[old].len() == 1 && Some(old) != id(element));
-            let is_similar = |before| fields(element).len() > 1 && differences(element, before) == 1;
-            // Any of these may have moved up to this place.
-            let mut rivals = gone[offset + 1..].iter().take(gone.len().saturating_sub(changed.len()));
-            let stays = now.len() == earlier.len() && changed.len() == gone.len();
-            if !has_other_id && (stays || is_similar(before) && !rivals.any(is_similar)) {
-                run[offset] = Some(place + offset);
+        let stays = now.len() == earlier.len() && changed.len() == gone.len();
+        let mut next = 0;
+        for (offset, element) in changed.iter().enumerate().take(gone.len()) {
+            let fits = |before: &Outline| {
+                // Several drafts may have the same id, until they get real ones.
+                let has_other_id = id(before).is_some_and(|old| theirs[old].len() == 1 && Some(old) != id(element));
+                !has_other_id && (stays || fields(element).len() > 1 && differences(element, before) == 1)
+            };
+            // After a removal, any of these may have moved up to this place.
+            let removed = gone.len().saturating_sub(changed.len()).min(REMOVED_NEIGHBOURS_MAX);
+            let mut fitting = (offset.max(next)..=offset + removed).filter(|at| fits(&gone[*at]));
+            if let (Some(only), None) = (fitting.next(), fitting.next()) {
+                run[offset] = Some(place + only);
+                next = only + 1;
             }
         }
     }
@@ -70,6 +78,7 @@ pub(super) fn id(element: &Outline) -> Option<&Outline> {
 pub(super) fn first_text(element: &Outline) -> Option<&Outline> {
     fields(element)
         .into_iter()
+        .filter(|(name, _)| *name != Some("id"))
         .map(|(_, field)| field)
         .find(|field| matches!(field, Outline::Text(_) | Outline::Bytes(_)))
 }
@@ -144,6 +153,7 @@ mod tests {
         assert_eq!(origins(&["name", "size"], "b0 x0", "a0 b0 c0"), "12");
         assert_eq!(origins(&["name", "size"], "b0 x0 y0", "a0 b0 c0"), "12-");
         assert_eq!(origins(&["name", "size"], "x0", "a0 b0"), "-");
+        assert_eq!(origins(&["name", "size"], "a2 a3", "x1 a1 a3"), "12");
     }
 
     #[test]

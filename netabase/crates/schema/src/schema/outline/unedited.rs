@@ -13,8 +13,9 @@ mod lists;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
-use super::made_up::id_and_text;
-use super::moved::ById;
+use super::made_up::{RealIds, has_keys_by_place};
+use super::moved::{ByIdentity, has_other_id};
+use super::origins::id;
 use super::probe::{Probe, inside};
 use super::{Outline, Path};
 
@@ -41,9 +42,16 @@ impl Outline {
     ) -> Unedited {
         let [(with_all, conflict), (with_whole_elements, _)] = [true, false].map(|enters_elements| {
             let mut merged = self.clone();
-            let mut edit = Edit { written, enters_elements, path: Path::new(), found: BTreeSet::new(), conflict: None };
+            let mut edit = Edit {
+                written,
+                real_ids: RealIds::of(written),
+                enters_elements,
+                path: Path::new(),
+                found: BTreeSet::new(),
+                conflict: None,
+            };
             edit.keep_unedited(&mut merged, read, stored, probe);
-            edit.keep_in_moved(&mut merged, [self, read, stored].map(ById::of));
+            edit.keep_in_moved(&mut merged, [self, read, stored].map(ByIdentity::of));
             (merged, edit.conflict)
         });
         Unedited { with_all, with_whole_elements, conflict }
@@ -52,6 +60,7 @@ impl Outline {
 
 struct Edit<'e> {
     written: &'e Outline,
+    real_ids: RealIds<'e>,
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
     enters_elements: bool,
     path: Path,
@@ -80,7 +89,9 @@ impl Edit<'_> {
             (Outline::Option(_), ..) if members(stored) > members(read) => self.note_conflict(),
             (Outline::Tuple(ours), Outline::Tuple(read), Outline::Tuple(stored)) => {
                 for (position, (ours, (read, stored))) in ours.iter_mut().zip(read.iter().zip(stored)).enumerate() {
-                    self.keep_unedited(ours, read, stored, &at(position));
+                    if !self.is_replaced(ours, read) {
+                        self.keep_unedited(ours, read, stored, &at(position));
+                    }
                 }
             }
             (Outline::Struct(_, ours), Outline::Struct(_, read), Outline::Struct(_, stored)) => {
@@ -107,12 +118,11 @@ impl Edit<'_> {
     }
 
     /// Does the same for the structs that have got nothing back in their places.
-    fn keep_in_moved(&mut self, ours: &mut Outline, [edited, read, stored]: [ById<'_>; 3]) {
-        let with_real_ids = BTreeSet::from_iter(self.written.nested_structs().into_iter().filter_map(id_and_text));
+    fn keep_in_moved(&mut self, ours: &mut Outline, [edited, read, stored]: [ByIdentity<'_>; 3]) {
         ours.for_each_part(&mut |part| {
             if edited.get(part) == Some(part)
-                && id_and_text(part).is_some_and(|it| with_real_ids.contains(&it))
                 && let Some((read, stored)) = read.get(part).zip(stored.get(part))
+                && (self.real_ids.include(part) || id(part).is_none() && part == read)
                 && !self.found.contains(&ptr::from_ref(stored))
             {
                 self.keep_in_element(part, read, stored, &|_| None);
@@ -131,7 +141,9 @@ impl Edit<'_> {
         if ours.as_ref() == read {
             *ours = stored.cloned();
         } else if let (Some(ours), Some(read), Some(stored)) = (ours, read, stored) {
-            self.keep_unedited(ours, read, stored, probe);
+            if !self.is_replaced(ours, read) {
+                self.keep_unedited(ours, read, stored, probe);
+            }
         } else if stored.map_or(0, members) > read.map_or(0, members) {
             self.note_conflict();
         }
@@ -145,18 +157,34 @@ impl Edit<'_> {
         probe: Probe<'_>,
     ) {
         let read = BTreeMap::from_iter(read.iter().map(|(key, value)| (key, value)));
+        let values = BTreeSet::from_iter(read.values().copied());
+        let has_moved = |(key, value): &(Outline, Outline)| {
+            read.get(key).is_some_and(|read| *read != value) && values.contains(value)
+        };
+        if ours.iter().any(has_moved) && has_keys_by_place(probe, stored) {
+            self.note_conflict();
+        }
+
+        let has_new_key = ours.iter().any(|(key, _)| !read.contains_key(key));
         let places = BTreeMap::from_iter(ours.iter().map(|(key, _)| key.clone()).zip(0_usize..));
         for entry @ (key, stored) in stored {
             match (places.get(key), read.get(key)) {
+                (Some(&place), Some(read)) if self.is_replaced(&ours[place].1, read) => {}
                 (Some(&place), Some(read)) => {
                     let probe = inside(probe, || Outline::Map(vec![entry.clone()]), 1);
                     self.keep_in_element(&mut ours[place].1, read, stored, &probe);
                 }
                 (Some(&place), None) if members(stored) > 0 && ours[place].1 != *stored => self.note_conflict(),
+                // The writer may have renamed the key.
+                (None, Some(read)) if has_new_key && read.lacks_elements_of(stored).is_some() => self.note_conflict(),
                 (None, None) => ours.push(entry.clone()),
                 _ => {}
             }
         }
+    }
+
+    fn is_replaced(&self, ours: &Outline, read: &Outline) -> bool {
+        has_other_id(ours, read) && self.real_ids.include(ours)
     }
 
     fn note_conflict(&mut self) {
