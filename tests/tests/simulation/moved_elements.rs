@@ -14,6 +14,7 @@ netabase_tests::test_in_simulation!(
     a_converted_card_keeps_it_too,
     a_converted_id_still_tells_the_cards_apart,
     a_label_by_place_moves_no_value_and_a_hidden_element_follows_its_predecessor,
+    outside_of_lists_only_an_id_tells_structs_apart,
     ids_of_another_list_give_a_new_card_no_value,
     a_card_gets_no_value_of_the_one_that_it_replaces,
     an_unchanged_element_needs_no_id_to_move,
@@ -73,6 +74,10 @@ async fn a_card_keeps_a_new_field_in_another_column() -> Result<()> {
     db.put_record(New { id: 1, columns: [vec![card(1, "a"), card(2, "b")], vec![]] }).await?;
     cluster.client_with::<Old>().await?.update_record::<Old>(1, move_and_rename).await?;
     assert_eq!(db.query(New::all()).await?[0].columns, [[card(2, "b")], [card(1, "x")]]);
+
+    db.put_record(New { id: 1, columns: [vec![card(1, "a"), card(2, "b")], vec![card(2, "b")]] }).await?;
+    cluster.client_with::<Old>().await?.update_record::<Old>(1, move_and_rename).await?;
+    assert_eq!(db.query(New::all()).await?[0].columns[1], [card(2, "b"), card(1, "x")]);
     cluster.shutdown().await
 }
 
@@ -155,8 +160,8 @@ async fn a_move_fails_if_from_numbers_the_keys_of_a_map() -> Result<()> {
 
     let old = cluster.client_with::<Letters>().await?;
     old.put_record(Letters { id: 1, steps: "b".into() }).await.expect_err("`b` would get the value of `a`");
-    old.put_record(Letters { id: 1, steps: "ax".into() }).await?;
-    assert_eq!(db.query(Numbered::all()).await?[0].steps, [(0, ('a', 1)), (1, ('x', 2))].into());
+    old.put_record(Letters { id: 1, steps: "aa".into() }).await?;
+    assert_eq!(db.query(Numbered::all()).await?[0].steps, [(0, ('a', 1)), (1, ('a', 2))].into());
     cluster.shutdown().await
 }
 
@@ -197,6 +202,10 @@ async fn a_card_gets_no_value_of_the_one_that_it_replaces() -> Result<()> {
             cluster.client_with::<Slots>().await?.update_record::<Slots>(1, advance).await?;
             let expected = $new { id: 1, current: Some(card(2, "b")), next: Some(card(0, "x")) };
             assert_eq!(db.query($new::all()).await?, [expected]);
+
+            let correct_id = |slots: &mut Slots| slots.current = Some(OldCard { id: 9, text: "b".into() });
+            cluster.client_with::<Slots>().await?.update_record::<Slots>(1, correct_id).await?;
+            assert_eq!(db.query($new::all()).await?[0].current, Some(Card { id: 9, ..card(2, "b") }));
             cluster.shutdown().await
         }};
     }
@@ -255,5 +264,35 @@ async fn a_renamed_key_drops_no_hidden_element() -> Result<()> {
     let old = cluster.client_with::<Positive>().await?;
     old.put_record(Positive { id: 1, lists: [('b', vec![1])].into() }).await.expect_err("a number is unseen");
     assert_eq!(db.query(All::all()).await?, [stored]);
+
+    old.put_record(Positive { id: 1, lists: [('b', vec![5])].into() }).await?;
+    assert_eq!(db.query(All::all()).await?[0].lists, [('b', vec![5])].into());
+    cluster.shutdown().await
+}
+
+async fn outside_of_lists_only_an_id_tells_structs_apart() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(rename = "State")]
+    struct OldState {
+        name: String,
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct State {
+        name: String,
+        note: u8,
+    }
+    scoped!(Before() { states: [OldState; 2], card: OldCard });
+    scoped!(After(since(2, "State::note"), since(2, "Card::due")) { states: [State; 2], card: Card });
+    let states =
+        |first: &str, second: &str| [State { name: first.into(), note: 1 }, State { name: second.into(), note: 2 }];
+
+    let mut cluster = Cluster::<Before>::start(1).await?;
+    let db = deploy::<After>(&mut cluster, 0).await?;
+    db.put_record(After { id: 1, states: states("open", "begun"), card: card(1, "a") }).await?;
+
+    let advanced = ["begun", "done"].map(|name| OldState { name: name.into() });
+    let old = cluster.client_with::<Before>().await?;
+    old.put_record(Before { id: 1, states: advanced, card: OldCard { id: 0, text: "x".into() } }).await?;
+    assert_eq!(db.query(After::all()).await?, [After { id: 1, states: states("begun", "done"), card: card(0, "x") }]);
     cluster.shutdown().await
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::moved::{ByIdentity, has_other_id};
+use super::moved::{ByIdentity, has_other_id, is_another};
 use super::origins::{id, origins};
 use super::{Outline, WrittenField};
 use crate::schema::shape::Added;
@@ -65,20 +65,26 @@ impl Outline {
         });
     }
 
+    fn keep_unless_replaced(&mut self, other: &Outline, kept: &[Added]) {
+        let is_replaced = has_other_id(self, other) && is_another(&self.without(kept), &other.without(kept));
+        if !is_replaced {
+            self.keep_in_place(other, kept);
+        }
+    }
+
     fn keep_in_place(&mut self, other: &Outline, kept: &[Added]) {
         match (self, other) {
-            (Outline::Option(Some(ours)), Outline::Option(Some(theirs))) if has_other_id(ours, theirs) => {}
             (Outline::Option(Some(ours)), Outline::Option(Some(theirs)))
             | (Outline::Newtype(ours), Outline::Newtype(theirs)) => ours.keep_in_place(theirs, kept),
             (Outline::Tuple(ours), Outline::Tuple(theirs)) => {
-                ours.iter_mut().zip(theirs).for_each(|(ours, theirs)| ours.keep_in_place(theirs, kept));
+                ours.iter_mut().zip(theirs).for_each(|(ours, theirs)| ours.keep_unless_replaced(theirs, kept));
             }
             (Outline::Seq(ours), Outline::Seq(theirs)) => keep_in_elements(ours, theirs, kept),
             (Outline::Map(ours), Outline::Map(theirs)) => {
                 let theirs: BTreeMap<_, _> = theirs.iter().map(|(key, value)| (key, value)).collect();
                 for (key, value) in ours {
-                    if let Some(theirs) = theirs.get(key).filter(|theirs| !has_other_id(value, theirs)) {
-                        value.keep_in_place(theirs, kept);
+                    if let Some(theirs) = theirs.get(key) {
+                        value.keep_unless_replaced(theirs, kept);
                     }
                 }
             }
@@ -135,7 +141,7 @@ fn keep_in_fields(ours: &mut [WrittenField], theirs: &[WrittenField], owner: Own
         if is_among(kept, owner, name) {
             ours.clone_from(theirs);
         } else if let Some((ours, theirs)) = ours.as_mut().zip(theirs.as_ref()) {
-            ours.keep_in_place(theirs, kept);
+            ours.keep_unless_replaced(theirs, kept);
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) struct RealIds<'o>(BTreeSet<Result<i128, &'o Outline>>);
 
 impl<'o> RealIds<'o> {
     pub(super) fn of(written: &'o Outline) -> RealIds<'o> {
-        RealIds(written.nested_structs().into_iter().filter_map(text_or_id).collect())
+        RealIds(written.movable_structs().into_iter().filter_map(text_or_id).collect())
     }
 
     pub(super) fn include(&self, converted: &Outline) -> bool {

@@ -94,7 +94,7 @@ fn by_identity(elements: &[Outline]) -> BTreeMap<&Outline, Vec<usize>> {
     positions
 }
 
-fn differences(ours: &Outline, theirs: &Outline) -> usize {
+pub(super) fn differences(ours: &Outline, theirs: &Outline) -> usize {
     fields(ours).into_iter().zip(fields(theirs)).filter(|(ours, theirs)| ours != theirs).count()
 }
 

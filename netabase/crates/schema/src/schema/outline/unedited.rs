@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
 use super::made_up::{RealIds, has_keys_by_place};
-use super::moved::{ByIdentity, has_other_id};
+use super::moved::{ByIdentity, is_another};
 use super::origins::id;
 use super::probe::{Probe, inside};
 use super::{Outline, Path};
@@ -157,16 +157,16 @@ impl Edit<'_> {
         probe: Probe<'_>,
     ) {
         let read = BTreeMap::from_iter(read.iter().map(|(key, value)| (key, value)));
-        let values = BTreeSet::from_iter(read.values().copied());
-        let has_moved = |(key, value): &(Outline, Outline)| {
-            read.get(key).is_some_and(|read| *read != value) && values.contains(value)
-        };
-        if ours.iter().any(has_moved) && has_keys_by_place(probe, stored) {
+        let places = BTreeMap::from_iter(ours.iter().map(|(key, _)| key.clone()).zip(0_usize..));
+        let changed = ours.iter().filter(|(key, value)| read.get(key) != Some(&value));
+        let arrived = BTreeSet::from_iter(changed.map(|(_, value)| value));
+        let has_left = |key, value| places.get(key).map(|place| &ours[*place].1) != Some(value);
+        let moved = read.iter().filter(|(key, value)| has_left(**key, **value) && arrived.contains(**value));
+        let moved = BTreeSet::from_iter(moved.map(|(key, _)| *key));
+        if !moved.is_empty() && has_keys_by_place(probe, stored) {
             self.note_conflict();
         }
 
-        let has_new_key = ours.iter().any(|(key, _)| !read.contains_key(key));
-        let places = BTreeMap::from_iter(ours.iter().map(|(key, _)| key.clone()).zip(0_usize..));
         for entry @ (key, stored) in stored {
             match (places.get(key), read.get(key)) {
                 (Some(&place), Some(read)) if self.is_replaced(&ours[place].1, read) => {}
@@ -176,7 +176,9 @@ impl Edit<'_> {
                 }
                 (Some(&place), None) if members(stored) > 0 && ours[place].1 != *stored => self.note_conflict(),
                 // The writer may have renamed the key.
-                (None, Some(read)) if has_new_key && read.lacks_elements_of(stored).is_some() => self.note_conflict(),
+                (None, Some(read)) if moved.contains(key) && read.lacks_elements_of(stored).is_some() => {
+                    self.note_conflict()
+                }
                 (None, None) => ours.push(entry.clone()),
                 _ => {}
             }
@@ -184,7 +186,7 @@ impl Edit<'_> {
     }
 
     fn is_replaced(&self, ours: &Outline, read: &Outline) -> bool {
-        has_other_id(ours, read) && self.real_ids.include(ours)
+        is_another(ours, read) && self.real_ids.include(ours)
     }
 
     fn note_conflict(&mut self) {
