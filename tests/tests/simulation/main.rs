@@ -11,6 +11,7 @@ mod groups;
 mod locks;
 mod machines;
 mod moved_elements;
+mod moved_structs;
 mod old_copies;
 mod operators;
 mod own_conversions;

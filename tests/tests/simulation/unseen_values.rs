@@ -22,6 +22,7 @@ netabase_tests::test_in_simulation!(
     an_edit_fails_if_from_splits_an_element,
     a_new_hash_gets_no_byte_of_the_old_one,
     a_new_element_cannot_take_the_id_of_a_hidden_one,
+    an_edit_of_a_substitute_does_not_replace_the_stored_variant,
 );
 
 scoped!(OnePhone() { phone: Option<u8> });
@@ -295,5 +296,37 @@ async fn a_new_element_cannot_take_the_id_of_a_hidden_one() -> Result<()> {
     old.put_record(Open { id: 1, steps: vec![1] }).await.expect_err("the id is taken");
     old.put_record(Open { id: 1, steps: vec![2] }).await?;
     assert_eq!(db.query(All::all()).await?[0].steps, [archived, Step { id: 2, is_archived: false }]);
+    cluster.shutdown().await
+}
+
+async fn an_edit_of_a_substitute_does_not_replace_the_stored_variant() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Payment {
+        Card(u8),
+        Voucher(u8, char),
+    }
+    scoped!(ByCard() { sum: u8 });
+    scoped!(Paid(version = 2, from = ByCard, into = ByCard) { payment: Payment });
+    impl From<ByCard> for Paid {
+        fn from(old: ByCard) -> Paid {
+            Paid { id: old.id, payment: Payment::Card(old.sum) }
+        }
+    }
+    impl From<Paid> for ByCard {
+        fn from(Paid { id, payment: Payment::Card(sum) | Payment::Voucher(sum, _) }: Paid) -> ByCard {
+            ByCard { id, sum }
+        }
+    }
+
+    let mut cluster = Cluster::<ByCard>::start(1).await?;
+    let db = deploy::<Paid>(&mut cluster, 0).await?;
+    let voucher = Paid { id: 1, payment: Payment::Voucher(5, 'x') };
+    db.put_records([voucher.clone(), Paid { id: 2, payment: Payment::Card(5) }]).await?;
+
+    let old = cluster.client_with::<ByCard>().await?;
+    old.put_record(ByCard { id: 2, sum: 6 }).await?;
+    let refusal = old.put_record(ByCard { id: 1, sum: 6 }).await.expect_err("the voucher is unseen");
+    assert!(refusal.to_string().contains("`payment`"), "{refusal}");
+    assert_eq!(db.query(Paid::all()).await?, [voucher, Paid { id: 2, payment: Payment::Card(6) }]);
     cluster.shutdown().await
 }

@@ -3,13 +3,14 @@
 //! Two values are the same to Netabase if their outlines are. This needs no `PartialEq`, and finds the field that differs.
 
 mod combine;
+mod counterparts;
 mod made_up;
-mod moved;
 mod nested;
 mod omit;
 mod origins;
 mod probe;
 mod serializer;
+mod sight;
 mod unedited;
 mod varied;
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::Outline;
-use super::origins::{first_text, id, origins};
+use super::origins::{first_text, id, is_id, origins};
 use super::probe::Probe;
 
 /// Returns whether `From` gives each place the same id, whichever element the writer has put there.
 pub(super) fn has_made_up_ids(written: &Outline, ours: &[Outline], read: &[Outline]) -> bool {
     let shows_id = |(ours, written): (&Outline, &Outline)| {
-        let is_id = |part: &Outline| id(ours).is_some_and(|id| widened(id) == widened(part));
-        written.find(&is_id).is_some()
+        let equals_id = |part: &Outline| id(ours).is_some_and(|id| widened(id) == widened(part));
+        written.find(&equals_id).is_some()
     };
     let shows_ids = |part: &Outline| {
         let Outline::Seq(list) = part else { return false };
@@ -38,22 +38,38 @@ pub(super) fn origins_without(ignored: &[&str], now: &[Outline], earlier: &[Outl
     let [mut now, mut earlier] = [now.to_vec(), earlier.to_vec()];
     for element in now.iter_mut().chain(&mut earlier) {
         if let Outline::Struct(_, fields) = element {
-            fields.retain(|(name, _)| !ignored.contains(name));
+            fields.retain(|(name, _)| !ignored.iter().any(|other| other == name || is_id(other) && is_id(name)));
         }
     }
     origins(&now, &earlier)
 }
 
-/// The structs that have an id in the version of the writer, each by its first text, or else by that id.
-pub(super) struct RealIds<'o>(BTreeSet<Result<i128, &'o Outline>>);
+/// What identifies the structs in the version of the writer.
+pub(super) struct RealIds<'o> {
+    /// The structs that have an id, each by its first text, or else by that id.
+    structs: BTreeSet<Result<i128, &'o Outline>>,
+    texts: BTreeSet<&'o Outline>,
+}
 
 impl<'o> RealIds<'o> {
     pub(super) fn of(written: &'o Outline) -> RealIds<'o> {
-        RealIds(written.movable_structs().into_iter().filter_map(text_or_id).collect())
+        let structs = written.inner_structs().into_iter();
+        RealIds {
+            texts: structs.clone().filter_map(first_text).collect(),
+            structs: structs.filter_map(text_or_id).collect(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.structs.is_empty()
     }
 
     pub(super) fn include(&self, converted: &Outline) -> bool {
-        text_or_id(converted).is_some_and(|it| self.0.contains(&it))
+        text_or_id(converted).is_some_and(|it| self.structs.contains(&it))
+    }
+
+    pub(super) fn include_text(&self, text: &Outline) -> bool {
+        self.texts.contains(text)
     }
 }
 
@@ -73,7 +89,7 @@ pub(super) fn give_free_ids(ours: &mut [Outline], origins: &[Option<usize>], kep
 
 pub(super) fn set_id(element: &mut Outline, id: &Outline) {
     if let Outline::Struct(_, fields) = element
-        && let Some((_, value)) = fields.iter_mut().find(|(name, _)| *name == "id")
+        && let Some((_, value)) = fields.iter_mut().find(|(name, _)| is_id(name))
     {
         *value = Some(id.clone());
     }

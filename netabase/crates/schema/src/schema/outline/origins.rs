@@ -70,15 +70,20 @@ fn fields(element: &Outline) -> Vec<(Option<&'static str>, &Outline)> {
     }
 }
 
+/// Serde may have renamed the field to `Id`, `ID` or `_id`.
+pub(super) fn is_id(field: &str) -> bool {
+    field.trim_start_matches('_').eq_ignore_ascii_case("id")
+}
+
 pub(super) fn id(element: &Outline) -> Option<&Outline> {
-    let (_, id) = fields(element).into_iter().find(|(name, _)| *name == Some("id"))?;
+    let (_, id) = fields(element).into_iter().find(|(name, _)| name.is_some_and(is_id))?;
     Some(id).filter(|id| **id != Outline::Option(None))
 }
 
 pub(super) fn first_text(element: &Outline) -> Option<&Outline> {
     fields(element)
         .into_iter()
-        .filter(|(name, _)| *name != Some("id"))
+        .filter(|(name, _)| !name.is_some_and(is_id))
         .map(|(_, field)| field)
         .find(|field| matches!(field, Outline::Text(_) | Outline::Bytes(_)))
 }
@@ -94,7 +99,13 @@ fn by_identity(elements: &[Outline]) -> BTreeMap<&Outline, Vec<usize>> {
     positions
 }
 
-pub(super) fn differences(ours: &Outline, theirs: &Outline) -> usize {
+/// Returns whether another struct has taken the place of this one. If all else is equal, also a text, its id was only corrected.
+pub(super) fn is_another(now: &Outline, earlier: &Outline) -> bool {
+    let has_other_id = id(now).zip(id(earlier)).is_some_and(|(now, earlier)| now != earlier);
+    has_other_id && (differences(now, earlier) > 1 || first_text(now).is_none())
+}
+
+fn differences(ours: &Outline, theirs: &Outline) -> usize {
     fields(ours).into_iter().zip(fields(theirs)).filter(|(ours, theirs)| ours != theirs).count()
 }
 

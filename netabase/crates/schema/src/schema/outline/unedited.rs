@@ -9,13 +9,13 @@
 //! All values have the same version.
 
 mod lists;
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ptr;
 
+use self::moves::Moves;
 use super::made_up::{RealIds, has_keys_by_place};
-use super::moved::{ByIdentity, is_another};
-use super::origins::id;
+use super::origins::is_another;
 use super::probe::{Probe, inside};
 use super::{Outline, Path};
 
@@ -40,18 +40,20 @@ impl Outline {
         stored: &Outline,
         probe: Probe<'_>,
     ) -> Unedited {
+        let real_ids = &RealIds::of(written);
+        let moves = Moves::of([self, read, stored], real_ids);
         let [(with_all, conflict), (with_whole_elements, _)] = [true, false].map(|enters_elements| {
             let mut merged = self.clone();
             let mut edit = Edit {
                 written,
-                real_ids: RealIds::of(written),
+                real_ids,
                 enters_elements,
                 path: Path::new(),
-                found: BTreeSet::new(),
-                conflict: None,
+                moved: moves.sources.clone(),
+                conflict: moves.conflict.clone(),
             };
             edit.keep_unedited(&mut merged, read, stored, probe);
-            edit.keep_in_moved(&mut merged, [self, read, stored].map(ByIdentity::of));
+            edit.keep_in_moved(&mut merged);
             (merged, edit.conflict)
         });
         Unedited { with_all, with_whole_elements, conflict }
@@ -60,20 +62,22 @@ impl Outline {
 
 struct Edit<'e> {
     written: &'e Outline,
-    real_ids: RealIds<'e>,
+    real_ids: &'e RealIds<'e>,
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
     enters_elements: bool,
     path: Path,
-    /// The addresses of the stored structs that were found in their places.
-    found: BTreeSet<*const Outline>,
+    /// The [`Moves::sources`] of the structs that still wait for their parts.
+    moved: BTreeMap<&'e Outline, (&'e Outline, &'e Outline)>,
     conflict: Option<Path>,
 }
 
 impl Edit<'_> {
     fn keep_unedited(&mut self, ours: &mut Outline, read: &Outline, stored: &Outline, probe: Probe<'_>) {
-        self.found.extend(matches!(stored, Outline::Struct(..)).then_some(ptr::from_ref(stored)));
         if ours == read {
             return ours.clone_from(stored);
+        }
+        if self.moved.contains_key(ours) {
+            return;
         }
         if read == stored || is_binary(ours) && ours.parts().len() == stored.parts().len() {
             return;
@@ -107,6 +111,8 @@ impl Edit<'_> {
             {
                 self.keep_in_part(&mut ours.fields, read.fields.as_ref(), stored.fields.as_ref(), &at(0));
             }
+            // `into` has shown another variant in the place of the stored one.
+            (Outline::Variant(ours), Outline::Variant(read), _) if ours.name == read.name => self.note_conflict(),
             (Outline::Seq(ours), Outline::Seq(read), Outline::Seq(stored)) => {
                 self.keep_in_list(ours, read, stored, probe)
             }
@@ -117,14 +123,9 @@ impl Edit<'_> {
         }
     }
 
-    /// Does the same for the structs that have got nothing back in their places.
-    fn keep_in_moved(&mut self, ours: &mut Outline, [edited, read, stored]: [ByIdentity<'_>; 3]) {
-        ours.for_each_part(&mut |part| {
-            if edited.get(part) == Some(part)
-                && let Some((read, stored)) = read.get(part).zip(stored.get(part))
-                && (self.real_ids.include(part) || id(part).is_none() && part == read)
-                && !self.found.contains(&ptr::from_ref(stored))
-            {
+    fn keep_in_moved(&mut self, ours: &mut Outline) {
+        ours.for_each_struct(&mut |part| {
+            if let Some((read, stored)) = self.moved.remove(part) {
                 self.keep_in_element(part, read, stored, &|_| None);
             }
         });
