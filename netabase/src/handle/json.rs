@@ -428,6 +428,14 @@ impl<'s> RecordType<'s> {
         let Some(name) = index else { return Ok(&version.key) };
         let indexes = || version.indexes.iter().chain(&version.for_tools.filters).filter(|index| index.name != EXPIRY);
         indexes().find(|index| index.name == name).map(|index| &index.form).ok_or_else(|| {
+            let later = self.descriptor.versions.iter().filter(|later| later.version > version.version);
+            if later.flat_map(|it| it.indexes.iter().chain(&it.for_tools.filters)).any(|index| index.name == name) {
+                return invalid(format!(
+                    "JSON shows `{}` in version {}, which has no index `{name}` yet: finish the upgrade first",
+                    self.vtable.name, version.version
+                ));
+            }
+
             let names: Vec<&str> = indexes().map(|index| index.name.as_str()).collect();
             let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
             invalid(format!("`{}` has no index `{name}`: it has {names}", self.vtable.name))

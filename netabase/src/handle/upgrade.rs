@@ -9,7 +9,7 @@ use crate::schema::Schema;
 impl<S: Schema> Netabase<S> {
     /// Returns what the upgrade to this program adds, converts and erases, and the records that prevent it. Changes nothing.
     ///
-    /// It works as soon as this node runs the new program. The list is empty if all records have their newest versions.
+    /// It works as soon as this node runs the new program. A change stays in the list after the switch, until all its records are converted.
     ///
     /// # Errors
     /// [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].

@@ -209,7 +209,7 @@ pub enum Error {
     },
 
     /// A stored value cannot be decoded, or a new one cannot be encoded. Nothing was written.
-    #[error("the `{record}` cannot be encoded or decoded: {reason}")]
+    #[error("the `{record}` cannot be stored or read: {reason}")]
     Codec {
         /// The stored name of the record type.
         record: String,
@@ -256,8 +256,9 @@ pub enum Error {
 
     /// The index is new and not built yet, and this query cannot do without it.
     #[error(
-        "the index `{index}` of `{record}` is still being built: call `wait_for_index` first, or search without the \
-         index. A trial of the schema must end with `finish_upgrade` before that. A `Store` builds it when it is opened again"
+        "the index `{index}` of `{record}` is not built yet: call `wait_for_index` first, or search without the index. \
+         Before that, all nodes must run the new program, and a trial must end with `finish_upgrade`. A `Store` builds it when \
+         it is opened again"
     )]
     IndexNotReady {
         /// The stored name of the record type.
