@@ -19,6 +19,10 @@ netabase_tests::test_in_simulation!(
     an_entry_is_found_in_another_map_by_its_key,
     a_renamed_id_counts_and_repeated_ones_do_not_hide_it,
     twins_stay_with_the_cards_that_hold_them,
+    a_successor_gets_no_value_of_a_card_that_has_moved_away,
+    one_of_two_drafts_gets_its_id,
+    a_text_counts_more_than_a_place,
+    a_new_text_does_not_hide_an_id,
 );
 
 /// Declares the types of one version, with these further fields in a `Stop` and a `Card`.
@@ -50,6 +54,7 @@ macro_rules! types {
                 pub(super) state: Option<State>,
                 pub(super) days: [Vec<Stop>; 2],
                 pub(super) maps: [BTreeMap<u8, Stop>; 2],
+                pub(super) current: Option<Card>,
                 pub(super) columns: [Vec<Card>; 2],
             }
         }
@@ -160,4 +165,61 @@ async fn twins_stay_with_the_cards_that_hold_them() -> Result<()> {
         tour.columns[0].reverse();
         tour.columns.reverse();
     })
+}
+
+async fn a_successor_gets_no_value_of_a_card_that_has_moved_away() -> Result<()> {
+    let current = Some(new::Card { stops: vec![], ..card(1, "monthly", 9) });
+    check!(new::Tour { current: current.clone(), ..Default::default() }, |tour| {
+        let next = app::Card { id: 2, text: "monthly".into(), ..Default::default() };
+        tour.columns[0].extend(tour.current.replace(next));
+    })
+}
+
+async fn one_of_two_drafts_gets_its_id() -> Result<()> {
+    let stored =
+        new::Tour { current: Some(card(0, "a", 1)), columns: [vec![card(0, "b", 2)], vec![]], ..Default::default() };
+    check!(stored.clone(), |tour| tour.current.iter_mut().for_each(|card| card.id = 7))
+}
+
+async fn a_text_counts_more_than_a_place() -> Result<()> {
+    check!(new::Tour { days: [vec![stop("a", 1)], vec![stop("b", 2)]], ..Default::default() }, |tour| {
+        tour.days.reverse();
+        tour.days.iter_mut().flatten().for_each(|stop| stop.done = true);
+    })
+}
+
+async fn a_new_text_does_not_hide_an_id() -> Result<()> {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct OldLine {
+        id: u8,
+        count: u8,
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Line {
+        id: u8,
+        count: u8,
+        #[serde(default)]
+        note: String,
+    }
+    scoped!(Before() { open: OldLine, sent: Vec<OldLine> });
+    scoped!(After(version = 2, from = Before, into = Before) { open: Line, sent: Vec<Line> });
+    impl From<Before> for After {
+        fn from(old: Before) -> After {
+            by_names(old)
+        }
+    }
+    impl From<After> for Before {
+        fn from(new: After) -> Before {
+            by_names(new)
+        }
+    }
+    let line = |id, count, note: &str| Line { id, count, note: note.into() };
+
+    let mut cluster = Cluster::<Before>::start(1).await?;
+    let db = deploy::<After>(&mut cluster, 0).await?;
+    db.put_record(After { id: 1, open: line(3, 1, "fragile"), sent: vec![] }).await?;
+    let edited = After { id: 1, open: line(9, 1, ""), sent: vec![line(3, 2, "fragile")] };
+    cluster.client_with::<Before>().await?.put_record(Before::from(edited.clone())).await?;
+    assert_eq!(db.query(After::all()).await?, [edited]);
+    cluster.shutdown().await
 }

@@ -9,6 +9,8 @@ mod nested;
 mod omit;
 mod origins;
 mod probe;
+mod real_ids;
+mod replaced;
 mod serializer;
 mod sight;
 mod unedited;

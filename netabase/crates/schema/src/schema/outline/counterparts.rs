@@ -12,7 +12,8 @@ use std::ptr;
 
 use self::leftovers::{Departures, Holder, Leftover};
 use super::Outline;
-use super::origins::{first_text, id, is_another, origins};
+use super::origins::{differences, first_text, id, origins};
+use super::replaced::LastingIds;
 use super::sight::{Sight, owner_of};
 
 /// Tells equal structs apart, while both records stay where they are.
@@ -20,11 +21,12 @@ type Address = *const Outline;
 
 pub(super) struct Counterparts<'o, 's> {
     sight: Sight<'s>,
+    lasting_ids: LastingIds,
     earlier: BTreeMap<Address, &'o Outline>,
-    /// The structs of both records that have a counterpart.
-    paired: BTreeSet<Address>,
-    /// Those that have the identity of their counterpart. The others may have been renamed or replaced.
+    /// The structs of both records that have the identity of their counterpart.
     settled: BTreeSet<Address>,
+    /// Those that only have its place, and so may have been renamed, with the number of fields that differ.
+    renamed: BTreeMap<Address, usize>,
     moved: BTreeSet<Address>,
 }
 
@@ -32,9 +34,10 @@ impl<'o, 's> Counterparts<'o, 's> {
     pub(super) fn between(now: &Outline, earlier: &'o Outline, sight: Sight<'s>) -> Self {
         let mut found = Counterparts {
             sight,
+            lasting_ids: LastingIds::of(&sight.seen(now), &sight.seen(earlier)),
             earlier: BTreeMap::new(),
-            paired: BTreeSet::new(),
             settled: BTreeSet::new(),
+            renamed: BTreeMap::new(),
             moved: BTreeSet::new(),
         };
         found.settle(now, earlier);
@@ -54,8 +57,8 @@ impl<'o, 's> Counterparts<'o, 's> {
         self.settled.contains(&ptr::from_ref(part))
     }
 
-    fn is_paired(&self, part: &Outline) -> bool {
-        self.paired.contains(&ptr::from_ref(part))
+    fn differences_in_place(&self, part: &Outline) -> Option<usize> {
+        self.renamed.get(&ptr::from_ref(part)).copied()
     }
 
     fn settle(&mut self, now: &Outline, earlier: &'o Outline) {
@@ -64,7 +67,6 @@ impl<'o, 's> Counterparts<'o, 's> {
     }
 
     fn link(&mut self, now: &Outline, earlier: &'o Outline) {
-        self.paired.extend([now, earlier].map(ptr::from_ref));
         self.earlier.insert(now, earlier);
         self.pair_parts(now, earlier);
     }
@@ -81,12 +83,13 @@ impl<'o, 's> Counterparts<'o, 's> {
         if id(&ours).or(first_text(&ours)) == id(&theirs).or(first_text(&theirs)) {
             self.settle(now, earlier);
         } else {
+            self.renamed.extend([now, earlier].map(|part| (ptr::from_ref(part), differences(&ours, &theirs))));
             self.link(now, earlier);
         }
     }
 
     fn pair_unless_replaced(&mut self, now: &Outline, earlier: &'o Outline) {
-        if id(now) == id(earlier) || !is_another(&self.sight.seen(now), &self.sight.seen(earlier)) {
+        if id(now) == id(earlier) || !self.lasting_ids.is_another(&self.sight.seen(now), &self.sight.seen(earlier)) {
             self.pair(now, earlier);
         }
     }
@@ -150,12 +153,16 @@ impl<'o, 's> Counterparts<'o, 's> {
         if id(&arrival.seen).is_some() {
             return true;
         }
+        let if_moved = differences(&arrival.seen, &departure.seen);
+        if [arrival, departure].iter().filter_map(|it| self.differences_in_place(it.part)).any(|it| it <= if_moved) {
+            return false;
+        }
         if let (Holder::Map(ours), Holder::Map(theirs)) = (arrival.holder, departure.holder) {
             return ours == theirs;
         }
 
         let is_in_same_element = self.earlier(arrival.element).is_some_and(|it| ptr::eq(it, departure.element));
-        match [arrival, departure].map(|it| it.may_be_renamed && it.holder != Holder::List) {
+        match [arrival, departure].map(|it| it.fills_same_slot) {
             [false, false] => true,
             [true, true] => is_in_same_element && is_swapped,
             _ => is_in_same_element,

@@ -63,7 +63,7 @@ pub(super) fn origins(now: &[Outline], earlier: &[Outline]) -> Vec<Option<usize>
     origins
 }
 
-fn fields(element: &Outline) -> Vec<(Option<&'static str>, &Outline)> {
+pub(super) fn fields(element: &Outline) -> Vec<(Option<&'static str>, &Outline)> {
     match (element, &element.parts()[..]) {
         (Outline::Option(_) | Outline::Newtype(_) | Outline::Variant(_), [(_, inner)]) => fields(inner),
         (_, parts) => parts.to_vec(),
@@ -99,13 +99,7 @@ fn by_identity(elements: &[Outline]) -> BTreeMap<&Outline, Vec<usize>> {
     positions
 }
 
-/// Returns whether another struct has taken the place of this one. If all else is equal, also a text, its id was only corrected.
-pub(super) fn is_another(now: &Outline, earlier: &Outline) -> bool {
-    let has_other_id = id(now).zip(id(earlier)).is_some_and(|(now, earlier)| now != earlier);
-    has_other_id && (differences(now, earlier) > 1 || first_text(now).is_none())
-}
-
-fn differences(ours: &Outline, theirs: &Outline) -> usize {
+pub(super) fn differences(ours: &Outline, theirs: &Outline) -> usize {
     fields(ours).into_iter().zip(fields(theirs)).filter(|(ours, theirs)| ours != theirs).count()
 }
 

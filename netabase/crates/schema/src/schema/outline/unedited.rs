@@ -14,9 +14,10 @@ mod moves;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::moves::Moves;
-use super::made_up::{RealIds, has_keys_by_place};
-use super::origins::is_another;
+use super::made_up::has_keys_by_place;
 use super::probe::{Probe, inside};
+use super::real_ids::RealIds;
+use super::replaced::LastingIds;
 use super::{Outline, Path};
 
 /// From this length on, a run of bytes is one value, such as a hash.
@@ -40,12 +41,13 @@ impl Outline {
         stored: &Outline,
         probe: Probe<'_>,
     ) -> Unedited {
+        let lasting_ids = &LastingIds::of(self, read);
         let real_ids = &RealIds::of(written);
         let moves = Moves::of([self, read, stored], real_ids);
         let [(with_all, conflict), (with_whole_elements, _)] = [true, false].map(|enters_elements| {
             let mut merged = self.clone();
             let mut edit = Edit {
-                written,
+                lasting_ids,
                 real_ids,
                 enters_elements,
                 path: Path::new(),
@@ -61,7 +63,7 @@ impl Outline {
 }
 
 struct Edit<'e> {
-    written: &'e Outline,
+    lasting_ids: &'e LastingIds,
     real_ids: &'e RealIds<'e>,
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
     enters_elements: bool,
@@ -187,7 +189,7 @@ impl Edit<'_> {
     }
 
     fn is_replaced(&self, ours: &Outline, read: &Outline) -> bool {
-        is_another(ours, read) && self.real_ids.include(ours)
+        self.lasting_ids.is_another(ours, read) && self.real_ids.include(ours)
     }
 
     fn note_conflict(&mut self) {

@@ -26,7 +26,8 @@ pub(super) struct Leftover<'o> {
     pub(super) holder: Holder<'o>,
     /// The innermost element of a collection around it, or else the record.
     pub(super) element: &'o Outline,
-    pub(super) may_be_renamed: bool,
+    /// Whether the other record has a struct in the same field, or under the same key.
+    pub(super) fills_same_slot: bool,
 }
 
 /// The type, the id or key, and the first text, as far as they are needed.
@@ -39,21 +40,25 @@ impl<'o> Leftover<'o> {
         let mut unvisited = VecDeque::from([(record, Holder::Field, record)]);
         while let Some((part, holder, element)) = unvisited.pop_front() {
             let is_struct = owner_of(part).is_some();
+            let may_be_renamed = found.differences_in_place(part).is_some();
             if is_struct && !found.is_settled(part) {
                 let seen = found.sight.seen(part);
                 if holder != Holder::FieldOfLeftover || id(&seen).is_some() {
-                    leftovers.push(Leftover { part, seen, holder, element, may_be_renamed: found.is_paired(part) });
+                    let fills_same_slot = may_be_renamed && holder != Holder::List;
+                    leftovers.push(Leftover { part, seen, holder, element, fills_same_slot });
                 }
             }
 
             let element = if is_struct && matches!(holder, Holder::List | Holder::Map(_)) { part } else { element };
             let holder = match part {
                 Outline::Map(entries) => {
-                    unvisited.extend(entries.iter().map(|(key, value)| (value, Holder::Map(key), element)));
+                    // The order of a `HashMap` must not choose among twins.
+                    let sorted = BTreeSet::from_iter(entries);
+                    unvisited.extend(sorted.into_iter().map(|(key, value)| (value, Holder::Map(key), element)));
                     continue;
                 }
                 Outline::Seq(_) => Holder::List,
-                _ if found.is_paired(part) => Holder::Field,
+                _ if may_be_renamed || found.is_settled(part) => Holder::Field,
                 Outline::Struct(..) => Holder::FieldOfLeftover,
                 _ => holder,
             };
@@ -68,7 +73,7 @@ impl<'o> Leftover<'o> {
         Some(match (id(&self.seen), self.holder) {
             (Some(id), _) if with_local_ids.contains(&owner) => (owner, Some(id.clone()), Some(text()?)),
             (Some(id), _) => (owner, Some(id.clone()), None),
-            _ if self.may_be_renamed => return None,
+            _ if self.fills_same_slot => return None,
             (None, Holder::Map(key)) => (owner, Some(key.clone()), text()),
             (None, _) => (owner, None, Some(text()?)),
         })

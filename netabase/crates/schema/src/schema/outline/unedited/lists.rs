@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Edit;
 use crate::schema::outline::Outline;
-use crate::schema::outline::made_up::{fields_by_place, give_free_ids, has_made_up_ids, origins_without, set_id};
+use crate::schema::outline::made_up::{fields_by_place, give_free_ids, origins_without, set_id};
 use crate::schema::outline::origins::id;
 use crate::schema::outline::probe::{Probe, inside, shown_forms};
 
@@ -18,7 +18,7 @@ impl Edit<'_> {
     ) {
         let forms = shown_forms(probe, stored, read.len());
         let ids_alone = BTreeSet::from_iter(forms.iter().flatten().map(|(_, form)| id(form)));
-        let has_made_up_ids = ids_alone.len() < 2 && has_made_up_ids(self.written, ours, read);
+        let has_made_up_ids = ids_alone.len() < 2 && self.real_ids.are_made_up_in(ours, read);
         let first_shown = forms.iter().flatten().next();
         let mut made_up = first_shown.map_or_else(Vec::new, |(source, _)| fields_by_place(probe, &stored[*source]));
         made_up.extend(has_made_up_ids.then_some("id"));

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ptr;
 
 use crate::schema::outline::counterparts::Counterparts;
-use crate::schema::outline::made_up::RealIds;
 use crate::schema::outline::origins::{first_text, id, is_id};
+use crate::schema::outline::real_ids::RealIds;
 use crate::schema::outline::sight::Sight;
 use crate::schema::outline::{Outline, Path};
 
