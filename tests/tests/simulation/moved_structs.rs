@@ -22,6 +22,9 @@ netabase_tests::test_in_simulation!(
     a_successor_gets_no_value_of_a_card_that_has_moved_away,
     one_of_two_drafts_gets_its_id,
     a_text_counts_more_than_a_place,
+    a_saved_draft_gives_the_next_one_no_value,
+    a_field_gets_a_whole_copy_of_a_card,
+    a_new_element_gets_no_value_of_one_that_has_moved_away,
     a_new_text_does_not_hide_an_id,
 );
 
@@ -185,6 +188,30 @@ async fn a_text_counts_more_than_a_place() -> Result<()> {
     check!(new::Tour { days: [vec![stop("a", 1)], vec![stop("b", 2)]], ..Default::default() }, |tour| {
         tour.days.reverse();
         tour.days.iter_mut().flatten().for_each(|stop| stop.done = true);
+    })
+}
+
+async fn a_saved_draft_gives_the_next_one_no_value() -> Result<()> {
+    check!(new::Tour { current: Some(card(0, "", 1)), ..Default::default() }, |tour| {
+        tour.current.iter_mut().for_each(|card| card.id = 7);
+        tour.columns[0].push(app::Card { text: "b".into(), ..Default::default() });
+    })
+}
+
+async fn a_field_gets_a_whole_copy_of_a_card() -> Result<()> {
+    let stored =
+        new::Tour { current: Some(card(1, "a", 1)), columns: [vec![card(2, "a", 2)], vec![]], ..Default::default() };
+    check!(stored.clone(), |tour| tour.current = tour.columns[0].first().cloned())?;
+    check!(stored.clone(), |tour| {
+        tour.current = tour.columns[0].first().cloned();
+        tour.columns.reverse();
+    })
+}
+
+async fn a_new_element_gets_no_value_of_one_that_has_moved_away() -> Result<()> {
+    check!(new::Tour { days: [vec![stop("a", 1)], vec![]], ..Default::default() }, |tour| {
+        tour.days.reverse();
+        tour.days[0].push(app::Stop { street: "b".into(), ..Default::default() });
     })
 }
 

@@ -27,6 +27,7 @@ pub(super) struct Counterparts<'o, 's> {
     settled: BTreeSet<Address>,
     /// Those that only have its place, and so may have been renamed, with the number of fields that differ.
     renamed: BTreeMap<Address, usize>,
+    /// The structs that have come from another place, or are new in the place of one that has left.
     moved: BTreeSet<Address>,
 }
 
@@ -49,8 +50,8 @@ impl<'o, 's> Counterparts<'o, 's> {
         self.earlier.get(&ptr::from_ref(now)).copied()
     }
 
-    pub(super) fn before_move(&self, now: &Outline) -> Option<&'o Outline> {
-        self.earlier(now).filter(|_| self.moved.contains(&ptr::from_ref(now)))
+    pub(super) fn has_moved(&self, now: &Outline) -> bool {
+        self.moved.contains(&ptr::from_ref(now))
     }
 
     pub(super) fn is_settled(&self, part: &Outline) -> bool {
@@ -141,21 +142,26 @@ impl<'o, 's> Counterparts<'o, 's> {
             let is_swapped = before.is_some_and(|before| edits.contains(&(arrival.seen.clone(), &before)));
             let fits = |departure: &Leftover<'_>| self.may_have_moved(arrival, departure, is_swapped);
             if let Some(origin) = departures.origin_of(arrival, self, &fits) {
-                self.forget(arrival.part);
-                self.moved.insert(arrival.part);
+                self.detach(arrival.part);
                 self.settle(arrival.part, origin);
+            }
+        }
+
+        for Leftover { part, .. } in arrivals.iter().filter(|arrival| arrival.holder == Holder::List) {
+            if !self.is_settled(part) && self.earlier(part).is_some_and(|before| self.is_settled(before)) {
+                self.detach(part);
             }
         }
     }
 
     /// Without an id, a struct may also have got the value of another one by chance, as when two states advance.
     fn may_have_moved(&self, arrival: &Leftover<'_>, departure: &Leftover<'_>, is_swapped: bool) -> bool {
-        if id(&arrival.seen).is_some() {
-            return true;
-        }
         let if_moved = differences(&arrival.seen, &departure.seen);
         if [arrival, departure].iter().filter_map(|it| self.differences_in_place(it.part)).any(|it| it <= if_moved) {
             return false;
+        }
+        if id(&arrival.seen).is_some() {
+            return true;
         }
         if let (Holder::Map(ours), Holder::Map(theirs)) = (arrival.holder, departure.holder) {
             return ours == theirs;
@@ -169,10 +175,16 @@ impl<'o, 's> Counterparts<'o, 's> {
         }
     }
 
-    /// Undoes the pairs inside of a struct that was taken for a renamed one.
-    fn forget(&mut self, now: &Outline) {
-        for inner in now.inner_structs() {
-            self.earlier.remove(&ptr::from_ref(inner));
+    /// Undoes the pairs that a struct and its parts have only by its place.
+    fn detach(&mut self, part: &Outline) {
+        self.unlink(part);
+        self.moved.insert(part);
+    }
+
+    fn unlink(&mut self, part: &Outline) {
+        if !self.has_moved(part) {
+            self.earlier.remove(&ptr::from_ref(part));
+            part.parts().into_iter().for_each(|(_, inner)| self.unlink(inner));
         }
     }
 }

@@ -76,7 +76,7 @@ fn values_in(value: &Outline) -> Vec<&Outline> {
 }
 
 /// Makes equal numbers of different types equal.
-fn widened(value: &Outline) -> Widened<'_> {
+pub(super) fn widened(value: &Outline) -> Widened<'_> {
     Ok(match *value {
         Outline::U8(number) => number.into(),
         Outline::U16(number) => number.into(),

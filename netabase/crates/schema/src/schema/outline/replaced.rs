@@ -4,27 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Outline;
 use super::origins::{differences, first_text, id};
+use super::real_ids::widened;
 use super::sight::{Owner, owner_of};
 
-/// The ids that a record has as often after an edit as before, with the types of their structs. Several drafts may share one.
+/// The ids that a record has had before an edit, and has at least as often after it, with the types of their structs.
 pub(super) struct LastingIds(BTreeSet<(Owner, Outline)>);
 
 impl LastingIds {
     pub(super) fn of(now: &Outline, earlier: &Outline) -> LastingIds {
-        let mut growth = BTreeMap::<_, isize>::new();
-        for (record, step) in [(now, 1), (earlier, -1)] {
+        let [now, earlier] = [now, earlier].map(|record| {
+            let mut counts = BTreeMap::<_, usize>::new();
             for id in record.inner_structs().into_iter().filter_map(type_and_id) {
-                *growth.entry(id).or_default() += step;
+                *counts.entry(id).or_default() += 1;
             }
-        }
-        LastingIds(growth.into_iter().filter(|(_, growth)| *growth == 0).map(|(id, _)| id).collect())
+            counts
+        });
+        LastingIds(earlier.into_iter().filter(|(id, count)| now.get(id) >= Some(count)).map(|(id, _)| id).collect())
     }
 
     /// An id counts as corrected if all else is equal, also a text, and if neither struct has moved.
     pub(super) fn is_another(&self, now: &Outline, earlier: &Outline) -> bool {
         let has_other_id = id(now).zip(id(earlier)).is_some_and(|(now, earlier)| now != earlier);
-        let has_text = || first_text(now).is_some_and(|text| *text != Outline::Text(String::new()));
-        has_other_id && (differences(now, earlier) > 1 || !has_text() || self.include(now) || self.include(earlier))
+        has_other_id
+            && (differences(now, earlier) > 1
+                || first_text(now).is_none()
+                || self.include(now)
+                || self.include(earlier))
     }
 
     /// The struct may be wrapped in an option or a variant.
@@ -34,6 +39,8 @@ impl LastingIds {
     }
 }
 
-fn type_and_id(part: &Outline) -> Option<(Owner, Outline)> {
-    Some((owner_of(part)?, id(part)?.clone()))
+/// Returns `None` also for a draft, whose id is still 0 or empty.
+pub(super) fn type_and_id(part: &Outline) -> Option<(Owner, Outline)> {
+    let is_draft = |id: &Outline| widened(id) == Ok(0) || *id == Outline::Text(String::new());
+    Some((owner_of(part)?, id(part).filter(|id| !is_draft(id))?.clone()))
 }

@@ -31,19 +31,23 @@ impl Sight<'_> {
             None => value.parts().into_iter().map(|(_, part)| Some(part)).collect(),
         }
     }
-}
 
-impl Outline {
     /// Returns the structs inside of this value, at any depth.
-    pub(super) fn inner_structs(&self) -> Vec<&Outline> {
+    pub(super) fn structs_in(self, value: &Outline) -> Vec<&Outline> {
         let mut structs = Vec::new();
-        let mut unvisited = vec![self];
+        let mut unvisited = vec![value];
         while let Some(outer) = unvisited.pop() {
-            let parts = Sight { lacks: &|_, _| false }.parts(outer).into_iter().flatten();
+            let parts = self.parts(outer).into_iter().flatten();
             structs.extend(parts.clone().filter(|part| owner_of(part).is_some()));
             unvisited.extend(parts);
         }
         structs
+    }
+}
+
+impl Outline {
+    pub(super) fn inner_structs(&self) -> Vec<&Outline> {
+        Sight { lacks: &|_, _| false }.structs_in(self)
     }
 
     /// Visits this value if it is a struct, and then those inside of it.

@@ -68,7 +68,7 @@ struct Edit<'e> {
     /// Whether an edited element gets parts back, too. That can distort the edit if `into` combines two of its fields.
     enters_elements: bool,
     path: Path,
-    /// The [`Moves::sources`] of the structs that still wait for their parts.
+    /// The [`Moves::sources`]. These structs get nothing back in their places.
     moved: BTreeMap<&'e Outline, (&'e Outline, &'e Outline)>,
     conflict: Option<Path>,
 }
@@ -127,8 +127,9 @@ impl Edit<'_> {
 
     fn keep_in_moved(&mut self, ours: &mut Outline) {
         ours.for_each_struct(&mut |part| {
-            if let Some((read, stored)) = self.moved.remove(part) {
+            if let Some((edited, (read, stored))) = self.moved.remove_entry(part) {
                 self.keep_in_element(part, read, stored, &|_| None);
+                self.moved.insert(edited, (read, stored));
             }
         });
     }

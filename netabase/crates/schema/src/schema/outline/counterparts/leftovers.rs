@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::Counterparts;
 use crate::schema::outline::Outline;
 use crate::schema::outline::origins::{first_text, id};
+use crate::schema::outline::replaced::type_and_id;
 use crate::schema::outline::sight::{Owner, Sight, owner_of};
 
 /// Bounds the search among structs that look the same.
@@ -20,6 +21,7 @@ pub(super) enum Holder<'o> {
     FieldOfLeftover,
 }
 
+#[derive(Clone)]
 pub(super) struct Leftover<'o> {
     pub(super) part: &'o Outline,
     pub(super) seen: Outline,
@@ -67,6 +69,10 @@ impl<'o> Leftover<'o> {
         leftovers
     }
 
+    fn has_id(&self) -> bool {
+        type_and_id(&self.seen).is_some()
+    }
+
     fn identity(&self, with_local_ids: &BTreeSet<Owner>) -> Option<Identity> {
         let owner = owner_of(self.part)?;
         let text = || first_text(&self.seen).cloned();
@@ -84,9 +90,11 @@ impl<'o> Leftover<'o> {
 pub(super) struct Departures<'o> {
     /// Those that look like an arrival.
     by_value: BTreeMap<Outline, VecDeque<Leftover<'o>>>,
-    /// The others.
+    /// The others, and all with an id. Such a struct may have gone to several places.
     by_identity: BTreeMap<Identity, Vec<Leftover<'o>>>,
     with_local_ids: BTreeSet<Owner>,
+    /// All structs with an id, also those that stay. A writer may have copied one into a field.
+    originals: BTreeMap<Outline, Vec<&'o Outline>>,
 }
 
 impl<'o> Departures<'o> {
@@ -95,13 +103,25 @@ impl<'o> Departures<'o> {
         let mut by_value = BTreeMap::from_iter(arrivals.iter().map(|arrival| (arrival.seen.clone(), VecDeque::new())));
         let mut by_identity = BTreeMap::<_, Vec<_>>::new();
         for departure in Leftover::all_in(record, found) {
-            if let Some(twins) = by_value.get_mut(&departure.seen) {
+            let twins = by_value.get_mut(&departure.seen);
+            if (twins.is_none() || departure.has_id())
+                && let Some(identity) = departure.identity(&with_local_ids)
+            {
+                by_identity.entry(identity).or_default().push(departure.clone());
+            }
+            if let Some(twins) = twins {
                 twins.push_back(departure);
-            } else if let Some(identity) = departure.identity(&with_local_ids) {
-                by_identity.entry(identity).or_default().push(departure);
             }
         }
-        Departures { by_value, by_identity, with_local_ids }
+
+        let mut originals = BTreeMap::<_, Vec<_>>::new();
+        for part in found.sight.structs_in(record) {
+            let seen = found.sight.seen(part);
+            if type_and_id(&seen).is_some() && by_value.contains_key(&seen) {
+                originals.entry(seen).or_default().push(part);
+            }
+        }
+        Departures { by_value, by_identity, with_local_ids, originals }
     }
 
     pub(super) fn origin_of(
@@ -116,9 +136,14 @@ impl<'o> Departures<'o> {
         if let Some(twin) = twins.iter().take(TWINS_MAX).find(|twin| is_free(twin) && fits(twin)) {
             return Some(twin.part);
         }
+        if arrival.holder == Holder::Field
+            && let Some([original]) = self.originals.get(&arrival.seen).map(Vec::as_slice)
+        {
+            return Some(original);
+        }
 
         let [only] = &self.by_identity.get(&arrival.identity(&self.with_local_ids)?)?[..] else { return None };
-        (is_free(only) && fits(only)).then_some(only.part)
+        ((is_free(only) || only.has_id()) && fits(only)).then_some(only.part)
     }
 }
 
