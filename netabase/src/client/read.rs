@@ -17,7 +17,7 @@ use crate::cluster::client_message::{
     Confirmed, Count, Hash, LeaseRef, Page, PageWithTargets, Read, RecordedCall, Request, ServerError, Values,
     WatchedChange, Welcome,
 };
-use crate::cluster::tool_message::{Entries, ToolRequest};
+use crate::cluster::tool_message::{BACKUP_LEASE, Entries, ToolRequest};
 use crate::command::RequestId;
 use crate::entropy;
 use crate::error::{Error, Result};
@@ -27,6 +27,7 @@ use crate::network::Channel;
 use crate::read::{LoadPlan, LoadedValues};
 use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordId, codec};
 use crate::storage::{Explained, Group, PageKeys, Pages, groups_of_values, records_to_total, totals_of_values};
+use crate::sync::lock;
 use crate::tasks::time;
 
 /// How long a member may take to count or hash all rows.
@@ -424,7 +425,10 @@ impl Shared {
     pub(crate) fn release(&self, member: libp2p::PeerId, id: u64) {
         let request = Request::Release { leases: vec![id] };
         if let Ok(payload) = codec::encode(&request) {
-            drop(self.network().request(member, Channel::Client, payload.into(), self.timeout));
+            let answer = self.network().request(member, Channel::Client, payload.into(), self.timeout);
+            if id == BACKUP_LEASE {
+                *lock(&self.backup_release) = Some(Box::pin(async { drop(answer.await) }));
+            }
         }
     }
 }

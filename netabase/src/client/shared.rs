@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use libp2p::PeerId;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
@@ -62,6 +63,8 @@ pub(crate) struct Shared {
     seen: AtomicU64,
     /// The member through which the session was opened.
     pub(super) session_member: Mutex<Option<PeerId>>,
+    /// Resolves when the member has ended the last backup of this client.
+    pub(super) backup_release: Mutex<Option<BoxFuture<'static, ()>>>,
     record_bytes_max: AtomicUsize,
     /// The version in which each record type is written, as last reported by the member.
     active: Mutex<SortedMap<RecordId, u8>>,
@@ -109,6 +112,7 @@ impl Shared {
             record_bytes_max: AtomicUsize::new(0),
             active: Mutex::default(),
             eventual: Mutex::default(),
+            backup_release: Mutex::default(),
             older_members: OlderMembers::default(),
             mismatch: Mutex::default(),
             full_members: Mutex::default(),

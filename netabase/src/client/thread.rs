@@ -2,6 +2,7 @@
 //!
 //! Invariant: every owner of the `Client` can stop it, and it stops by itself when the last owner drops it.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -189,6 +190,8 @@ pub(crate) fn no_shared_invite() -> Error {
 
 /// How long other members may take to accept the client after one has refused it for good.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client that ends waits for a member to end its backup.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often to check why no member has accepted the client yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -230,14 +233,25 @@ async fn run(
     }
     let member_selector = MemberSelector::new(Arc::clone(&shared), events, members_file);
     let _ = ready.send(Ok(Arc::clone(&shared)));
+    // The selector reads the events of the network, which ends without a reader.
+    let mut selecting = pin!(async {
+        let _ = opened.await;
+        member_selector.run(renewals).await
+    });
     tokio::select! {
         biased;
-        () = async { let _ = opened.await; member_selector.run(renewals).await } => {}
+        () = &mut selecting => {}
         // This also resolves when the last handle is dropped.
         _ = stopped => {}
     }
     shared.close();
     shared.close_session().await;
+
+    // The end of the connection would drop an unsent release, and the member would refuse other backups until this one expires.
+    let backup_release = lock(&shared.backup_release).take();
+    if let Some(answer) = backup_release {
+        let _ = tasks::time::timeout(RELEASE_TIMEOUT, answer).await;
+    }
 }
 
 const UNREACHABLE: &str = "no member of the cluster could be reached, at ";

@@ -67,3 +67,22 @@ async fn a_dropped_backup_or_restore_leaves_nothing_partial() -> Result<()> {
     admin.disconnect().await;
     db.shutdown().await
 }
+
+/// Regression test: an admin that disconnected at once lost its release, and the member refused backups for 30 s.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_backup_has_ended_when_its_admin_has_disconnected() -> Result<()> {
+    let directory = TempDir::new().expect("a temporary directory can be created");
+    let db = Netabase::<Note>::start().data_dir(directory.path()).listen("/ip4/127.0.0.1/tcp/0").await?;
+    let invite = db.shared_invite(Role::Admin, HOUR).await?;
+    for _ in 0..20 {
+        let admin = Inspector::connect(&invite, Duration::from_secs(30)).await?;
+        let has_begun = tokio::sync::Notify::new();
+        tokio::select! {
+            biased;
+            () = has_begun.notified() => {}
+            ended = admin.backup_to(std::io::sink(), |_| has_begun.notify_one()) => { ended?; }
+        }
+        admin.disconnect().await;
+    }
+    db.shutdown().await
+}
