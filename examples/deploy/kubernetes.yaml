@@ -42,6 +42,8 @@ spec:
   replicas: 3
   # The founders wait for each other, so none of them is ready before all run.
   podManagementPolicy: Parallel
+  # DNS keeps the old address of a restarted pod for 30 s. A faster rollout would leave clients without any valid address.
+  minReadySeconds: 35
   selector:
     matchLabels: { app: netabase }
   template:
@@ -94,6 +96,8 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: health }
             periodSeconds: 5
+            # The answer takes a few round trips between the nodes.
+            timeoutSeconds: 4
           # A node without a majority is alive: a restart does not help it.
           livenessProbe:
             httpGet: { path: /livez, port: health }

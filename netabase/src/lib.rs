@@ -244,7 +244,7 @@ pub use schema::{
 
 #[cfg(feature = "handle")]
 pub use crate::{
-    cluster::{Event, Role},
+    cluster::{Event, Role, Stall, StallCause},
     eventual::{SyncProgress, WriteRefusal},
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, PeerStatus, RecordStatus,

@@ -246,6 +246,11 @@ pub(crate) enum Inspect {
         /// Its id. For a node, the last six characters are enough
         member: String,
     },
+    /// Make a voter the leader
+    MoveLeader {
+        /// Its id. The last six characters are enough
+        voter: String,
+    },
     /// Serve the console for a browser, and the HTTP API
     Serve(Serve),
 }

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use indicatif::{HumanBytes, HumanCount};
-use netabase::tools::{self, Finding, MemberOverview};
+use netabase::tools::{self, Finding, MemberOverview, Overview};
 use netabase::{JsonIndex, PeerId, Route};
 use serde_json::json;
 
@@ -46,7 +46,7 @@ impl Session<'_> {
             });
             let cluster = table(&["cluster", overview.cluster.as_deref().unwrap_or("none")], facts);
             let types = table(&["TYPE", "VERSION", "CONSISTENCY", "KEY", "INDEXES"], types);
-            paragraphs([cluster, types], &overview.findings)
+            paragraphs([cluster, types].into_iter().chain(round_trips(&overview)), &overview.findings)
         })
     }
 
@@ -73,15 +73,26 @@ impl Session<'_> {
         print_text(&table(&["ID", "ROLE", "ADDRESSES", "LAG", "STORE", "LOG", "FREE"], rows))
     }
 
-    pub(crate) async fn remove_member(&self, id: &str) -> Result {
+    /// Accepts the end of the id of a node, too.
+    async fn find_member(&self, id: &str) -> Result<PeerId> {
         let nodes = self.inspector.overview().await?.members.into_iter().map(|member| member.peer_id);
         let found: Vec<_> = nodes.filter(|node| id.len() >= SHORT_ID_CHARS && node.to_string().ends_with(id)).collect();
-        let member = match found[..] {
-            [node] => node,
+        match found[..] {
+            [node] => Ok(node),
             _ => id.parse().map_err(|_| {
                 Failure::Usage(format!("`{id}` does not identify a member: `netabase members` lists the nodes"))
-            })?,
-        };
+            }),
+        }
+    }
+
+    pub(crate) async fn move_leader(&self, id: &str) -> Result {
+        let leader = self.find_member(id).await?;
+        self.inspector.move_leader(leader).await?;
+        self.options.print(&json!({"leader": leader}), || format!("{leader} is the leader."))
+    }
+
+    pub(crate) async fn remove_member(&self, id: &str) -> Result {
+        let member = self.find_member(id).await?;
         self.inspector.remove_member(member).await?;
         self.options.print(&json!({"removed": member}), || format!("Removed {member}. You can switch it off."))
     }
@@ -149,6 +160,18 @@ fn connections(members: &[MemberOverview]) -> Option<String> {
     });
     let is_direct = pairs().all(|(_, to)| to.route == Some(Route::Direct));
     (!is_direct).then(|| table(&["FROM", "TO", "CONNECTION", "FAILED ADDRESSES"], rows))
+}
+
+/// Returns a table with a row and a column for each node. `None` if no round trip is measured.
+fn round_trips(Overview { members, .. }: &Overview) -> Option<String> {
+    let ids: Vec<_> = members.iter().map(|member| short_id(member.peer_id)).collect();
+    let head: Vec<_> = ["ROUND TRIP"].into_iter().chain(ids.iter().map(String::as_str)).collect();
+    let rows = members.iter().map(|from| {
+        let times = members.iter().map(|to| from.round_trips.get(&to.peer_id));
+        let cells = times.map(|time| time.map_or("-".into(), |time| format!("{:.1} ms", time.as_secs_f64() * 1e3)));
+        [short_id(from.peer_id)].into_iter().chain(cells).collect()
+    });
+    members.iter().any(|member| !member.round_trips.is_empty()).then(|| table(&head, rows))
 }
 
 fn short_id(peer: PeerId) -> String {

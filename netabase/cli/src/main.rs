@@ -171,6 +171,7 @@ impl Session<'_> {
                 self.options.print(&json!({"revoked": true}), || "Revoked.".into())
             }
             Inspect::Remove { member } => self.remove_member(&member).await,
+            Inspect::MoveLeader { voter } => self.move_leader(&voter).await,
             Inspect::Serve(serve) => self.serve(serve).await,
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::failure::{ReadFailure, RequestFailure};
-use super::shared::{CurrentMember, Shared};
+use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::ErrorFactory;
 use crate::cluster::client_message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
 use crate::entropy;
@@ -83,8 +83,13 @@ impl Shared {
                 Request::Scopes { .. } | Request::Rest { .. } => {
                     self.ask_until_silent(member.peer, sent, timeout).await
                 }
-                Request::Watch { .. } | Request::Follow { .. } => self.ask_peer(member.peer, sent, timeout).await,
-                _ => self.expect(request, self.ask_peer(member.peer, sent, timeout)).await,
+                Request::Watch { .. } | Request::Follow { .. } => {
+                    self.send_until_silent(member.peer, sent, timeout).await
+                }
+                _ if self.submitter.patience.is_strict() => {
+                    self.expect(request, self.ask_peer(member.peer, sent, timeout)).await
+                }
+                _ => self.expect(request, self.send_until_silent(member.peer, sent, timeout)).await,
             }
         };
         let answer = tokio::select! {
@@ -149,9 +154,23 @@ impl Shared {
         request: &Request,
         silence_max: Duration,
     ) -> Result<T, RequestFailure> {
+        self.expect(request, self.send_until_silent(peer, request, silence_max)).await
+    }
+
+    async fn send_until_silent<T: DeserializeOwned>(
+        &self,
+        peer: libp2p::PeerId,
+        request: &Request,
+        silence_max: Duration,
+    ) -> Result<T, RequestFailure> {
         let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
-        let answer = self.network().request_until_silent(peer, Channel::Client, payload.into(), silence_max);
-        decode(self.expect(request, answer).await)
+        decode(self.network().request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
+    }
+
+    /// Returns whether parts of a large message have crossed the link to the current member within this time.
+    pub(super) fn is_transferring(&self, within: Duration) -> bool {
+        let connection = *self.connection.borrow();
+        matches!(connection, ConnectionState::At(member) if self.network().has_moved_within(member.peer, within))
     }
 
     /// Sends a request that may be repeated, to one member after the other, until the call times out.

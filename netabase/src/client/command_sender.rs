@@ -3,6 +3,7 @@
 //! Invariants:
 //! - A command that a member may have received counts as sent.
 //! - After a change of the member, every command without an outcome is sent again, under the same number.
+//! - A command that is in progress at the member is not sent again. The client asks only for its outcome.
 //! - The caller learns that there is no quorum only after the member selector has searched for a member with a leader.
 
 use std::cell::{Cell, RefCell};
@@ -11,6 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use libp2p::PeerId;
 use tokio::sync::Notify;
 
 use super::SUBMITS_MAX;
@@ -38,9 +40,17 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct CommandSender {
     shared: Arc<Shared>,
     in_progress: Cell<usize>,
+    /// The member that has got the last commands.
+    receiver: Cell<Option<PeerId>>,
     returned: Notify,
     delay: RefCell<BatchDelay>,
     not_before: Cell<Option<Instant>>,
+}
+
+/// The commands of one request that are still in progress at its member.
+struct Unsettled {
+    ticket: u64,
+    outgoing: Vec<OutgoingCommand>,
 }
 
 impl CommandSender {
@@ -48,6 +58,7 @@ impl CommandSender {
         Rc::new(CommandSender {
             shared,
             in_progress: Cell::new(0),
+            receiver: Cell::new(None),
             returned: Notify::new(),
             delay: RefCell::default(),
             not_before: Cell::new(None),
@@ -57,7 +68,6 @@ impl CommandSender {
     /// Runs until it is dropped.
     pub(super) async fn run(self: Rc<Self>) {
         let mut connection = self.shared.connection.subscribe();
-        let mut before = None;
         loop {
             let now = *connection.borrow_and_update();
             let delay = self.delay();
@@ -69,11 +79,15 @@ impl CommandSender {
                     () = self.shared.token.accepted_by(member.peer) => {}
                     () = self.shared.left(member) => continue,
                 }
-                if before != Some(member) {
-                    before = Some(member);
+                // A member that was only slow to greet still has the earlier requests.
+                if self.receiver.replace(Some(member.peer)) != Some(member.peer) {
+                    self.not_before.set(None);
                     self.shared.submitter.resend_all();
                 }
                 self.send(member);
+            }
+            if self.in_progress.get() > 0 && self.shared.is_transferring(SUBMIT_TIMEOUT) {
+                self.shared.submitter.patience.extend(Instant::now() + SUBMIT_TIMEOUT);
             }
             let is_idle = self.shared.submitter.waiting() == 0;
             if !is_idle && now == ConnectionState::Looking {
@@ -125,29 +139,47 @@ impl CommandSender {
                     Some(answer) => answer,
                     None => answer.await,
                 };
-                command_sender.shared.leave_if_failed(member, &answer);
                 let callers = command_sender.shared.submitter.waiting();
                 command_sender.delay.borrow_mut().on_batch_done(Instant::now(), now.elapsed(), callers);
-                command_sender.on_answer(member, &outgoing, answer);
-                command_sender.returned.notify_one();
+                command_sender.await_outcomes(member, outgoing, answer).await;
             });
+        }
+    }
+
+    /// Handles the answer to these commands, and asks for the missing outcomes while callers wait for them.
+    async fn await_outcomes(
+        &self,
+        member: CurrentMember,
+        outgoing: Vec<OutgoingCommand>,
+        answer: Result<Submitted, RequestFailure>,
+    ) {
+        let mut unsettled = self.on_answer(member, outgoing, answer);
+        while let Some(Unsettled { ticket, outgoing }) = unsettled
+            && outgoing.iter().any(|command| self.shared.submitter.awaits(command))
+        {
+            let answer = self.shared.ask_until_silent(member.peer, &Request::Outcomes { ticket }, SUBMIT_TIMEOUT).await;
+            // The member has taken the commands, so no refusal of this question shows that they did not happen.
+            unsettled = self.on_answer(member, outgoing, answer.map_err(|_| RequestFailure::Lost));
         }
     }
 
     fn on_answer(
         &self,
         member: CurrentMember,
-        outgoing: &[OutgoingCommand],
+        outgoing: Vec<OutgoingCommand>,
         answer: Result<Submitted, RequestFailure>,
-    ) {
+    ) -> Option<Unsettled> {
+        self.shared.leave_if_failed(member, &answer);
+        self.returned.notify_one();
         let submitter = &self.shared.submitter;
-        submitter.end_transit(outgoing, None);
         match answer {
-            Ok(submitted) if submitted.settled.len() == outgoing.len() => self.on_settled(member, outgoing, submitted),
+            Ok(submitted) if submitted.settled.len() == outgoing.len() => {
+                return self.on_settled(member, &outgoing, submitted);
+            }
             // The member may have accepted the commands.
-            Ok(_) | Err(RequestFailure::Lost) => {}
+            Ok(_) | Err(RequestFailure::Lost) => self.resend(member, &outgoing),
             Err(failure) => {
-                submitter.requeue(outgoing);
+                submitter.requeue(&outgoing);
                 self.pause();
                 if let Some(error) =
                     lock(&self.shared.full_members).on_failure(member.peer, member.connection_number, &failure)
@@ -160,11 +192,18 @@ impl CommandSender {
                 }
             }
         }
+        None
     }
 
-    fn on_settled(&self, member: CurrentMember, outgoing: &[OutgoingCommand], submitted: Submitted) {
+    fn on_settled(
+        &self,
+        member: CurrentMember,
+        outgoing: &[OutgoingCommand],
+        submitted: Submitted,
+    ) -> Option<Unsettled> {
         self.shared.raise_seen_round(submitted.applied);
         let mut answers = Vec::new();
+        let mut unsettled = None;
         for (outgoing, settled) in outgoing.iter().zip(submitted.settled) {
             let reply = match settled {
                 CommandStatus::Opened(session) => {
@@ -191,13 +230,30 @@ impl CommandSender {
                     self.pause();
                     continue;
                 }
-                CommandStatus::Unknown => continue,
+                CommandStatus::Unknown => {
+                    self.resend(member, std::slice::from_ref(outgoing));
+                    continue;
+                }
+                CommandStatus::InProgress { ticket, patience_ms } => {
+                    self.shared.submitter.patience.extend(Instant::now() + Duration::from_millis(patience_ms.into()));
+                    unsettled.get_or_insert(Unsettled { ticket, outgoing: Vec::new() }).outgoing.push(outgoing.clone());
+                    continue;
+                }
             };
             if let Some(CommandKey::Command(session, number)) = name(outgoing) {
                 answers.push(CommandAnswer::Write { session, number, reply });
             }
         }
         self.shared.submitter.on_answers(answers);
+        unsettled
+    }
+
+    /// Another member has got these commands already when the client changed to it.
+    fn resend(&self, member: CurrentMember, outgoing: &[OutgoingCommand]) {
+        if self.receiver.get() == Some(member.peer) {
+            self.shared.submitter.resend(outgoing);
+            self.pause();
+        }
     }
 
     fn pause(&self) {

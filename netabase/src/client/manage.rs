@@ -49,16 +49,26 @@ pub(crate) async fn ask_health(
         time::sleep(RETRY_DELAY).await;
     }
     let asked = time::now();
-    match ask_node(network, node, &Request::Tool(ToolRequest::Health), HEALTH_TIMEOUT).await {
+    match ask_node(network, node, &Request::Tool(ToolRequest::Health), health_timeout(network, node)).await {
         Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
         answer => Ok(answer.ok().map(|health| (health, time::now() - asked))),
     }
 }
 
-/// Asks a node for a list that exists from protocol level 3 on. Empty if the node has a lower level, or does not answer.
-pub(crate) async fn ask_list<T: DeserializeOwned>(network: &Network, node: PeerId, request: ToolRequest) -> Vec<T> {
-    if network.level_with(node) < Some(Level::THIRD) {
+/// Asks a node for a list that exists from this protocol level on. Empty if the node has a lower level, or does not answer.
+pub(crate) async fn ask_list<T: DeserializeOwned>(
+    network: &Network,
+    node: PeerId,
+    level: Level,
+    request: ToolRequest,
+) -> Vec<T> {
+    if network.level_with(node) < Some(level) {
         return Vec::new();
     }
-    ask_node(network, node, &Request::Tool(request), HEALTH_TIMEOUT).await.unwrap_or_default()
+    ask_node(network, node, &Request::Tool(request), health_timeout(network, node)).await.unwrap_or_default()
+}
+
+/// The first request on a connection needs a round trip more, to open its stream.
+fn health_timeout(network: &Network, node: PeerId) -> Duration {
+    HEALTH_TIMEOUT + network.link(node).round_trips(3)
 }

@@ -87,6 +87,9 @@ impl MemberReader {
         let read = || self.shared.read_within(self.shared.timeout, request);
         let read_again = async {
             time::sleep(GET_AGAIN).await;
+            while self.shared.is_transferring(GET_AGAIN) {
+                time::sleep(GET_AGAIN).await;
+            }
             read().await
         };
         let Values { applied, values } = tokio::select! {

@@ -4,10 +4,12 @@ use bytes::Bytes;
 
 use super::read::first_keys;
 use super::shared::Shared;
+use crate::cluster::Window;
 use crate::cluster::client_message::Request;
 use crate::cluster::tool_message::ToolRequest;
 use crate::error::{Error, Result};
 use crate::schema::{Question, RecordId};
+use crate::tasks::time;
 
 impl Shared {
     /// Whether the member completes drafts, and makes up examples.
@@ -39,12 +41,23 @@ impl Shared {
         values: &[Bytes],
     ) -> Result<Vec<Result<Bytes, String>>> {
         let mut answers = Vec::with_capacity(values.len());
+        let mut window = Window::new();
         while let Some(rest) = values.get(answers.len()..).filter(|rest| !rest.is_empty()) {
             let request = |values| match question {
                 Question::Key => ToolRequest::Keys { record, values },
                 Question::Complete => ToolRequest::Complete { record, values },
             };
-            let more: Vec<_> = self.read(|| Request::Tool(request(first_keys(rest).to_vec()))).await?;
+            let mut weight = 0;
+            let fits = |value: &&Bytes| {
+                let has_room = weight < window.bytes();
+                weight += Window::weight(value.len());
+                has_room
+            };
+            let asked: Vec<Bytes> = first_keys(rest).iter().take_while(fits).cloned().collect();
+
+            let began = time::now();
+            let more: Vec<_> = self.read(|| Request::Tool(request(asked.clone()))).await?;
+            window.on_done(weight, weight, time::now() - began);
             if more.is_empty() {
                 return Err(Error::Network { reason: "the member sent an invalid answer".into() });
             }

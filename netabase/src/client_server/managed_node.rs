@@ -24,6 +24,7 @@ pub(crate) trait ManagedNode: Send + Sync {
     fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;
     fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>>;
     fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>>;
+    fn move_leader(&self, to: PeerId) -> LocalBoxFuture<'_, Result<()>>;
     fn upgrade(&self, finishes: bool) -> LocalBoxFuture<'_, Result<()>>;
     fn planned_changes(&self) -> LocalBoxFuture<'_, Result<Vec<PlannedChange>>>;
     fn forget_history(&self) -> LocalBoxFuture<'_, Result<()>>;

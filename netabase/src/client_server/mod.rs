@@ -33,6 +33,7 @@ mod read;
 mod recent_writes;
 mod scopes;
 mod serve;
+mod submission;
 mod submit;
 #[cfg(test)]
 mod tests;

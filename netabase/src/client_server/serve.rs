@@ -130,6 +130,7 @@ impl Router {
     fn expire(&self, now: Instant) {
         self.leases.borrow_mut().expire(now);
         self.watches.expire(now);
+        self.commands.expire(now);
         self.tools.backup.expire(now);
         self.clients.expire(now);
         self.devices.expire(now);
@@ -160,6 +161,8 @@ impl Router {
                 Ok(Request::Tool(ToolRequest::Health)) => return send(reply, self.tools.health()),
                 Ok(Request::Tool(ToolRequest::Stuck)) => return send(reply, self.tools.stuck()),
                 Ok(Request::Tool(ToolRequest::Connections)) => return send(reply, self.tools.connections()),
+                Ok(Request::Tool(ToolRequest::Stalls)) => return send(reply, Ok(self.tools.stalls())),
+                Ok(Request::Tool(ToolRequest::RoundTrips)) => return send(reply, Ok(self.parts.network.round_trips())),
                 _ => {}
             }
         }
@@ -236,6 +239,7 @@ impl Router {
             }
             Request::Confirm => send(reply, self.parts.confirm().await),
             Request::Submit { commands } => send(reply, self.commands.submit(client, commands).await),
+            Request::Outcomes { ticket } => send(reply, self.commands.outcomes(client, ticket).await),
             Request::Watch { seen, plan, log, start, wait_ms } => {
                 send(reply, self.watches.watch(client, WatchRequest { seen, plan, log, start, wait_ms }, None).await);
             }

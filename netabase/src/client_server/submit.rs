@@ -3,9 +3,9 @@
 //! Invariants:
 //! - A client that may only read writes nothing. The rules of the application decide about the writes of the others.
 //! - Only commands that a handle can send are accepted, each within the limit of an entry.
-//! - The answer is sent after [`SETTLE_TIMEOUT`] at the latest. It says which outcomes are unknown by then.
+//! - Commands in progress count against the quotas of their client until it has their outcomes, or stops asking.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -20,18 +20,18 @@ use super::client::Client;
 use super::older_clients::converts_for_client;
 use super::parts::ClientServerParts;
 use super::quota::Quota;
+use super::submission::{Submission, SubmittedCommand};
 use super::vtables::vtable;
 use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, ServerError, Submitted};
 use crate::cluster::{MarkedRemoval, Roots, Round};
+use crate::collections::HashMap;
 use crate::command::{Action, Command, OwnerId, Read, Refusal, SessionId};
+use crate::entropy;
 use crate::level::Level;
 use crate::storage::Ticket;
 
-/// How long a member waits for the outcomes of commands. After the same time, the client sends them again.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long commands wait for a leader. Then the client is told to use another member. If the client timed out by
-/// itself, it could not know that no leader had received the commands.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long commands in progress are kept for the next question of their client.
+const KEPT_TIME: Duration = Duration::from_secs(15);
 /// For how many sessions a member keeps the client that has opened them.
 const SESSIONS_MAX: usize = 4_096;
 /// The commands that one user may have in progress: half of the bytes of the relay. With the size for which a small one counts, that
@@ -45,6 +45,10 @@ pub(super) struct Commands {
     parts: Rc<ClientServerParts>,
     /// The sessions that clients have opened through this member, oldest first.
     sessions: RefCell<VecDeque<(PeerId, SessionId)>>,
+    /// The commands in progress by their client and ticket, and when they expire.
+    kept: RefCell<HashMap<(PeerId, u64), (Submission, Instant)>>,
+    /// Begins at a random number, so that a ticket from before a restart finds no other commands.
+    last_ticket: Cell<u64>,
     of_client: Quota<PeerId>,
     of_user: Quota<OwnerId>,
     started: Instant,
@@ -55,6 +59,8 @@ impl Commands {
         Commands {
             parts: Rc::clone(parts),
             sessions: RefCell::default(),
+            kept: RefCell::default(),
+            last_ticket: Cell::new(u64::from_be_bytes(entropy::bytes())),
             of_client: Quota::new(COMMANDS_IN_PROGRESS_MAX),
             of_user: Quota::new(USER_BYTES_MAX),
             started: Instant::now(),
@@ -95,12 +101,12 @@ impl Commands {
         let open_all = || commands.iter().cloned().map(open).collect::<Result<Vec<_>, _>>();
         let checked_round = self.parts.replica.applied();
         let mut commands = open_all()?;
-        let _under_way = self.of_client.take(client.peer, commands.len())?;
+        let of_client = self.of_client.take(client.peer, commands.len())?;
         let sizes = commands
             .iter()
             .flat_map(|(_, command)| command)
             .map(|command| command.as_bytes().len().max(COMMAND_BYTES_MIN));
-        let _of_user = client
+        let of_user = client
             .access
             .user()
             .map(|user| self.of_user.take(user, sizes.sum::<usize>().min(USER_BYTES_MAX)))
@@ -111,36 +117,37 @@ impl Commands {
         }
         // Queue all commands before waiting for the first one.
         let relay = self.parts.submitter.relay();
-        let relayed: Vec<_> =
-            commands.into_iter().map(|(name, command)| command.map(|command| relay.submit(name, command))).collect();
-        let now = Instant::now();
-        let (leaderless, deadline) = (now + LEADERLESS_TIMEOUT, now + SETTLE_TIMEOUT);
-        let mut settled = Vec::with_capacity(relayed.len());
-        for relayed in relayed {
-            let mut relayed = match relayed {
-                Ok(Ok(relayed)) => relayed,
-                Ok(Err(_)) => {
-                    settled.push(CommandStatus::NotTaken);
-                    continue;
-                }
-                Err(refusal) => {
-                    settled.push(CommandStatus::Done(Err(refusal)));
-                    continue;
-                }
-            };
-            let mut status = timeout_at(leaderless, relayed.settled()).await;
-            if status.is_err() {
-                if relayed.is_unsent() && self.parts.local_status.borrow().leader.is_none() {
-                    // A leader may have taken it in the meantime.
-                    let untaken = relayed.cancel() == CommandStatus::NotTaken;
-                    settled.push(if untaken { CommandStatus::NoQuorum } else { CommandStatus::Unknown });
-                    continue;
-                }
-                status = timeout_at(deadline, relayed.settled()).await;
-            }
-            settled.push(status.ok().flatten().unwrap_or_else(|| relayed.cancel()));
+        let submit = |(name, checked): (_, Result<_, _>)| match checked.map(|command| relay.submit(name, command)) {
+            Ok(Ok(relayed)) => SubmittedCommand::Relayed(relayed),
+            Ok(Err(_)) => SubmittedCommand::Settled(CommandStatus::NotTaken),
+            Err(refusal) => SubmittedCommand::Settled(CommandStatus::Done(Err(refusal))),
+        };
+        let commands = commands.into_iter().map(submit).collect();
+        let submission = Submission { commands, began: Instant::now(), _of_client: of_client, _of_user: of_user };
+        Ok(self.answer(client, submission).await)
+    }
+
+    /// Continues to wait for the commands that were in progress under this ticket.
+    pub(super) async fn outcomes(&self, client: &Client, ticket: u64) -> Result<Submitted, ServerError> {
+        let (submission, _) =
+            self.kept.borrow_mut().remove(&(client.peer, ticket)).ok_or(ServerError::OutcomeUnknown)?;
+        Ok(self.answer(client, submission).await)
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        self.kept.borrow_mut().retain(|_, (_, until)| now < *until);
+    }
+
+    async fn answer(&self, client: &Client, mut submission: Submission) -> Submitted {
+        let ticket = self.last_ticket.get().wrapping_add(1);
+        self.last_ticket.set(ticket);
+
+        let mut settled = submission.settle(&self.parts, (client.level >= Level::FIFTH).then_some(ticket)).await;
+        let duration = submission.began.elapsed();
+        if !submission.commands.is_empty() {
+            self.kept.borrow_mut().insert((client.peer, ticket), (submission, Instant::now() + KEPT_TIME));
         }
-        let duration = now.elapsed();
+
         for status in &mut settled {
             if let CommandStatus::Done(Err(refusal)) = status {
                 *refusal = match *refusal {
@@ -159,13 +166,13 @@ impl Commands {
                     sessions.pop_front();
                 }
                 sessions.push_back((client.peer, *session));
-            } else if cfg!(feature = "metrics") {
+            } else if cfg!(feature = "metrics") && !matches!(status, CommandStatus::InProgress { .. }) {
                 self.parts.submitter.writes.record(duration);
                 let has_failed = !matches!(status, CommandStatus::Done(Ok(_)));
                 self.parts.submitter.failed_writes.fetch_add(has_failed.into(), Ordering::Relaxed);
             }
         }
-        Ok(Submitted { applied: self.parts.replica.applied(), settled })
+        Submitted { applied: self.parts.replica.applied(), settled }
     }
 
     /// Ends the sessions of a client. It does not name them, so it cannot end those of others.

@@ -17,9 +17,9 @@ use super::parts::{ClientServerParts, send, stopping_error};
 use super::read::Reads;
 use super::upgrading::{convert_changes, convert_selected};
 use super::vtables::record_vtable;
-use crate::cluster::Round;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
 use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, StuckRecords, ToolRequest};
+use crate::cluster::{Round, Stall};
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::{PeerConnection, Reply};
@@ -62,6 +62,8 @@ impl Tools {
             ToolRequest::Health => send(reply, self.health()),
             ToolRequest::Stuck => send(reply, self.stuck()),
             ToolRequest::Connections => send(reply, self.connections()),
+            ToolRequest::Stalls => send(reply, Ok(self.stalls())),
+            ToolRequest::RoundTrips => send(reply, Ok(self.parts.network.round_trips())),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client, &*node, request, reply).await,
                 Err(error) => send::<()>(reply, Err(error)),
@@ -81,6 +83,10 @@ impl Tools {
             AdminRequest::Remove { member } => {
                 tracing::info!(%admin, %member, "an admin removes a member");
                 send(reply, node.remove_member(member).await.map_err(admin_error));
+            }
+            AdminRequest::MoveLeader { to } => {
+                tracing::info!(%admin, %to, "an admin moves the leadership");
+                send(reply, node.move_leader(to).await.map_err(admin_error));
             }
             AdminRequest::Verify => match node.damaged_rows() {
                 // The cache may still have the intact rows.
@@ -125,6 +131,10 @@ impl Tools {
 
     pub(super) fn connections(&self) -> Result<Vec<PeerConnection>, ServerError> {
         Ok(self.node()?.connections())
+    }
+
+    pub(super) fn stalls(&self) -> Vec<Stall> {
+        self.parts.local_status.borrow().stalls.to_vec()
     }
 
     fn describe(&self) -> Description {

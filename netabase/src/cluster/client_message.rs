@@ -92,6 +92,9 @@ pub(crate) enum Request {
     /// Lets the member repeat the last greeting of a copy for this long, until its answer has other [`Welcome::news`]: whether it
     /// has, as a `bool`. From protocol level 4 on.
     Rest { news: [u8; 8], wait_ms: u32 },
+    /// Continues to wait for the commands that were [in progress](CommandStatus::InProgress) under this ticket: [`Submitted`], only
+    /// for those. From protocol level 5 on.
+    Outcomes { ticket: u64 },
 }
 
 impl Request {
@@ -340,6 +343,12 @@ pub(crate) enum CommandStatus {
     NoQuorum,
     /// The command may still be applied.
     Unknown,
+    /// The member keeps the command for [`Request::Outcomes`]. The last progress of the cluster justifies waiting for `patience_ms`.
+    /// From protocol level 5 on.
+    InProgress {
+        ticket: u64,
+        patience_ms: u32,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,6 +15,8 @@
 mod event;
 mod network_source;
 mod role;
+mod stall;
+mod window;
 
 #[cfg(feature = "client")]
 mod batch_delay;
@@ -35,6 +37,8 @@ mod next_numbers;
 #[cfg(feature = "client")]
 mod outdated;
 #[cfg(feature = "client")]
+mod patience;
+#[cfg(feature = "client")]
 pub(crate) mod relay;
 #[cfg(feature = "client")]
 mod removal_message;
@@ -50,7 +54,12 @@ mod turns;
 pub(crate) use self::network_source::NetworkSource;
 #[cfg(feature = "client")]
 pub(crate) use self::turns::long_turn;
-pub use self::{event::Event, role::Role};
+pub(crate) use self::window::Window;
+pub use self::{
+    event::Event,
+    role::Role,
+    stall::{Stall, StallCause},
+};
 
 #[cfg(feature = "client")]
 pub use self::invite::Invite;
@@ -63,6 +72,7 @@ pub(crate) use self::{
     join::{RETRY_DELAY, join_request, request_admission, with_network},
     message::{HeartbeatMessage, Inquiry, InquiryAnswer, Recall},
     network_source::TemporaryNetworks,
+    patience::REQUEST_TIMEOUT,
     relay::CommandKey,
     removal_message::{MarkedRemoval, Roots},
     submit::{ErrorFactory, OUTSTANDING_MAX, OutgoingCommand, Submitter},

@@ -68,8 +68,11 @@ impl CommandKey {
 }
 
 /// Identifies one submitted copy of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct RelayId(u64);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct RelayId {
+    number: u64,
+    name: CommandKey,
+}
 
 /// The clients' commands that are in progress on this node.
 #[derive(Debug)]
@@ -85,18 +88,16 @@ struct State {
     named: HashMap<CommandKey, Vec<RelayId>>,
     /// The commands to send. May contain some that no one waits for any more.
     queue: VecDeque<RelayId>,
-    /// The commands that are in transit to the leader, although no one waits for them any more. Their clients send them again.
-    abandoned: HashMap<RelayId, CommandKey>,
+    /// The commands that are under way, although no one waits for them any more. Their clients send them again.
+    abandoned: HashMap<CommandKey, RelayId>,
     bytes: usize,
     closed: bool,
 }
 
 #[derive(Debug)]
 struct PendingCommand {
-    name: CommandKey,
     command: EncodedCommand,
     queued: bool,
-    is_in_transit: bool,
     /// How often the command was sent without a definite refusal.
     uncertain_sends: u32,
     settled: oneshot::Sender<CommandStatus>,
@@ -126,15 +127,17 @@ impl Relay {
         }
         let (settled, outcome) = oneshot::channel();
         state.last += 1;
-        let ticket = RelayId(state.last);
+        // A repetition takes the place of the copy that is under way. That counts as two sends, so that a refusal of this copy
+        // is not reported as "not taken": earlier sends of it may have been taken.
+        let under_way = state.abandoned.remove(&name);
+        let ticket = under_way.unwrap_or(RelayId { number: state.last, name });
+        let queued = under_way.is_none();
+        let uncertain_sends = if queued { 0 } else { 2 };
+
         state.bytes += bytes;
         state.named.entry(name).or_default().push(ticket);
-        // The outcome of the copy in transit also settles this one.
-        let has_copy = state.abandoned.values().any(|other| *other == name);
-        state.queue.extend((!has_copy).then_some(ticket));
-        let uncertain_sends = u32::from(has_copy);
-        let pending =
-            PendingCommand { name, command, queued: !has_copy, is_in_transit: false, uncertain_sends, settled };
+        state.queue.extend(queued.then_some(ticket));
+        let pending = PendingCommand { command, queued, uncertain_sends, settled };
         state.waiting.insert(ticket, pending);
         drop(state);
         self.wake.notify_one();
@@ -158,30 +161,29 @@ impl Relay {
             commands += 1;
             bytes += waiting.command.as_bytes().len();
             waiting.queued = false;
-            waiting.is_in_transit = true;
             waiting.uncertain_sends += 1;
             outgoing.push(OutgoingCommand { source: CommandSource::Client(ticket), command: waiting.command.clone() });
             state.queue.pop_front();
         }
     }
 
-    /// The request with this command has ended.
-    pub(super) fn end_transit(&self, ticket: RelayId) {
-        let mut state = lock(&self.state);
-        match state.waiting.get_mut(&ticket) {
-            Some(waiting) => waiting.is_in_transit = false,
-            None => drop(state.abandoned.remove(&ticket)),
-        }
+    /// Returns whether no client waits for a command.
+    pub(crate) fn is_idle(&self) -> bool {
+        lock(&self.state).waiting.is_empty()
+    }
+
+    /// The command may have been lost, and is sent again.
+    pub(super) fn resend(&self, ticket: RelayId) {
+        lock(&self.state).queue_again(ticket);
     }
 
     /// The command was definitely not taken, and is sent again.
     pub(super) fn requeue(&self, ticket: RelayId) {
-        self.end_transit(ticket);
         let mut state = lock(&self.state);
         if let Some(waiting) = state.waiting.get_mut(&ticket) {
             waiting.uncertain_sends = waiting.uncertain_sends.saturating_sub(1);
-            state.queue_again(ticket);
         }
+        state.queue_again(ticket);
     }
 
     /// The leader changed, so all commands are sent again.
@@ -190,7 +192,7 @@ impl Relay {
         state.abandoned.clear();
         let mut tickets: Vec<RelayId> = state.waiting.keys().copied().collect();
         // Keep the order in which they were submitted.
-        tickets.sort_unstable();
+        tickets.sort_unstable_by_key(|ticket| ticket.number);
         tickets.into_iter().for_each(|ticket| state.queue_again(ticket));
     }
 
@@ -207,7 +209,7 @@ impl Relay {
     /// Delivers the answers of an applied entry.
     pub(super) fn on_answers(&self, answers: &[CommandAnswer]) {
         let mut state = lock(&self.state);
-        if state.waiting.is_empty() {
+        if state.waiting.is_empty() && state.abandoned.is_empty() {
             return;
         }
         for answer in answers {
@@ -217,6 +219,7 @@ impl Relay {
                 // newer floor.
                 CommandAnswer::Write { session, number, .. } => CommandKey::Command(*session, *number),
             };
+            state.abandoned.remove(&name);
             for ticket in state.named.get(&name).cloned().unwrap_or_default() {
                 state.settle(ticket, answer.clone().into());
             }
@@ -231,6 +234,7 @@ impl Relay {
 
 impl State {
     fn queue_again(&mut self, ticket: RelayId) {
+        self.abandoned.remove(&ticket.name);
         if let Some(waiting) = self.waiting.get_mut(&ticket)
             && !std::mem::replace(&mut waiting.queued, true)
         {
@@ -247,8 +251,8 @@ impl State {
     /// Like `forget`, for a command that has no outcome.
     fn abandon(&mut self, ticket: RelayId) -> Option<PendingCommand> {
         let waiting = self.forget(ticket)?;
-        if waiting.is_in_transit {
-            self.abandoned.insert(ticket, waiting.name);
+        if !waiting.queued && self.abandoned.len() < COMMANDS_MAX {
+            self.abandoned.insert(ticket.name, ticket);
         }
         Some(waiting)
     }
@@ -256,10 +260,10 @@ impl State {
     fn forget(&mut self, ticket: RelayId) -> Option<PendingCommand> {
         let waiting = self.waiting.remove(&ticket)?;
         self.bytes -= waiting.command.as_bytes().len();
-        if let Some(tickets) = self.named.get_mut(&waiting.name) {
+        if let Some(tickets) = self.named.get_mut(&ticket.name) {
             tickets.retain(|other| *other != ticket);
             if tickets.is_empty() {
-                self.named.remove(&waiting.name);
+                self.named.remove(&ticket.name);
             }
         }
         // Clean up when more than half of the queue is for commands that no one waits for.

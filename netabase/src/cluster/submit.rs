@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! submit ─▶ pending ─▶ take ─▶ leader (here or elsewhere) ─▶ log ─▶ apply here ─▶ on_answers ─▶ the caller
-//!              └───── sent again when the leader changes or no answer arrives ◀──┘
+//!              └───── sent again when the leader changes or its request fails ◀──┘
 //! ```
 
 mod session;
@@ -19,6 +19,7 @@ use tracing::Instrument as _;
 use self::session::Session;
 use super::next_numbers::NextNumbers;
 use super::outdated::convert_writes;
+use super::patience::{Patience, REQUEST_TIMEOUT};
 use super::relay::{Relay, RelayId};
 use super::turns::Turns;
 use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, Refusal, SessionId};
@@ -45,7 +46,7 @@ const HELD_PAUSE: Duration = Duration::from_millis(5);
 /// The node's session and its commands without an outcome.
 pub(crate) struct Submitter {
     catalog: Catalog,
-    timeout: Duration,
+    pub(crate) patience: Patience,
     permits: Arc<Semaphore>,
     state: Mutex<State>,
     wake: Arc<Notify>,
@@ -116,7 +117,7 @@ impl Submitter {
         let wake = Arc::new(Notify::new());
         Submitter {
             catalog,
-            timeout,
+            patience: Patience::new(timeout),
             permits: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
             state: Mutex::default(),
             relay: Arc::new(Relay::new(Arc::clone(&wake))),
@@ -225,10 +226,10 @@ impl Submitter {
         };
         let waiting = PendingGuard { submitter: self, number };
         self.wake.notify_one();
-        match time::timeout(self.timeout, answered).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.end()),
-            Err(_) => Err(waiting.give_up()),
+        match self.patience.wait_for(answered).await {
+            Some(Ok(answer)) => answer,
+            Some(Err(_)) => Err(self.end()),
+            None => Err(waiting.give_up()),
         }
     }
 
@@ -262,8 +263,8 @@ impl Submitter {
         lock(&self.state).session.waiting()
     }
 
-    /// Returns the commands to send to the leader now: those of this node and of clients that were never sent, or not
-    /// answered for too long. The caller must call `end_transit` or `requeue` for them.
+    /// Returns the commands to send to the leader now: those of this node and of clients that are not under way. If their
+    /// request fails, the caller must call `resend` or `requeue` for them.
     pub(crate) fn take(&self, now: Instant, commands_max: usize, bytes_max: usize) -> Vec<OutgoingCommand> {
         let mut outgoing = lock(&self.state).session.take(now, commands_max, bytes_max, &self.wake);
         let bytes: usize = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().len()).sum();
@@ -277,16 +278,26 @@ impl Submitter {
         outgoing
     }
 
-    /// The request with these commands has ended. `taken_at` is the present time if a leader has taken them, and will answer
-    /// through the log.
-    pub(crate) fn end_transit(&self, outgoing: &[OutgoingCommand], taken_at: Option<Instant>) {
+    /// These commands may have been lost, and are sent again.
+    pub(crate) fn resend(&self, outgoing: &[OutgoingCommand]) {
         let mut state = lock(&self.state);
         for outgoing in outgoing {
             match outgoing.source {
-                CommandSource::ThisNode(number) => state.session.end_transit(number, taken_at),
-                CommandSource::Client(ticket) => self.relay.end_transit(ticket),
-                CommandSource::Opening | CommandSource::Closing => {}
+                CommandSource::Opening => state.session.requeue_opening(),
+                CommandSource::ThisNode(number) => state.session.resend(number),
+                CommandSource::Client(ticket) => self.relay.resend(ticket),
+                CommandSource::Closing => {}
             }
+        }
+    }
+
+    /// Returns whether a caller of this handle still waits for this command.
+    pub(crate) fn awaits(&self, outgoing: &OutgoingCommand) -> bool {
+        let session = &lock(&self.state).session;
+        match outgoing.source {
+            CommandSource::Opening => session.id().is_none() && session.waiting() > 0,
+            CommandSource::ThisNode(number) => session.awaits(number),
+            CommandSource::Client(_) | CommandSource::Closing => false,
         }
     }
 
@@ -327,9 +338,14 @@ impl Submitter {
             return;
         }
         self.relay.on_answers(&answers);
-        let now = Instant::now();
         let mut state = lock(&self.state);
-        answers.into_iter().for_each(|answer| state.session.on_answer(answer, now, &self.wake));
+        let waiting = state.session.waiting();
+        answers.into_iter().for_each(|answer| state.session.on_answer(answer, &self.wake));
+
+        // The remaining commands have waited for these.
+        if (1..waiting).contains(&state.session.waiting()) {
+            self.patience.extend(time::now() + REQUEST_TIMEOUT);
+        }
     }
 
     /// Returns the error for a command that fails without a quorum.

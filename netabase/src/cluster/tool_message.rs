@@ -21,7 +21,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request, `Stuck` and `Connections`.
+    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls` and `RoundTrips`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -41,6 +41,10 @@ pub(crate) enum ToolRequest {
         before: crate::storage::ChangePosition,
         limit: u32,
     },
+    /// The stalls that the member has detected, or that others have reported to it: `Vec<Stall>`. From protocol level 5 on.
+    Stalls,
+    /// The round trips to the other nodes: `Vec<(PeerId, Duration)>`. From protocol level 5 on.
+    RoundTrips,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +67,8 @@ pub(crate) enum AdminRequest {
     UpgradePlan,
     /// From protocol level 4 on.
     ForgetHistory,
+    /// `()`. From protocol level 5 on.
+    MoveLeader { to: PeerId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

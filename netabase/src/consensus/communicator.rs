@@ -13,74 +13,28 @@
 //!
 //! Each message is encoded once for all receivers.
 
+mod request;
+mod vote_count;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt, Shared, TryFutureExt};
+use futures::future::{BoxFuture, FutureExt, Shared, TryFutureExt, join_all};
 use paxakos::communicator::{Acceptance, Committed, Vote};
 use paxakos::{Condition, Conflict, Promise};
-use tokio::sync::watch;
 
+use self::request::{Delivery, send_request};
+use self::vote_count::{PendingVote, VoteCount};
 use super::context::EpochContext;
 use super::guard::{GuardRefusal, ROUNDS_AHEAD};
-use super::id::{Ballot, Incarnation, Round};
+use super::id::{Ballot, Round};
 use super::log::{Accepted, Durable, Log, Mirror, NotLogged};
-use super::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
+use super::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
 use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, Position};
 use super::vote_error::VoteError;
 use crate::command::{Entry, EntryId};
-use crate::network::Channel;
-
-/// How long a conflict is held back while other voters may still agree.
-const CONFLICT_DELAY_MAX: Duration = Duration::from_millis(100);
-
-/// Counts the answers to one prepare or proposal.
-///
-/// paxakos gives up at the first conflict, so a single voter could prevent every election and every write, even with a
-/// false claim. Paxos only needs a quorum that agrees. So a conflict is held back until the other voters have answered,
-/// and is dropped if a quorum agreed.
-#[derive(Debug)]
-struct VoteCount {
-    needed: usize,
-    agreed: AtomicUsize,
-    outstanding: watch::Sender<usize>,
-}
-
-/// An answer that has not arrived yet. Dropping it marks the answer as arrived.
-#[derive(Debug)]
-struct PendingVote(Arc<VoteCount>);
-
-impl VoteCount {
-    fn new(context: &EpochContext, receivers: usize) -> Arc<Self> {
-        let needed = context.config.voters.len().max(2) / 2;
-        Arc::new(VoteCount { needed, agreed: AtomicUsize::new(0), outstanding: watch::Sender::new(receivers) })
-    }
-}
-
-impl PendingVote {
-    /// Counts this answer as a vote in favour.
-    fn agree(&self) {
-        self.0.agreed.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Holds back this conflict. Returns `Ok` if paxakos may see it, and an error if a quorum agreed meanwhile.
-    async fn hold_conflict(self) -> Result<(), VoteError> {
-        let vote_count = Arc::clone(&self.0);
-        drop(self);
-        let mut outstanding = vote_count.outstanding.subscribe();
-        let _ = tokio::time::timeout(CONFLICT_DELAY_MAX, outstanding.wait_for(|outstanding| *outstanding == 0)).await;
-        if vote_count.agreed.load(Ordering::Relaxed) >= vote_count.needed { Err(VoteError::Outvoted) } else { Ok(()) }
-    }
-}
-
-impl Drop for PendingVote {
-    fn drop(&mut self) {
-        self.0.outstanding.send_modify(|outstanding| *outstanding = outstanding.saturating_sub(1));
-    }
-}
+use crate::tasks::time::Instant;
 
 type OwnVote = Shared<BoxFuture<'static, Result<(), NotLogged>>>;
 type VoteOf = Vote<u64, u64, PaxosEntry, std::convert::Infallible>;
@@ -129,53 +83,35 @@ impl Communicator {
         durable.inspect_ok(move |()| context.trace(vote, None, round, ballot)).boxed().shared()
     }
 
-    /// Sends a commit to all receivers. Their answers have no effect.
+    /// Sends the commit of a round to all other voters, at the first call for that round.
+    ///
+    /// paxakos would send each voter its commit only after its vote, and so behind all proposals that are queued by then. To a
+    /// voter without a vote, it would send the entry again.
     fn broadcast_commit<'a>(
         &self,
         receivers: &'a [Position],
-        request: PaxosRequest,
-        (round, ballot): (Round, Ballot),
+        round: Round,
+        ballot: Ballot,
+        id: EntryId,
     ) -> Vec<(&'a Position, BoxFuture<'static, Result<Committed, VoteError>>)> {
         self.context.note_decided(round);
-        let payload = self.payload(request);
-        Self::per_receiver(receivers, |to| {
-            self.trace("commit", to, (round, ballot));
-            let (context, payload) = (Arc::clone(&self.context), payload.clone());
-            async move {
-                // The disk of a single voter has no position among the voters.
-                if let Some(peer) = context.config.voters.iter().nth(to.0) {
-                    // A seal ends this instance, which would drop a waiting commit.
-                    if !context.may_be_sealed() {
-                        context.commit_delay.wait(peer).await;
-                    }
-                    send_request(&context, to, payload?).await?;
-                }
-                Ok(Committed)
+        let is_first = !receivers.is_empty() && self.context.deliveries().take_commit(round);
+
+        let mut commits = Vec::new();
+        if is_first && let Ok(payload) = self.payload(PaxosRequest::CommitById { round, ballot, id }) {
+            let voters = self.context.config.voters.iter().enumerate();
+            for (position, voter) in voters.filter(|(_, voter)| **voter != self.context.config.me) {
+                self.context.trace("commit", Some(voter), round, ballot);
+                commits.push(Delivery::begin(&self.context, Position(position), round).send_commit(payload.clone()));
             }
-        })
+        }
+        Self::per_receiver(receivers, |_| join_all(std::mem::take(&mut commits)).map(|_| Ok(Committed)))
     }
 }
 
 /// Returns whether the receiver is the disk of a cluster's only voter (D3).
 fn is_disk(context: &EpochContext, to: Position) -> bool {
     context.config.voters.len() == 1 && to.0 == 1
-}
-
-async fn send_request(
-    context: &EpochContext,
-    to: Position,
-    payload: Bytes,
-) -> Result<(PaxosAnswer, Incarnation), VoteError> {
-    let peer = *context.config.voters.iter().nth(to.0).ok_or(GuardRefusal::NotAVoter)?;
-    let answer = context.network.request(peer, Channel::Paxos, payload, context.config.vote_timeout).await?;
-    let envelope = Envelope::<PaxosAnswer>::decode(&answer)?;
-    if !context.belongs(&envelope) {
-        return Err(VoteError::Foreign);
-    }
-    if context.is_other_process(&peer, envelope.start) {
-        return Err(VoteError::OtherIncarnation);
-    }
-    Ok((envelope.body, envelope.incarnation))
 }
 
 /// Converts a refusal to a paxakos conflict: the peer promised a greater ballot, or the round is already decided.
@@ -268,12 +204,13 @@ async fn propose(
     payload: Result<Bytes, VoteError>,
     pending_vote: PendingVote,
 ) -> Result<AcceptanceOf, VoteError> {
+    let mut delivery = Delivery::begin(&context, to, round);
     let (answer, durable) = if is_disk(&context, to) {
         (Ok((PaxosAnswer::Accepted, context.config.incarnation)), own_vote.await)
     } else {
         // Released commits are polled later, so they follow this proposal.
         context.commit_delay.on_proposal_sent();
-        futures::future::join(send_request(&context, to, payload?), own_vote).await
+        futures::future::join(delivery.send(payload?), own_vote).await
     };
     durable?;
     let (answer, incarnation) = answer?;
@@ -329,6 +266,7 @@ impl paxakos::communicator::Communicator for Communicator {
         self.context.observe(ballot);
         let accepted: Vec<Accepted> = self.context.log.durable(|log: &Mirror| log.accepted_from(round).collect());
         self.context.constraints().begin_campaign(ballot, voters / 2, accepted.into_iter());
+        self.context.deliveries().on_campaign(Instant::now(), round);
         self.context.open_gate();
         let own_vote = self.own_vote("promise", (round, ballot), self.context.log.promise(ballot));
         let payload = self.payload(PaxosRequest::Prepare { round, ballot });
@@ -358,6 +296,7 @@ impl paxakos::communicator::Communicator for Communicator {
             self.context.report_violation(violation.clone());
             return Self::per_receiver(receivers, |_| futures::future::ready(Err(violation.clone().into())));
         }
+        self.context.deliveries().on_proposed(round, entry.id);
         self.context.note_seal(round, &entry);
         let accept = if self.context.config.voters.len() == 1 { Log::accept_alone } else { Log::accept };
         let accepted = accept(&self.context.log, round, ballot, Entry::clone(&entry));
@@ -378,9 +317,7 @@ impl paxakos::communicator::Communicator for Communicator {
         ballot: u64,
         entry: Arc<PaxosEntry>,
     ) -> Vec<(&'a Position, Self::SendCommit)> {
-        let round = self.base.global(round);
-        let request = PaxosRequest::Commit { round, ballot, entry: Entry::clone(&entry) };
-        self.broadcast_commit(receivers, request, (round, ballot))
+        self.broadcast_commit(receivers, self.base.global(round), ballot, entry.id)
     }
 
     fn send_commit_by_id<'a>(
@@ -390,8 +327,7 @@ impl paxakos::communicator::Communicator for Communicator {
         ballot: u64,
         id: EntryId,
     ) -> Vec<(&'a Position, Self::SendCommitById)> {
-        let round = self.base.global(round);
-        self.broadcast_commit(receivers, PaxosRequest::CommitById { round, ballot, id }, (round, ballot))
+        self.broadcast_commit(receivers, self.base.global(round), ballot, id)
     }
 }
 

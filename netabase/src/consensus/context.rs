@@ -16,6 +16,7 @@ use tokio::sync::{Notify, OwnedRwLockWriteGuard, RwLock};
 use super::addresses::member_id;
 use super::commit_delay::CommitDelay;
 use super::constraints::{Phase1Constraints, Phase1Violation};
+use super::deliveries::Deliveries;
 use super::genesis::Genesis;
 use super::guard::{BALLOT_JUMP_MAX, Guard, GuardRefusal};
 use super::id::{Ballot, Epoch, Incarnation, Round, Voters};
@@ -27,6 +28,7 @@ use super::vote_error::VoteError;
 use crate::collections::HashMap;
 use crate::command::{Batch, Entry};
 use crate::network::{ClusterId, Network};
+use crate::tasks::time::Instant;
 
 /// The configuration of an epoch, which does not change while the node is in it.
 #[derive(Clone, Debug)]
@@ -47,7 +49,7 @@ pub(crate) struct EpochConfig {
     /// The size limit of a record, which is the same on every member.
     pub(crate) record_bytes_max: usize,
     pub(crate) entry_bytes_max: usize,
-    /// How long a voter may take to answer.
+    /// How long a vote waits at least for a voter that answers nothing.
     pub(crate) vote_timeout: Duration,
     /// The size of the applied rows at which the store is flushed.
     pub(crate) write_buffer_bytes: usize,
@@ -64,6 +66,7 @@ pub(crate) struct EpochContext {
     /// collects the entries that this node has accepted (D12).
     pub(crate) gate: Arc<RwLock<()>>,
     pub(super) commit_delay: CommitDelay,
+    deliveries: Mutex<Deliveries>,
     closed: Mutex<Option<OwnedRwLockWriteGuard<()>>>,
     constraints: Mutex<Phase1Constraints>,
     /// The greatest ballot in a message that passed the guard.
@@ -95,6 +98,7 @@ impl EpochContext {
             replica,
             gate: Arc::new(RwLock::new(())),
             commit_delay: CommitDelay::default(),
+            deliveries: Mutex::default(),
             closed: Mutex::default(),
             constraints: Mutex::default(),
             observed: AtomicU64::new(observed),
@@ -130,6 +134,14 @@ impl EpochContext {
 
     pub(crate) fn constraints(&self) -> MutexGuard<'_, Phase1Constraints> {
         self.constraints.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn deliveries(&self) -> MutexGuard<'_, Deliveries> {
+        self.deliveries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn other_voters(&self) -> impl Iterator<Item = PeerId> {
+        self.config.voters.iter().copied().filter(|voter| *voter != self.config.me)
     }
 
     /// Waits until no peer's proposal is in progress on this node, and blocks new ones.
@@ -181,6 +193,7 @@ impl EpochContext {
         let mut rounds = self.accepted_rounds.lock().unwrap_or_else(PoisonError::into_inner);
         let last = rounds.entry(peer).or_default();
         *last = round.max(*last);
+        self.deliveries().on_accepted(Instant::now(), &peer, round, self.decided());
     }
 
     /// Returns a decided round that the log of a voter has reached on its disk. A log never gets shorter.

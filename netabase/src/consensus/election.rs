@@ -6,8 +6,11 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
+
 use super::context::EpochContext;
 use super::entries::EntryFactory;
+use super::guard::WINDOW;
 use super::id::{Ballot, Round};
 use super::instance::{AppendOutcome, Appender};
 
@@ -58,15 +61,27 @@ pub(crate) async fn run(
         if done {
             return Ok(Elected { ballot });
         }
-        match appender.append(entries.no_op()).await {
-            AppendOutcome::Chosen(round) => {
-                applied(context, round).await?;
-                no_op_round = Some(round);
+        let appends =
+            (0..parallel_appends(context, greatest_constrained_round)).map(|_| appender.append(entries.no_op()));
+        for appended in join_all(appends).await {
+            match appended {
+                AppendOutcome::Chosen(round) => no_op_round = no_op_round.max(Some(round)),
+                AppendOutcome::Railroaded | AppendOutcome::Converged => {}
+                lost => return Err(lost),
             }
-            AppendOutcome::Railroaded | AppendOutcome::Converged => {}
-            lost => return Err(lost),
+        }
+        if let Some(round) = no_op_round {
+            applied(context, round).await?;
         }
     }
+}
+
+/// Returns how many rounds to complete at once. One after the other, 16 rounds would take most of a minute on slow disks.
+///
+/// Each append must find a free round within the window of paxakos. One beyond it would wait for a round that may fail.
+fn parallel_appends(context: &EpochContext, greatest_constrained_round: Round) -> u64 {
+    let window_end = context.replica.applied() + WINDOW as u64;
+    greatest_constrained_round.min(window_end).saturating_sub(context.decided()).max(1)
 }
 
 /// Returns whether the campaign was lost only because its round was already decided, and not to a greater ballot. Waits

@@ -13,11 +13,12 @@ use super::guard::{Guard, OPEN_ROUNDS_MAX, ROUNDS_AHEAD};
 use super::id::{Ballot, Epoch, Incarnation, Round, Voters};
 use super::log::LastSeen;
 use super::message::{
-    AcceptedRow, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
+    AcceptedRow, Condition, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
     HeartbeatRequest, InquiryAnswer, JoinAnswer, JoinRequest, PaxosAnswer, PaxosRequest, Recall, SyncAnswer,
     SyncRequest,
 };
 use crate::cluster::{Admission, Founder, Genesis, Inquiry};
+use crate::cluster::{Stall, StallCause};
 use crate::command::{EncodedCommand, Entry};
 use crate::machine::{SnapshotId, Sum};
 use crate::network::ClusterId;
@@ -204,13 +205,20 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
     );
     add(4, sealed(ForwardRequest::Commands(commands)));
     add(4, sealed(ForwardRequest::CheckLeave { leaving: me.clone() }));
-    add(5, sealed(ForwardAnswer::NotLeader { leader: Some(me) }));
+    add(5, sealed(ForwardAnswer::NotLeader { leader: Some(me.clone()) }));
     add(5, sealed(ForwardAnswer::Refused { reason: "it is the last".into() }));
     add(6, sealed(SyncRequest::Rows { from: 11, bytes_max: 1 << 20 }));
     add(6, sealed(SyncRequest::Chunk { id: snapshot, offset: 1 << 20 }));
     add(7, sealed(SyncAnswer::Rows { rows: vec![row()], through: 11 }));
     add(7, sealed(SyncAnswer::Snapshot(snapshot)));
     add(7, sealed(SyncAnswer::Chunk { bytes: Bytes::from_static(b"piece"), hash: [6; 32] }));
+
+    let node = libp2p::PeerId::from_bytes(&me).expect("it is the id of a peer");
+    let stalls = vec![Stall { node, cause: StallCause::OpenRound { round: 11 } }];
+    let probe = HeartbeatRequest::Probe(Condition { reached_voters: 0b101, stalls, ..Condition::default() });
+    add(2, codec::encode(&HeartbeatMessage::InEpoch(envelope(probe))));
+    add(4, sealed(ForwardRequest::MoveLeader { to: node }));
+    add(7, sealed(SyncAnswer::UnderWay));
     seeds
 }
 

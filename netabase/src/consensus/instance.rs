@@ -47,6 +47,8 @@ pub(crate) enum AppendOutcome {
     Converged,
     /// No quorum answered. The round stays open and has to be closed.
     NoQuorum,
+    /// The append got a round that had failed before, and no quorum answered this time either. Its own entry was not proposed.
+    NotProposed,
     /// A voter has promised a greater ballot.
     Lost,
     /// The Paxos instance has ended.
@@ -170,7 +172,11 @@ impl Appender {
         let next = self.context.replica.applied() + 1;
         // Without a first round, paxakos would try every round since the instance started.
         let first = self.base.local(next).unwrap_or(1);
-        self.append_at(entry, first..=u64::MAX, Importance::MaintainLeadership(Peeryness::Unpeery)).await
+        let id = entry.id;
+        match self.append_at(entry, first..=u64::MAX, Importance::MaintainLeadership(Peeryness::Unpeery)).await {
+            AppendOutcome::NoQuorum if !self.context.deliveries().is_proposed(id) => AppendOutcome::NotProposed,
+            appended => appended,
+        }
     }
 
     async fn append_at(&self, entry: Entry, round: RangeInclusive<u64>, importance: Importance) -> AppendOutcome {

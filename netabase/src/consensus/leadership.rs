@@ -14,16 +14,19 @@
 //! - A node does not campaign while a majority still receives heartbeats from a leader, or because the node itself was
 //!   stalled.
 //! - Voters that lose their leader together leave the campaign to one of them. Each does so only once, in case that one cannot win.
+//! - No voter disturbs a campaign for as long as its candidate reports it, however slow the disks are.
 //! - A heartbeat does not count if its ballot is lower than the one that this node promised.
 //! - A leader takes no new commands while no majority answers its heartbeats.
 
 mod pre_vote;
+mod timing;
 
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 use self::pre_vote::PreVote;
+pub(crate) use self::timing::Timing;
 use super::id::{Ballot, Voters};
 use crate::collections::HashMap;
 use crate::tasks::time::Instant;
@@ -43,43 +46,9 @@ const CAMPAIGN_ROUND_TRIPS: u32 = 4;
 const STEP_ROUND_TRIPS: u32 = 2;
 const CAMPAIGN_ROUND_TRIPS_MAX: u32 = 12;
 
-/// A busy node may need this long for an answer, even on the fastest network.
-const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(200);
-
-/// The settings of the failure detector.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Timing {
-    /// The time between two heartbeats of a leader.
-    pub(crate) heartbeat: Duration,
-    /// How long a follower waits for a heartbeat before it suspects the leader.
-    pub(crate) election_timeout: Duration,
-    /// The maximum random delay after the election timeout, so that followers do not campaign at the same time.
-    pub(crate) jitter: Duration,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Timing {
-            heartbeat: Duration::from_millis(50),
-            election_timeout: Duration::from_millis(250),
-            jitter: Duration::from_millis(100),
-        }
-    }
-}
-
-impl Timing {
-    /// Returns the timeout of a heartbeat or a read confirmation. It grows with the election timeout, which the
-    /// operator has adapted to the round trip: an answer after it counts as silence.
-    pub(crate) fn answer_timeout(self) -> Duration {
-        (self.election_timeout * 4 / 5).max(ANSWER_TIMEOUT_MIN)
-    }
-
-    /// Returns the timeout of a pre-vote. It is longer: a leader survives if some answers are late, but a pre-vote that fails
-    /// makes the other voters wait for a campaign that never begins.
-    pub(crate) fn pre_vote_timeout(self) -> Duration {
-        self.answer_timeout() * 5 / 4
-    }
-}
+/// How long a heartbeat may wait behind large messages, and how long those may pause meanwhile.
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(60);
+const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// The role of this node in its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +83,8 @@ struct Deferral {
 /// The failure detector and the role of this node.
 #[derive(Debug)]
 pub(crate) struct Leadership {
+    configured: Timing,
+    /// The configured times, adapted to the round trip.
     timing: Timing,
     me: PeerId,
     voters: Voters,
@@ -122,6 +93,10 @@ pub(crate) struct Leadership {
     leader: Option<(Ballot, PeerId)>,
     /// When the last heartbeat arrived. `None` if the connection to the leader has closed since.
     last_heartbeat: Option<Instant>,
+    /// Until then, the next heartbeat may be waiting behind large messages.
+    excused_until: Instant,
+    /// Another voter that reports a running campaign.
+    candidate: Option<PeerId>,
     /// When the next pre-vote or heartbeat is due.
     next: Instant,
     /// When each voter last answered a heartbeat of this node.
@@ -147,12 +122,15 @@ pub(crate) struct Leadership {
 impl Leadership {
     pub(crate) fn new(timing: Timing, me: PeerId, voters: Voters, now: Instant, jitter: fn() -> f64) -> Self {
         let mut leadership = Leadership {
+            configured: timing,
             timing,
             me,
             voters,
             role: LeadershipRole::Follower,
             leader: None,
             last_heartbeat: None,
+            excused_until: now,
+            candidate: None,
             next: now,
             answered: HashMap::default(),
             rejections: HashMap::default(),
@@ -172,6 +150,40 @@ impl Leadership {
 
     pub(crate) fn role(&self) -> LeadershipRole {
         self.role
+    }
+
+    pub(crate) fn timing(&self) -> Timing {
+        self.timing
+    }
+
+    pub(crate) fn set_round_trip(&mut self, round_trip: Duration) {
+        self.timing = self.configured.for_round_trip(round_trip);
+    }
+
+    pub(crate) fn set_candidate(&mut self, candidate: Option<PeerId>) {
+        self.candidate = candidate;
+    }
+
+    /// Returns the ballot of the last leader, even if it is silent.
+    pub(crate) fn last_ballot(&self) -> Option<Ballot> {
+        self.leader.map(|(ballot, _)| ballot)
+    }
+
+    /// Records when parts of a large message have last crossed the link to a voter. Heartbeats and their answers wait behind those.
+    pub(crate) fn on_bytes_moved(&mut self, peer: PeerId, at: Instant) {
+        if let Some(answered) = self.answered.get_mut(&peer)
+            && !self.rejections.contains_key(&peer)
+        {
+            *answered = at.max(*answered);
+        }
+
+        let is_leader = self.leader.is_some_and(|(_, leader)| leader == peer);
+        let delay = self.last_heartbeat.map_or(Duration::ZERO, |last| at.saturating_duration_since(last));
+        // On a fast link, heartbeats arrive between the parts, and the failover stays as fast as without load.
+        if is_leader && (2 * self.timing.heartbeat..HEARTBEAT_DELAY_MAX).contains(&delay) {
+            let until = at + self.timing.election_timeout + (4 * delay).min(TRANSFER_PAUSE_MAX);
+            self.excused_until = self.excused_until.max(until);
+        }
     }
 
     /// Returns the current leader, if this node has one.
@@ -235,6 +247,10 @@ impl Leadership {
                 self.next = now + self.timing.heartbeat;
                 None
             }
+            LeadershipRole::Follower if self.candidate.is_some() || !self.suspects_leader(now) => {
+                self.wait(now, self.timing.heartbeat);
+                None
+            }
             LeadershipRole::Follower => {
                 self.role = LeadershipRole::PreCandidate;
                 self.pre_vote = PreVote::default();
@@ -254,7 +270,8 @@ impl Leadership {
     /// this node gives the other voter time. If their pre-votes have crossed, the voter with the smaller id continues,
     /// unless the answer of the other one shows that it campaigns already.
     pub(crate) fn on_pre_vote_request(&mut self, now: Instant, from: PeerId) -> bool {
-        let agrees = self.suspects_leader(now) && self.role != LeadershipRole::Candidate;
+        let has_rival = self.role == LeadershipRole::Candidate || self.candidate.is_some_and(|other| other != from);
+        let agrees = self.suspects_leader(now) && !has_rival;
         if agrees && self.deferral.is_none() && self.voters.position(&from).is_some() {
             match self.role {
                 LeadershipRole::PreCandidate if from > self.me => self.pre_vote.on_crossed(from),
@@ -312,7 +329,7 @@ impl Leadership {
         self.can_cancel = false;
     }
 
-    /// The leader is stopping and transfers its leadership to this node. Returns `true` if this node now campaigns. It
+    /// The leader transfers its leadership to this node. Returns `true` if this node now campaigns. It
     /// only does so if it follows that leader under this ballot and has not promised a greater one.
     pub(crate) fn on_leadership_transfer(
         &mut self,
@@ -418,6 +435,7 @@ impl Leadership {
 
     /// Handles a closed connection to a peer.
     pub(crate) fn on_disconnected(&mut self, now: Instant, peer: PeerId) {
+        self.candidate.take_if(|candidate| *candidate == peer);
         let was_leader = self.leader.is_some_and(|(_, leader)| leader == peer);
         if was_leader {
             self.last_heartbeat = None;
@@ -433,6 +451,7 @@ impl Leadership {
             LeadershipRole::Leader { .. } => !self.has_quorum(now),
             _ => self.last_heartbeat.is_none_or(|last_heartbeat| {
                 now.duration_since(last_heartbeat) >= self.timing.election_timeout
+                    && now >= self.excused_until
                     && !self.is_recovering_from_stall(now, last_heartbeat)
             }),
         }

@@ -3,11 +3,11 @@
 //! ```text
 //! peers ──▶ answer ───┐    ┌─ writes:   paxos (with handover, seal), forward, chores
 //! reports ▶ advance ──┼──▶ ├─ reads:    confirm
-//! time, handle ▶ loop ┘    ├─ nodes:    peers, membership, identity, integrity
+//! time, handle ▶ loop ┘    ├─ nodes:    peers, probes, membership, identity, integrity
 //!                          └─ the data: fetch, install (with receive), snapshot_server, retention
 //! ```
 //!
-//! Each part on the right owns its state, and none calls the task. This file, `answer` and `advance` only order the
+//! Each part on the right owns its state, and none calls the task. This file, `answer`, `advance` and `observe` only order the
 //! steps of the parts. Long operations run in parallel and send a [`Report`].
 //!
 //! Invariants:
@@ -35,9 +35,11 @@ mod install;
 mod integrity;
 mod local_status;
 mod membership;
+mod observe;
 mod parts;
 mod paxos;
 mod peers;
+mod probes;
 mod receive;
 mod report;
 mod retention;
@@ -54,15 +56,16 @@ use self::chores::Chores;
 use self::confirm::ReadConfirmer;
 use self::disk::{copy_error, log_error};
 use self::fetch::Fetch;
-use self::forward::{Forwarder, leave_verdict};
+use self::forward::Forwarder;
 use self::identity::VoteIdentity;
 use self::install::Installer;
 use self::integrity::Integrity;
-pub(crate) use self::local_status::{Control, LocalStatus};
+pub(crate) use self::local_status::{Control, LeaderRequest, LocalStatus};
 use self::membership::Membership;
 pub(crate) use self::parts::{ConsensusTaskParts, IdentityStore};
 use self::paxos::PaxosDriver;
 use self::peers::Peers;
+use self::probes::Probes;
 pub(crate) use self::report::Report;
 use self::report::Reporter;
 use self::retention::Retention;
@@ -74,7 +77,9 @@ use super::id::Epoch;
 use super::incarnations::incarnations_in;
 use super::instance::InstanceError;
 use super::leadership::LeadershipRole;
+use super::stalls::StallDetector;
 use super::submit::Submitter;
+use super::succession::Succession;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::Roster;
 use crate::network::NetworkEvent;
@@ -95,6 +100,9 @@ pub(crate) struct ConsensusTask {
     reads: ReadConfirmer,
     membership: Membership,
     peers: Peers,
+    probes: Probes,
+    stall_detector: StallDetector,
+    succession: Succession,
     identity: VoteIdentity,
     snapshot_server: SnapshotServer,
     installer: Installer,
@@ -125,9 +133,12 @@ impl ConsensusTask {
             ..LocalStatus::default()
         });
         let task = ConsensusTask {
-            reads: ReadConfirmer::new(parts.readers, timing.answer_timeout(), Arc::clone(&submitter), reporter.clone()),
+            reads: ReadConfirmer::new(parts.readers, Arc::clone(&submitter), reporter.clone()),
             membership,
             peers: Peers::new(parts.schema, timing, Arc::clone(&submitter), reporter.clone()),
+            probes: Probes::new(now),
+            stall_detector: StallDetector::new(now, context.config.me),
+            succession: Succession::default(),
             identity,
             snapshot_server: SnapshotServer::new(Arc::clone(&snapshot_files), reporter.clone()),
             installer: Installer::new(snapshot_files, reporter.clone()),
@@ -242,11 +253,11 @@ impl ConsensusTask {
     fn on_control(&mut self, request: Option<Control>) {
         let now = Instant::now();
         match request {
-            Some(Control::CheckLeave { leaving, answer }) if self.paxos.leads() => {
-                let _ = answer.send(leave_verdict(self.on_check_leave(&leaving.to_bytes())));
+            Some(Control::AskLeader { request, answer }) if self.paxos.leads() => {
+                let _ = answer.send(request.verdict(self.on_leader_request(now, request)));
             }
-            Some(Control::CheckLeave { leaving, answer }) => {
-                self.forwarder.check_leave(&self.context, self.paxos.leadership().leader(now), leaving, answer);
+            Some(Control::AskLeader { request, answer }) => {
+                self.forwarder.ask(&self.context, self.paxos.leadership().leader(now), request, answer);
             }
             Some(Control::StoreDamaged) => self.integrity.on_store_damaged(),
             stop_request => self.paxos.begin_handover(now, &self.context, stop_request),
@@ -257,6 +268,7 @@ impl ConsensusTask {
         if let Some(failure) = self.context.log.failure().filter(|_| !self.context.log.is_paused()) {
             return Err(copy_error(&failure));
         }
+        self.observe(Instant::now());
         // A commit of a later round reveals missing rounds, just as a heartbeat does.
         self.fetch.on_progress(Instant::now(), &self.context);
         self.peers.greet_again(&self.context, self.membership.nodes(&self.context));
@@ -451,6 +463,7 @@ impl ConsensusTask {
                 voters: self.context.config.voters.clone(),
                 peers: Arc::clone(self.peers.connected()),
                 instance_restarts: local_status.instance_restarts,
+                stalls: Arc::clone(&local_status.stalls),
                 missing: Arc::clone(&local_status.missing),
             };
             let changed = *local_status != new_status;

@@ -3,6 +3,8 @@
 //!
 //! The network module frames and transports the encoded messages. The guard limits their content.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::checkpoint::{Checkpoint, CheckpointComparison};
 use super::id::{Ballot, Round};
 use super::log;
+use crate::cluster::Stall;
 pub(crate) use crate::cluster::message::{
     Envelope, Greeting, HeartbeatMessage, InquiryAnswer, JoinAnswer, JoinRequest, LastSeen, Recall,
 };
@@ -23,9 +26,9 @@ pub(crate) enum PaxosRequest {
     Prepare { round: Round, ballot: Ballot },
     /// Phase 2a.
     Propose { round: Round, ballot: Ballot, entry: Entry },
-    /// The entry is chosen.
+    /// The entry is chosen. Only releases up to 0.1.4 send this.
     Commit { round: Round, ballot: Ballot, entry: Entry },
-    /// The entry, which the receiver has accepted, is chosen.
+    /// The entry, which was proposed to the receiver, is chosen.
     CommitById { round: Round, ballot: Ballot, id: EntryId },
 }
 
@@ -83,9 +86,37 @@ pub(crate) enum HeartbeatRequest {
     PreVote,
     /// The leader of this ballot asks for the greatest ballot that the receiver has used, to confirm a read index.
     Confirm { ballot: Ballot },
-    /// The leader of this ballot is stopping and asks the receiver to campaign immediately. Rounds up to `decided` are
+    /// The leader of this ballot asks the receiver to campaign immediately. Rounds up to `decided` are
     /// decided.
     TransferLeadership { ballot: Ballot, decided: Round },
+    /// Measures the link, and exchanges the conditions of both nodes. From protocol level 5 on.
+    Probe(Condition),
+}
+
+/// What a node reports about itself in a probe. No safety rule depends on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Condition {
+    pub(crate) activity: Activity,
+    /// Whether large messages are crossing its links to the voters.
+    pub(crate) is_transferring: bool,
+    /// The usual duration of its recent fsyncs, and the longest one.
+    pub(crate) usual_sync: Duration,
+    pub(crate) longest_sync: Duration,
+    /// One bit for the position of each voter that answers its probes, and one for itself.
+    pub(crate) reached_voters: u32,
+    /// The stalls that it has detected itself.
+    pub(crate) stalls: Vec<Stall>,
+}
+
+/// The part that a node has in Paxos at the moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Activity {
+    /// It has no vote, is stopping, or its disk is full or hangs.
+    #[default]
+    Passive,
+    Following,
+    Campaigning,
+    Leading,
 }
 
 /// Answers to [`HeartbeatRequest`].
@@ -100,6 +131,8 @@ pub(crate) enum HeartbeatAnswer {
     Confirm { promised: Ballot },
     /// Whether this node campaigns as the successor of the leader.
     TransferLeadership { agrees: bool },
+    /// From protocol level 5 on.
+    Probe(Condition),
 }
 
 /// Requests to the leader, on channel `Forward`.
@@ -111,6 +144,8 @@ pub(crate) enum ForwardRequest {
     Read,
     /// Asks whether the cluster would keep working without this member.
     CheckLeave { leaving: Vec<u8> },
+    /// Asks the leader to hand over to this voter. From protocol level 5 on.
+    MoveLeader { to: PeerId },
 }
 
 /// Answers on channel `Forward`. They only say whether the leader will propose the commands. The outcomes arrive with
@@ -125,7 +160,7 @@ pub(crate) enum ForwardAnswer {
     },
     NoQuorum,
     Overloaded,
-    /// The member cannot leave, for the given reason.
+    /// The member cannot leave or lead, for the given reason.
     Refused {
         reason: String,
     },
@@ -166,4 +201,6 @@ pub(crate) enum SyncAnswer {
     Chunk { bytes: Bytes, hash: [u8; 32] },
     /// There is no snapshot, or the requested one is gone.
     NoSnapshot,
+    /// The proposal and the commit of the requested round are on their way from this leader. From protocol level 5 on.
+    UnderWay,
 }

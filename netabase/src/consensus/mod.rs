@@ -42,6 +42,7 @@ mod commit_delay;
 mod communicator;
 mod constraints;
 mod context;
+mod deliveries;
 mod election;
 mod entries;
 #[cfg(test)]
@@ -65,6 +66,8 @@ mod regressions;
 mod replica;
 mod resume;
 mod snapshot_files;
+mod stalls;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod vote_error;
@@ -83,7 +86,9 @@ pub(crate) use self::leadership::Timing;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::log::Mirror;
 pub(crate) use self::log::{Log, LogFiles, LogOwner, LogSite, SalvagedEntry, SalvagedLog};
-pub(crate) use self::member::{ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report};
+pub(crate) use self::member::{
+    ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LeaderRequest, LocalStatus, Report,
+};
 #[cfg(feature = "testing")]
 pub(crate) use self::message::PaxosRequest;
 pub(crate) use self::message::{HeartbeatAnswer, HeartbeatRequest};

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - At most [`WINDOW`] appends are in flight.
 //! - If an entry is not chosen in its round, its commands return to the front of the queue, in order.
+//! - A leader drops no command, since nobody sends it again while this node leads.
 //! - A node that no longer leads keeps no commands. Their senders send them again.
 //! - While an epoch is being sealed, this node proposes only the seal and the no-ops that close failed rounds.
 
@@ -16,7 +17,7 @@ use super::guard::WINDOW;
 use super::instance::AppendOutcome;
 use crate::cluster::BatchDelay;
 use crate::collections::HashMap;
-use crate::command::{BatchBuilder, EncodedCommand, Entry};
+use crate::command::{BATCH_BYTES, BatchBuilder, EncodedCommand, Entry};
 use crate::tasks::time::Instant;
 
 /// The maximum size of all queued commands, in bytes.
@@ -28,6 +29,13 @@ const BATCH_COMMANDS_MIN: usize = 16;
 const BATCH_BYTES_MIN: usize = 128 << 10;
 /// So many commands wait for no more. A bulk write then prepares its next writes while these are applied.
 const BATCH_COMMANDS_ENOUGH: usize = 256;
+/// Even a single command waits for an open round only for this time, or for this part of a slow round. Between regions, the fixed cost
+/// of a round is small against the wait. Half of the window stays free for bulk writes.
+const SPACING_MIN: Duration = Duration::from_millis(5);
+const SPACING_PARTS: u32 = WINDOW as u32 / 2;
+/// An entry has what the links carry in this time, so that the outcomes of a bulk write arrive steadily.
+const ENTRY_TIME: Duration = Duration::from_millis(500);
+const ENTRY_BYTES_MIN: usize = 64 << 10;
 /// The first pause before this node tries again to close a failed round. It doubles up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
@@ -52,6 +60,10 @@ pub(crate) struct Proposer {
     next: u64,
     leads: bool,
     delay: BatchDelay,
+    /// How long the last round has taken.
+    round_time: Duration,
+    /// The measured rate of the links to a majority.
+    bytes_per_second: Option<u64>,
     /// The maximum number of failed rounds that a no-op has to close, and when to try next. 0 and `None` while this
     /// node does not lead.
     failed_rounds: usize,
@@ -64,6 +76,7 @@ pub(crate) struct Proposer {
 #[derive(Debug)]
 struct OpenProposal {
     commands: Vec<EncodedCommand>,
+    /// Whether this is a no-op, and no round has failed since it was appended.
     closing: bool,
     since: Instant,
 }
@@ -104,14 +117,15 @@ impl Proposer {
                 retry.at = now + retry.pause;
                 retry.pause = (retry.pause * 2).min(RETRY_MAX);
             }
-        } else if !self.is_round_due(now) {
+        } else if self.retry.is_some() || !self.is_round_due(now) {
             return None;
         }
         let mut batch = BatchBuilder::new();
         let mut commands = Vec::new();
         if !closing {
+            let stop_at_bytes = self.queue_bytes.saturating_sub(self.entry_bytes());
             while let Some(command) = self.queue.front() {
-                if !batch.push(command) {
+                if self.queue_bytes <= stop_at_bytes || !batch.push(command) {
                     break;
                 }
                 self.queue_bytes -= command.as_bytes().len();
@@ -122,6 +136,16 @@ impl Proposer {
         self.next += 1;
         self.open.insert(number, OpenProposal { commands, closing, since: now });
         Some(Proposal { number, entry: entries.of(batch) })
+    }
+
+    pub(crate) fn set_rate(&mut self, bytes_per_second: Option<u64>) {
+        self.bytes_per_second = bytes_per_second;
+    }
+
+    /// Returns the size at which an entry gets no further command.
+    fn entry_bytes(&self) -> usize {
+        let carried = |rate: u64| (rate as f64 * ENTRY_TIME.as_secs_f64()) as usize;
+        self.bytes_per_second.map_or(BATCH_BYTES, carried).max(ENTRY_BYTES_MIN)
     }
 
     fn next_seal(&mut self, now: Instant, entries: &EntryFactory, body: Bytes) -> Option<Proposal> {
@@ -153,7 +177,14 @@ impl Proposer {
         }
         let is_delayed = self.delay.delays(now, self.commands());
         let is_large = self.queue_bytes >= BATCH_BYTES_MIN || self.queue.len() >= BATCH_COMMANDS_ENOUGH;
-        is_large || (!is_delayed && self.queue.len() >= self.open.len() * BATCH_COMMANDS_MIN)
+        let has_waited = self.spaced_until().is_some_and(|until| until <= now);
+        is_large || (!is_delayed && (has_waited || self.queue.len() >= self.open.len() * BATCH_COMMANDS_MIN))
+    }
+
+    /// Returns until when a few commands wait for the open rounds.
+    fn spaced_until(&self) -> Option<Instant> {
+        let newest = self.open.values().map(|open| open.since).max()?;
+        Some(newest + SPACING_MIN.max(self.round_time / SPACING_PARTS))
     }
 
     /// Returns the number of commands in the queue and in open rounds.
@@ -170,26 +201,43 @@ impl Proposer {
             // The no-op got a new round, so no failed round is left below it.
             AppendOutcome::Chosen(_) if open.closing => self.closed(now, self.failed_rounds),
             AppendOutcome::Chosen(_) => {
-                let took = now.saturating_duration_since(open.since);
-                self.delay.on_batch_done(now, took, self.commands() + open.commands.len());
+                self.round_time = now.saturating_duration_since(open.since);
+                self.delay.on_batch_done(now, self.round_time, self.commands() + open.commands.len());
             }
             AppendOutcome::Railroaded | AppendOutcome::Converged => {
                 self.closed(now, 1);
-                for command in open.commands.into_iter().rev() {
-                    self.queue_bytes += command.as_bytes().len();
-                    self.queue.push_front(command);
-                }
+                self.queue_again(open.commands);
             }
             // This node keeps the entry as accepted, and closing the round chooses it. If this node no longer leads,
             // the next leader closes the round.
-            AppendOutcome::NoQuorum if !self.leads => {}
-            AppendOutcome::NoQuorum => {
-                self.failed_rounds += 1;
-                self.retry.get_or_insert(Retry { at: now, pause: RETRY });
+            AppendOutcome::NoQuorum | AppendOutcome::NotProposed if !self.leads => {}
+            AppendOutcome::NoQuorum => self.on_round_failed(now),
+            AppendOutcome::NotProposed => {
+                self.on_round_failed(now);
+                self.queue_again(open.commands);
             }
             AppendOutcome::Lost | AppendOutcome::InstanceEnded => return false,
         }
         true
+    }
+
+    fn queue_again(&mut self, commands: Vec<EncodedCommand>) {
+        for command in commands.into_iter().rev() {
+            self.queue_bytes += command.as_bytes().len();
+            self.queue.push_front(command);
+        }
+    }
+
+    fn on_round_failed(&mut self, now: Instant) {
+        self.failed_rounds += 1;
+        self.retry.get_or_insert(Retry { at: now, pause: RETRY });
+        // A no-op in flight has got its round already, so its success proves nothing about this one.
+        self.open.values_mut().for_each(|open| open.closing = false);
+    }
+
+    /// Returns whether a round is in flight or has failed.
+    pub(crate) fn has_open_round(&self) -> bool {
+        !self.open.is_empty() || self.failed_rounds > 0
     }
 
     fn closed(&mut self, now: Instant, rounds: usize) {
@@ -205,7 +253,10 @@ impl Proposer {
 
     /// Returns when the queued commands stop waiting for more, if they can get a round then.
     pub(crate) fn delayed_until(&self) -> Option<Instant> {
-        self.delay.until().filter(|_| !self.queue.is_empty() && self.open.len() < WINDOW && self.seal.is_none())
+        if self.queue.is_empty() || self.open.len() >= WINDOW || self.seal.is_some() || self.retry.is_some() {
+            return None;
+        }
+        self.delay.until().or_else(|| self.spaced_until())
     }
 
     /// Returns the number of appends in flight.

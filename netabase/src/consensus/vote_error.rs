@@ -29,6 +29,8 @@ pub(crate) enum VoteError {
     Surplus,
     #[error("a quorum agreed without this voter")]
     Outvoted,
+    #[error("the voter lags too far to vote, or its disk hangs")]
+    Withheld,
     #[error("ballot 0 is not used")]
     BallotZero,
 }

@@ -10,7 +10,7 @@ use super::schema::index_tags;
 use super::values::{ago, bytes, counted, number, prose};
 use crate::cluster::Role;
 use crate::network::PeerConnection;
-use crate::tools::{MemberOverview, Overview, short_id};
+use crate::tools::{Fault, Finding, MemberOverview, Overview, short_id};
 
 pub(super) async fn show(site: Site) -> Response {
     let mut types = Vec::new();
@@ -65,9 +65,11 @@ fn count(count: Option<u64>) -> String {
 
 fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Markup {
     let leads = overview.leader == Some(member.peer_id);
+    let is_stall = |finding: &Finding| finding.fault == Fault::StalledNode && finding.member == Some(member.peer_id);
     let (class, label) = match &member.state {
         Some(_) if site.is_directory() => ("accent", "This directory"),
         None if !site.is_directory() => ("bad", "No answer"),
+        _ if overview.findings.iter().any(is_stall) => ("bad", "Stalled"),
         _ if leads => ("accent", "Leader"),
         _ if member.role == Role::Voter => ("neutral", "Voter"),
         _ => ("neutral", "Learner"),
@@ -85,19 +87,20 @@ fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Mar
             @for address in &member.addresses { p.muted.value { (address) } }
             dl { @for (name, figure) in figures { div { dt { (name) } dd { (figure.as_deref().unwrap_or("–")) } } } }
             @if !member.connections.is_empty() {
-                ul.connections aria-label="Connections" { @for connection in &member.connections { (connection_row(connection)) } }
+                ul.connections aria-label="Connections" { @for connection in &member.connections { (connection_row(member, connection)) } }
             }
         }
     }
 }
 
 /// The errors at the other addresses of a connected node do not matter.
-fn connection_row(connection: &PeerConnection) -> Markup {
+fn connection_row(member: &MemberOverview, connection: &PeerConnection) -> Markup {
     html! {
         li {
             span title=(connection.peer_id) { (short_id(connection.peer_id)) } ": "
             @if let Some(route) = connection.route {
                 (route)
+                @if let Some(round_trip) = member.round_trips.get(&connection.peer_id) { ", " (round_trip.as_millis()) " ms" }
             } @else {
                 strong { "not connected" }
                 @for error in &connection.errors { p.muted.value { (error) } }

@@ -7,22 +7,26 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 
+use crate::cluster::{Stall, StallCause};
 use crate::node::PrivateNode;
 use crate::tasks::time::timeout;
-use crate::tools::Inspector;
+use crate::tools::{Inspector, short_id};
 
 /// Less than the second that Kubernetes waits by default.
 const READY_TIMEOUT: Duration = Duration::from_millis(900);
+/// A follower and its leader may each finish an earlier confirmation first, and a client needs a round trip more.
+const READY_ROUND_TRIPS: u32 = 5;
 
-/// Returns two routes that answer with status 200 or 503. They need no token, and reveal nothing else.
+/// Returns two routes that answer with status 200 or 503. They need no token, and reveal no records.
 ///
 /// - `/livez`: this node has not stopped. It never depends on other nodes, since a restart does not bring a quorum back.
-/// - `/readyz`: a majority of the voters has just confirmed that this node or client reads the latest writes.
+/// - `/readyz`: a majority of the voters has just confirmed that this node or client reads the latest writes. A node
+///   also fails it while it is [stalled](crate::Stall) or a round does not close, and then names the stalls in further lines.
 pub fn probes<T>(inspector: Inspector) -> Router<T> {
     Router::new().route("/livez", get(live)).route("/readyz", get(ready)).with_state(inspector)
 }
 
-async fn live(State(inspector): State<Inspector>) -> (StatusCode, &'static str) {
+async fn live(State(inspector): State<Inspector>) -> (StatusCode, String) {
     if let Some(client) = inspector.backend.as_client() {
         return answer(!client.shared.has_ended());
     }
@@ -31,14 +35,41 @@ async fn live(State(inspector): State<Inspector>) -> (StatusCode, &'static str) 
     answer(node.status().await.is_ok_and(|status| status.failure.is_none()))
 }
 
-async fn ready(State(inspector): State<Inspector>) -> (StatusCode, &'static str) {
+async fn ready(State(inspector): State<Inspector>) -> (StatusCode, String) {
     // A private network has no quorum.
     if inspector.backend.downcast::<PrivateNode>().is_some() {
         return live(State(inspector)).await;
     }
-    answer(matches!(timeout(READY_TIMEOUT, inspector.catch_up()).await, Ok(Ok(()))))
+    if let Some(stalls) = stalls(&inspector) {
+        let (status, text) = answer(false);
+        return (status, text + &stalls);
+    }
+
+    let patience = READY_TIMEOUT.max(READY_ROUND_TRIPS * longest_round_trip(&inspector));
+    answer(matches!(timeout(patience, inspector.catch_up()).await, Ok(Ok(()))))
 }
 
-fn answer(is_ok: bool) -> (StatusCode, &'static str) {
-    if is_ok { (StatusCode::OK, "ok\n") } else { (StatusCode::SERVICE_UNAVAILABLE, "unavailable\n") }
+/// Returns a line for each stall, if one of them affects this node. A read needs no disk, so it would succeed nevertheless.
+fn stalls(inspector: &Inspector) -> Option<String> {
+    let node = inspector.backend.as_member()?;
+    let stalls = node.local_status().stalls;
+    let affects_node = |stall: &Stall| match stall.cause {
+        StallCause::OpenRound { .. } => true,
+        // The read shows these two, and without a delay once they are over.
+        StallCause::NoMajority | StallCause::NoLeader => false,
+        _ => stall.node == node.peer_id,
+    };
+
+    let line = |stall: &Stall| format!("node {} {}\n", short_id(stall.node), stall.cause);
+    stalls.iter().any(affects_node).then(|| stalls.iter().map(line).collect())
+}
+
+fn longest_round_trip(inspector: &Inspector) -> Duration {
+    let of_node = inspector.backend.as_member().map(|node| node.network.round_trips());
+    let of_client = || inspector.backend.as_client().map(|client| client.shared.network().round_trips());
+    of_node.or_else(of_client).into_iter().flatten().map(|(_, round_trip)| round_trip).max().unwrap_or_default()
+}
+
+fn answer(is_ok: bool) -> (StatusCode, String) {
+    if is_ok { (StatusCode::OK, "ok\n".into()) } else { (StatusCode::SERVICE_UNAVAILABLE, "unavailable\n".into()) }
 }

@@ -162,6 +162,7 @@ fn request(bytes: &[u8]) {
         Request::Hello(_)
         | Request::LastingHello(_)
         | Request::Rest { .. }
+        | Request::Outcomes { .. }
         | Request::Confirm
         | Request::MarkRemoval { .. }
         | Request::EndRemoval { .. }

@@ -251,6 +251,7 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         read(Ask::Hash),
         read(Ask::Recorded { id: RequestId([4; 16]) }),
         Request::Confirm,
+        Request::Outcomes { ticket: 7 },
         Request::Tool(ToolRequest::History { seen: 1, record: record_id::<Person>(), key: None, limit: 3 }),
         Request::Tool(ToolRequest::Complete { record: page, values: vec![page_value()] }),
         Request::Submit { commands: commands[..4].to_vec() },
@@ -333,6 +334,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
         (4, good(Hash { applied: 1, hash: [1; 32] })),
         (5, good(Confirmed { applied: 1 })),
         (6, good(Submitted { applied: 1, settled })),
+        (6, good(Submitted { applied: 1, settled: vec![CommandStatus::InProgress { ticket: 7, patience_ms: 4_000 }] })),
         (
             7,
             good(Watched {

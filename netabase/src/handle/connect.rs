@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Netabase;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles, erase_copy, no_shared_invite};
-use crate::cluster::{Invite, NetworkSource, Role, request_admission};
+use crate::cluster::{Invite, NetworkSource, REQUEST_TIMEOUT, Role, request_admission};
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
@@ -21,9 +21,6 @@ use crate::network::Sockets;
 #[cfg(feature = "paxos")]
 use crate::node::Tuning;
 use crate::schema::{Catalog, Schema};
-
-/// How long a call waits for an answer by default.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The options of a client. Created by [`Netabase::connect`]; await it to connect.
 ///

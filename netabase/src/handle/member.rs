@@ -147,4 +147,31 @@ impl<S: Schema> Netabase<S> {
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
         self.origin.node("remove_member")?.remove_member(member).await
     }
+
+    /// Makes this voter the leader, for example the one that is closest to most writers. Returns when it leads.
+    ///
+    /// Writes wait meanwhile, and none is lost. The choice lasts until the next election. A leader also
+    /// [hands over by itself](crate::docs::consensus#handover) if its disk is slow, or if a voter cannot reach it.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// # async fn lead_here(db: Netabase<Account>) -> netabase::Result<()> {
+    /// let this_node = db.status().await?.peer_id;
+    /// db.move_leader(this_node).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the change may still happen. It is safe to repeat the call.
+    ///
+    /// # Errors
+    /// - [`Error::InvalidCall`] if it is not a voter, does not answer, or lags. Nothing was changed.
+    /// - [`Error::Timeout`] if it does not lead in time. The cluster continues with the old leader, or elects another one.
+    /// - [`Error::NoQuorum`] if there is no leader, and [`Error::NotAuthorized`] on a client.
+    pub async fn move_leader(&self, to: PeerId) -> Result<()> {
+        self.origin.node("move_leader")?.move_leader(to).await
+    }
 }

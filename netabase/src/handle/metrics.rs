@@ -13,6 +13,7 @@ use prometheus_client::registry::Registry;
 
 use super::Netabase;
 use crate::client_server::ManagedNode as _;
+use crate::cluster::Stall;
 use crate::error::Result;
 use crate::eventual::ClusterNodes as _;
 use crate::network::Refused;
@@ -93,6 +94,8 @@ impl Collector for NodeMetrics {
         out.counter("paxos_restarts", "Restarts of the consensus engine.", status.instance_restarts)?;
         out.gauge("peers", "The other nodes.", replica.list().len().saturating_sub(1) as u64)?;
         out.gauge("connected_peers", "The other nodes that are connected.", status.peers.len() as u64)?;
+        out.stalls(&status.stalls)?;
+        out.round_trips(&node)?;
 
         let (store_bytes, log_bytes) = volume.file_bytes();
         out.gauge("store_bytes", "The size of the files of the records.", store_bytes)?;
@@ -129,6 +132,26 @@ impl Scrape<'_> {
         let count = buckets.iter().map(|(_, count)| count).sum();
         let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
         metric.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
+    }
+
+    fn stalls(&mut self, stalls: &[Stall]) -> fmt::Result {
+        self.gauge("stalled_nodes", "The nodes that run, but do not take part in writes.", stalls.len() as u64)?;
+        let mut metric = self.0.encode_descriptor("stall", "Each of them, with the cause.", None, MetricType::Gauge)?;
+        for Stall { node, cause } in stalls {
+            metric
+                .encode_family(&[("peer", node.to_string().as_str()), ("cause", cause.name())])?
+                .encode_gauge(&1_i64)?;
+        }
+        Ok(())
+    }
+
+    fn round_trips(&mut self, node: &Node) -> fmt::Result {
+        let help = "The round trip to each connected node.";
+        let mut metric = self.0.encode_descriptor("round_trip_seconds", help, None, MetricType::Gauge)?;
+        for (peer, round_trip) in node.network.round_trips() {
+            metric.encode_family(&[("peer", peer.to_string())])?.encode_gauge(&round_trip.as_secs_f64())?;
+        }
+        Ok(())
     }
 
     fn stuck_records(&mut self, node: &Node) -> fmt::Result {

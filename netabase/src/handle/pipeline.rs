@@ -1,7 +1,6 @@
 //! `put_records`: keeps many writes in flight.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -15,6 +14,7 @@ use super::origin::Origin;
 use super::save::{IfExists, save};
 use super::write::submit;
 use crate::batch_size::batch_size;
+use crate::cluster::Window;
 use crate::collections::HashSet;
 use crate::command::Write;
 use crate::error::{Error, Result};
@@ -23,13 +23,6 @@ use crate::tasks::{self, time::Instant};
 
 /// The maximum number of writes of one call that are in flight.
 pub(super) const IN_FLIGHT_MAX: usize = 896;
-/// Their size, except for a single larger one, begins at the second value and stays between the others. The timeout of a write also
-/// runs while it waits for the earlier ones. At 1 Mbit/s, the first window is sent within the default timeout.
-const WINDOW_BYTES_MIN: usize = 128 << 10;
-const WINDOW_BYTES_FIRST: usize = 1 << 20;
-const WINDOW_BYTES_MAX: usize = 8 << 20;
-/// A faster write widens the window by its size, and a slower one narrows it by half of its size.
-const WRITE_TIME_TARGET: Duration = Duration::from_secs(1);
 
 #[cfg(feature = "client")]
 const _: () = assert!(
@@ -72,6 +65,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
                 break;
             }
         };
+        let bytes = Window::weight(bytes);
         // Commands of one session may be applied in any order, so only one write to a key may be in flight.
         while !pipeline.can_start(bytes) || pipeline.keys.contains(&key) {
             pipeline.finish_one().await;
@@ -101,7 +95,7 @@ struct Pipeline {
     running: VecDeque<RunningWrite>,
     in_flight_max: usize,
     running_bytes: usize,
-    window_bytes: usize,
+    window: Window,
     keys: HashSet<Vec<u8>>,
     applied: u64,
     receipt: Receipt,
@@ -139,7 +133,7 @@ impl Pipeline {
             running: VecDeque::new(),
             in_flight_max,
             running_bytes: 0,
-            window_bytes: WINDOW_BYTES_FIRST,
+            window: Window::new(),
             keys: HashSet::default(),
             applied: 0,
             receipt: Receipt::nothing(),
@@ -150,7 +144,8 @@ impl Pipeline {
 
     fn can_start(&self, bytes: usize) -> bool {
         self.running.is_empty()
-            || (self.running.len() < batch_size(self.in_flight_max) && self.running_bytes + bytes <= self.window_bytes)
+            || (self.running.len() < batch_size(self.in_flight_max)
+                && self.running_bytes + bytes <= self.window.bytes())
     }
 
     fn push(
@@ -180,12 +175,8 @@ impl Pipeline {
         let Some(RunningWrite { index, key, bytes, began }) = self.running.pop_front() else { return };
         // A task that panicked or was cancelled may have sent its write.
         let result = self.outcomes.recv().await.unwrap_or(Err(Error::ConnectionLost));
+        self.window.on_done(bytes, self.running_bytes, began.elapsed());
         self.running_bytes -= bytes;
-        self.window_bytes = if began.elapsed() < WRITE_TIME_TARGET {
-            WINDOW_BYTES_MAX.min(self.window_bytes + bytes)
-        } else {
-            WINDOW_BYTES_MIN.max(self.window_bytes.saturating_sub(bytes / 2))
-        };
         self.keys.remove(&key);
         match result {
             Ok(receipt) => {
@@ -223,22 +214,6 @@ mod tests {
         pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
         pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });
         assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_window_grows_with_fast_writes_and_shrinks_with_slow_ones() {
-        crate::testing::follow_paused_clock();
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX);
-        for (time, window_bytes) in [(Duration::ZERO, WINDOW_BYTES_MAX), (2 * WRITE_TIME_TARGET, WINDOW_BYTES_MIN)] {
-            for index in 0..20 {
-                pipeline.push(index, Vec::new(), 1 << 20, async move {
-                    tokio::time::sleep(time).await;
-                    Ok(Receipt::nothing())
-                });
-                pipeline.finish_one().await;
-            }
-            assert_eq!(pipeline.window_bytes, window_bytes);
-        }
     }
 
     #[tokio::test]

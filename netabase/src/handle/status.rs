@@ -1,8 +1,10 @@
 //! The status of a node and its cluster.
 
+use std::time::Duration;
+
 use libp2p::{Multiaddr, PeerId};
 
-use crate::cluster::Role;
+use crate::cluster::{Role, Stall};
 use crate::eventual::SyncProgress;
 use crate::network::{ClusterId, PeerConnection, Refused};
 #[cfg(feature = "paxos")]
@@ -37,6 +39,9 @@ pub struct Status {
     /// The [damage](crate::docs::damage) that this node has found in its files since it started, each with its remedy. Empty on
     /// a client.
     pub damage: Vec<String>,
+    /// The nodes that run, but [do not take part in writes](crate::docs::monitoring#stalls), each with the cause. Includes those that
+    /// the voters report to this node. Empty on a client.
+    pub stalls: Vec<Stall>,
     /// The leader; `None` if this node follows none. Writes then wait.
     pub leader: Option<PeerId>,
     /// The voters, in the order in which the cluster numbers them, and then the learners. A new voter is a learner until
@@ -110,6 +115,7 @@ impl Status {
             role,
             failure: None,
             damage: Vec::new(),
+            stalls: Vec::new(),
             leader: None,
             members: Vec::new(),
             epoch: 0,
@@ -177,6 +183,8 @@ pub struct MemberStatus {
     pub role: Role,
     /// Whether this node is connected to the member. `true` for this node itself.
     pub connected: bool,
+    /// The measured round trip to it, including the time in queues. `None` while it is not connected or not measured, and for this node itself.
+    pub round_trip: Option<Duration>,
     /// The last round that the member reported to have applied. Members report to the leader only, so it is `None` on
     /// other nodes, except for the node itself.
     pub applied_round: Option<u64>,
@@ -192,6 +200,8 @@ pub struct PeerStatus {
     pub peer_id: PeerId,
     /// Whether this node is connected to it.
     pub connected: bool,
+    /// The measured round trip to it, including the time in queues. `None` while it is not connected or not measured.
+    pub round_trip: Option<Duration>,
     /// The number of writes that this node has and the other one lacked when it last asked for them. A connected node
     /// asks every few seconds. `None` if it has not asked since this node started.
     pub missing_writes: Option<u64>,

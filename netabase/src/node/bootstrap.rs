@@ -188,7 +188,7 @@ impl ClusterSearch<'_> {
                     let peers = self.bootstrap_options.known_peers.iter().map(|(peer, _)| *peer);
                     for peer in peers.filter(|peer| *peer != self.me && self.network.is_connected(*peer)) {
                         if under_way.insert(peer) {
-                            let answer = self.network.request(peer, Channel::Heartbeat, question.clone(), ANSWER_TIMEOUT);
+                            let answer = self.network.request_until_silent(peer, Channel::Heartbeat, question.clone(), ANSWER_TIMEOUT);
                             asked.push(async move {
                                 match codec::decode::<HeartbeatMessage<HeartbeatAnswer>>(&answer.await.unwrap_or_default()) {
                                     Ok(HeartbeatMessage::InquiryAnswer(answer)) => (peer, Some(*answer)),

@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::bootstrap_options::BootstrapOptions;
 use super::options::{Limits, Options, Tuning, parse_peers};
 use crate::cluster::client_message::frame_bytes_max;
-use crate::cluster::{Invite, Role};
+use crate::cluster::{Invite, REQUEST_TIMEOUT, Role};
 use crate::command::{VOTERS_MAX, entry_bytes_max};
 use crate::consensus::{CHECKPOINT_ROUNDS, OPEN_ROUNDS_MAX, Timing};
 use crate::error::{Error, Result};
@@ -58,7 +58,7 @@ impl Default for ClusterTuning {
     fn default() -> Self {
         ClusterTuning {
             timing: Timing::default(),
-            request_timeout: Duration::from_secs(10),
+            request_timeout: REQUEST_TIMEOUT,
             vote_timeout: Duration::from_secs(1),
             log_bytes_max: 256 << 20,
             history_bytes_min: 4 << 20,
@@ -71,6 +71,9 @@ impl Default for ClusterTuning {
 impl Tuning {
     /// Sets how long a write waits for its outcome before it returns an error. The default is 10 s.
     /// That time starts again after the write has waited for a large removal or a contended transaction.
+    ///
+    /// With 10 s or more, a write or a linearizable read waits for up to ten minutes longer while the cluster advances, for example
+    /// while a large record crosses a slow link. A shorter timeout is not extended.
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.cluster.request_timeout = timeout;
@@ -110,7 +113,7 @@ impl Tuning {
     /// defaults are 50 ms and 250 ms. A node then waits for up to 40% of `election_timeout` before it campaigns, so that
     /// the nodes rarely campaign at the same time.
     ///
-    /// Choose an `election_timeout` of at least five round trips between the nodes.
+    /// The timeout is a lower bound: it grows with the measured round trip, so distant nodes need no setting.
     #[must_use]
     pub fn heartbeat(mut self, every: Duration, election_timeout: Duration) -> Self {
         self.cluster.timing.heartbeat = every;

@@ -98,6 +98,10 @@ impl ManagedNode for Node {
         Box::pin(self.remove_member(member))
     }
 
+    fn move_leader(&self, to: PeerId) -> LocalBoxFuture<'_, Result<()>> {
+        Box::pin(self.move_leader(to))
+    }
+
     fn upgrade(&self, finishes: bool) -> LocalBoxFuture<'_, Result<()>> {
         Box::pin(self.upgrade(finishes))
     }

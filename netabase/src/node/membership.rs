@@ -7,15 +7,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::oneshot;
 
 use super::thread::Node;
 use crate::cluster::{Invite, Role};
 use crate::command::{Action, InviteHash, MemberRole, MembershipChange, MembershipRefusal};
-use crate::consensus::{Control, Replica, member_id, peer_of};
+use crate::consensus::{Control, LeaderRequest, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
+use crate::level::Level;
 use crate::tasks;
 use crate::tasks::time;
 
@@ -80,7 +82,7 @@ impl Node {
     }
 
     async fn remove_and_wait(&self, member: PeerId) -> Result<()> {
-        self.check_leave(member).await?;
+        self.ask_leader(LeaderRequest::CheckLeave(member)).await?;
         let id = member_id(&member);
         self.change(MembershipChange::Remove { member: id.clone() }).await?;
         let replica = self.replica()?;
@@ -91,7 +93,7 @@ impl Node {
             let roster = replica.roster();
             roster.has_left(&id) && roster.epoch == local_status.epoch.0 && local_status.entered_by_majority
         });
-        let outcome = match time::timeout(self.request_timeout, done).await {
+        let outcome = match time::timeout(self.change_timeout(), done).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(()),
             Err(_) => return Err(Error::Timeout),
@@ -99,18 +101,40 @@ impl Node {
         outcome.map_err(|()| self.failure().unwrap_or(Error::ShutDown))
     }
 
-    /// Asks the leader whether the cluster can continue without this member. Waits until there is a leader.
-    async fn check_leave(&self, leaving: PeerId) -> Result<()> {
+    pub(crate) async fn move_leader(&self, to: PeerId) -> Result<()> {
+        let leader_level = self.local_status().leader.and_then(|leader| self.network.level_with(leader));
+        if leader_level.is_some_and(|level| level < Level::FIFTH) && self.replica()?.versions().level() < Level::FIFTH {
+            let reason = "the leader runs a release before 0.1.5: update it, which also moves the leadership".into();
+            return Err(Error::InvalidCall { call: "move_leader", reason });
+        }
+        self.ask_leader(LeaderRequest::MoveTo(to)).await?;
+
+        let mut local_status = self.follow();
+        let has_moved = local_status.wait_for(|local_status| local_status.working_leader() == Some(to)).map_ok(drop);
+        match time::timeout(self.change_timeout(), has_moved).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) => Err(self.failure().unwrap_or(Error::ShutDown)),
+            Err(_) => Err(Error::Timeout),
+        }
+    }
+
+    /// Returns how long a change of the leader or of the voters may take.
+    fn change_timeout(&self) -> Duration {
+        self.request_timeout.saturating_add(self.submitter.patience.for_several_rounds())
+    }
+
+    /// Waits until there is a leader, and returns its verdict.
+    async fn ask_leader(&self, request: LeaderRequest) -> Result<()> {
         let began = time::now();
         let mut interval = time::interval(RETRY_INTERVAL);
         loop {
             interval.tick().await;
             let (answer, answered) = oneshot::channel();
-            let asked = self.control.send(Control::CheckLeave { leaving, answer }).await;
+            let asked = self.control.send(Control::AskLeader { request, answer }).await;
             let gone = || self.failure().unwrap_or(Error::ShutDown);
             asked.map_err(|_| gone())?;
             match tasks::answer(&self.control, answered).await.ok_or_else(gone)? {
-                Err(Error::NoQuorum) if time::now() - began < self.request_timeout => {}
+                Err(Error::NoQuorum) if time::now() - began < self.change_timeout() => {}
                 Err(Error::InvalidCall { .. }) if time::now() - began < OBJECTION_GRACE_PERIOD => {}
                 verdict => return verdict,
             }

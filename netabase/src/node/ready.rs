@@ -1,5 +1,6 @@
 //! Defines when a started node is ready, so that its first reads return what the caller may expect.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,7 +118,7 @@ impl Node {
         match self.current().await {
             Err(Error::NoQuorum) => {
                 tracing::warn!(
-                    "no majority of the voters answers, so local reads may return old records: check `status().lag`, \
+                    "no leader has confirmed the records of this node, so local reads may return old records: check `status().lag`, \
                      or wait with `caught_up()`"
                 );
                 Ok(())
@@ -129,8 +130,13 @@ impl Node {
 
     async fn current(&self) -> Result<()> {
         let mut local_status = self.follow();
-        let led = local_status.wait_for(|local_status| local_status.leader.is_some());
-        let known = match time::timeout(LEADER_WAIT, led.map_ok(|local_status| local_status.known)).await {
+        let mut led = pin!(local_status.wait_for(|it| it.leader.is_some()).map_ok(|local_status| local_status.known));
+        let mut waited = time::timeout(LEADER_WAIT, &mut led).await;
+        if waited.is_err() {
+            // Only now are the links and the disks measured.
+            waited = time::timeout(self.submitter.patience.for_several_rounds(), led).await;
+        }
+        let known = match waited {
             Ok(Ok(known)) => known,
             Ok(Err(_)) => return Err(self.reason_of_end().await),
             Err(_) => return Err(Error::NoQuorum),
@@ -160,12 +166,21 @@ impl Node {
             };
             let node_events = local_status.wait_for(|now| progress(now) != before).map_ok(drop);
             // A snapshot may take any time: the member itself gives up if its peers do not answer.
-            let progress_timeout = if before.3 { Duration::MAX } else { PROGRESS_TIMEOUT };
+            let progress_timeout =
+                if before.3 { Duration::MAX } else { PROGRESS_TIMEOUT + self.submitter.patience.for_several_rounds() };
             match time::timeout(progress_timeout, node_events).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(self.reason_of_end().await),
+                Err(_) if self.is_receiving_rounds() => {}
                 Err(_) => return Err(Error::NoQuorum),
             }
         }
+    }
+
+    /// A single page of rounds may take minutes on a narrow link.
+    fn is_receiving_rounds(&self) -> bool {
+        let local_status = self.local_status();
+        let is_sending = |peer: &_| self.network.has_moved_within(*peer, LEADER_WAIT);
+        local_status.applied < local_status.known && local_status.peers.keys().any(is_sending)
     }
 }

@@ -149,7 +149,7 @@ impl Recaller {
         let admission = Admission { genesis: self.genesis.clone(), peers, applied };
         let recall = HeartbeatMessage::<HeartbeatRequest>::Recall(Box::new(Recall { admission, incarnation, is_led }));
         let Ok(payload) = codec::encode(&recall) else { return Ok(()) };
-        let answer = network.request(peer, Channel::Heartbeat, Bytes::from(payload), ANSWER_TIMEOUT).await;
+        let answer = network.request_until_silent(peer, Channel::Heartbeat, Bytes::from(payload), ANSWER_TIMEOUT).await;
         if let Ok(HeartbeatMessage::<HeartbeatAnswer>::Recalled) = codec::decode(&answer.unwrap_or_default()) {
             tracing::info!(%peer, "recalled a member that did not answer as one");
         }

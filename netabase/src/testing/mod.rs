@@ -18,6 +18,7 @@
 //! - [`delay_messages`](Cluster::delay_messages): in memory, each message is delayed. Over sockets, each chunk that is
 //!   read from a stream is delayed.
 //! - Lost, duplicated and reordered messages exist in memory only, since TCP prevents them.
+//! - [`limit_uplink`](Cluster::limit_uplink) works in memory only.
 //! - [`cut_connections_after`](Cluster::cut_connections_after) works over sockets only. [`SlowLink`] has this fault and a
 //!   limited bandwidth for private networks.
 

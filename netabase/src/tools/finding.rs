@@ -26,6 +26,8 @@ pub struct Finding {
 pub enum Fault {
     /// No majority of the voters has a leader, so writes fail.
     NoQuorum,
+    /// A round does not close, so writes fail although there is a leader.
+    OpenRound,
     /// A file differs from what was written.
     DamagedFile,
     /// A node has stopped, because a majority of the voters held other records.
@@ -34,6 +36,8 @@ pub enum Fault {
     RecordsDiffer,
     /// A node refuses writes for lack of space.
     FullDisk,
+    /// A node answers, but does not vote, catch up, or reach the leader.
+    StalledNode,
     /// Neither this program nor another node reaches a node.
     MissingMember,
     /// A running node cannot be reached from some machine, or no node can be reached.
@@ -94,6 +98,8 @@ impl fmt::Display for Fault {
             Fault::WrongClock => "Wrong clock",
             Fault::UnappliedLog => "Unapplied log",
             Fault::StuckConversion => "Stuck conversion",
+            Fault::OpenRound => "Open round",
+            Fault::StalledNode => "Stalled node",
         })
     }
 }

@@ -56,6 +56,7 @@ use crate::error::{Error, Result};
 pub use crate::handle::CheckedRecord;
 use crate::handle::backend::Backend;
 use crate::handle::{JsonRecords, Netabase, Origin};
+use crate::level::Level;
 use crate::network::Sockets;
 use crate::node::{LockedDirectory, StoppedNode};
 pub use crate::schema::ValueType;
@@ -187,6 +188,18 @@ impl Inspector {
         self.manage(AdminRequest::Remove { member }, Some(member)).await
     }
 
+    /// Makes a voter the leader, as [`Netabase::move_leader`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the change may still happen. It is safe to repeat the call.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] while a node has an earlier release of Netabase. Otherwise as for [`invite`](Self::invite).
+    pub async fn move_leader(&self, to: PeerId) -> Result<()> {
+        self.check_level("move_leader", Level::FIFTH)?;
+        self.manage(AdminRequest::MoveLeader { to }, None).await
+    }
+
     /// Returns what the upgrade to the program of one node does, as [`Netabase::upgrade_plan`] does.
     ///
     /// # Cancel safety
@@ -195,7 +208,7 @@ impl Inspector {
     /// # Errors
     /// [`Error::InvalidCall`] while a node has an earlier release of Netabase. Otherwise as for [`invite`](Self::invite).
     pub async fn upgrade_plan(&self) -> Result<Vec<crate::PlannedChange>> {
-        self.check_fourth_level("upgrade_plan")?;
+        self.check_level("upgrade_plan", Level::FOURTH)?;
         self.manage(AdminRequest::UpgradePlan, None).await
     }
 
@@ -207,12 +220,12 @@ impl Inspector {
     /// # Errors
     /// Those of that call, and of [`invite`](Self::invite).
     pub async fn forget_history(&self) -> Result<()> {
-        self.check_fourth_level("forget_history")?;
+        self.check_level("forget_history", Level::FOURTH)?;
         self.manage(AdminRequest::ForgetHistory, None).await
     }
 
-    fn check_fourth_level(&self, call: &'static str) -> Result<()> {
-        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(crate::level::Level::FOURTH.number()) {
+    fn check_level(&self, call: &'static str, level: Level) -> Result<()> {
+        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(level.number()) {
             let reason = "it needs this release of Netabase on every node: update them first".into();
             return Err(Error::InvalidCall { call, reason });
         }
@@ -242,7 +255,7 @@ impl Inspector {
     }
 
     async fn upgrade(&self, finishes: bool) -> Result<()> {
-        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(crate::level::Level::THIRD.number()) {
+        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(Level::THIRD.number()) {
             return Err(Error::InvalidCall {
                 call: "upgrade",
                 reason: "it needs release 0.1.3 on every node: update them first".into(),

@@ -1,5 +1,8 @@
 //! The members of a cluster, as they report themselves.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use libp2p::{Multiaddr, PeerId};
 use serde::Serialize;
 
@@ -39,6 +42,8 @@ pub struct MemberOverview {
     pub addresses: Vec<Multiaddr>,
     /// Its connections to the other nodes. Empty if it does not answer, if it runs 0.1.2 or earlier, and in a directory.
     pub connections: Vec<PeerConnection>,
+    /// Its measured round trips to the connected nodes. Empty if it runs 0.1.4 or earlier.
+    pub round_trips: BTreeMap<PeerId, Duration>,
     /// `None` if it does not answer. A directory has only the state of its own node.
     pub state: Option<NodeState>,
 }
@@ -104,6 +109,7 @@ pub(super) fn members(survey: Survey) -> Vec<MemberOverview> {
         role: role(node.is_voter),
         addresses: node.addresses,
         connections: node.connections,
+        round_trips: node.round_trips.into_iter().collect(),
         state: node.health.map(|health| NodeState {
             applied_round: health.applied,
             lag: round - health.applied,
@@ -125,6 +131,7 @@ fn of_stopped(node: &StoppedNode) -> Result<Overview> {
         role: role(roster.is_voter(&member_id(&peer_id))),
         addresses,
         connections: Vec::new(),
+        round_trips: BTreeMap::new(),
         state: metadata.is_some_and(|metadata| metadata.peer == peer_id).then(|| state.clone()),
     });
     let cluster = metadata.map(|metadata| metadata.cluster().to_string());

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use futures::future::{join, try_join_all};
+use futures::future::{join4, try_join_all};
 use libp2p::{Multiaddr, PeerId};
 
 use crate::client::{Shared, ask_health, ask_list};
 use crate::client_server::ManagedNode as _;
 use crate::clock;
+use crate::cluster::Stall;
 use crate::cluster::tool_message::{Health, StuckRecords, ToolRequest};
 use crate::error::{Error, Result};
+use crate::level::Level;
 use crate::network::{ClusterId, Network, PeerConnection};
 use crate::node::Node;
 use crate::tasks::time::{self, Instant};
@@ -33,6 +35,8 @@ pub(super) struct SurveyedNode {
     pub(super) health: Option<Health>,
     pub(super) stuck: Vec<StuckRecords>,
     pub(super) connections: Vec<PeerConnection>,
+    pub(super) stalls: Vec<Stall>,
+    pub(super) round_trips: Vec<(PeerId, Duration)>,
     /// How far its clock is ahead of that of this machine.
     pub(super) clock_offset_ms: i128,
 }
@@ -52,6 +56,8 @@ impl Survey {
             this_node.health = Some(node.health()?);
             this_node.stuck = node.stuck()?;
             this_node.connections = node.connections();
+            this_node.stalls = node.local_status().stalls.to_vec();
+            this_node.round_trips = node.network.round_trips();
         }
         Ok(Survey { cluster: node.cluster, nodes, connections: node.connections() })
     }
@@ -84,8 +90,14 @@ async fn ask_all(
         let clock_offset_ms = answer.as_ref().map_or(0, |(health, round_trip)| {
             i128::from(health.clock_ms) + (round_trip.as_millis() / 2) as i128 - i128::from(clock::now_ms())
         });
-        let (stuck, connections) = if answer.is_some() {
-            join(ask_list(network, peer, ToolRequest::Stuck), ask_list(network, peer, ToolRequest::Connections)).await
+        let (stuck, connections, stalls, round_trips) = if answer.is_some() {
+            join4(
+                ask_list(network, peer, Level::THIRD, ToolRequest::Stuck),
+                ask_list(network, peer, Level::THIRD, ToolRequest::Connections),
+                ask_list(network, peer, Level::FIFTH, ToolRequest::Stalls),
+                ask_list(network, peer, Level::FIFTH, ToolRequest::RoundTrips),
+            )
+            .await
         } else {
             Default::default()
         };
@@ -96,6 +108,8 @@ async fn ask_all(
             health: answer.map(|(health, _)| health),
             stuck,
             connections,
+            stalls,
+            round_trips,
             clock_offset_ms,
         })
     };

@@ -20,7 +20,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
     ("Netabase", "set_invite erase_copy sync_status sync_status_after synced pause_sync resume_sync"),
-    ("Netabase", "invite shared_invite revoke remove_member upgrade_plan check_upgrade finish_upgrade"),
+    ("Netabase", "invite shared_invite revoke remove_member move_leader upgrade_plan check_upgrade finish_upgrade"),
     ("Netabase", "forget_history backup backup_to restore restore_from audit content_hash state_hash"),
     ("Netabase", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),

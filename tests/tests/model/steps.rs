@@ -105,6 +105,7 @@ impl Run {
             110..120 => self.remove_project().await,
             120..126 if self.world.has(Place::Leader) => self.crash_node().await,
             126..150 if self.world.is_in_rollout() => self.next_release().await,
+            150..160 if self.world.nodes() > 1 => self.move_leader().await,
             _ => {
                 let table = self.table();
                 let request = self.request(table, None, |_, _, _| true);
@@ -142,6 +143,19 @@ impl Run {
 
     async fn directly(&mut self, call: Call) -> Checked {
         self.perform(&[Request { way: self.world.direct_way(), call }]).await
+    }
+
+    /// Moves the leadership during a call.
+    async fn move_leader(&mut self) -> Checked {
+        let to = self.random.index(self.world.nodes());
+        let table = agreed_table(&mut self.random);
+        let requests = [self.request(table, None, |_, _, kind| is_atomic_write(kind))];
+
+        let moving = self.world.move_leader(to);
+        let (moved, performed) = futures::join!(moving, self.perform(&requests));
+        moved?;
+        self.world.set_leader(to);
+        performed
     }
 
     async fn crash_node(&mut self) -> Checked {

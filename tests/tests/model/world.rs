@@ -87,7 +87,13 @@ impl World {
         }
     }
 
-    fn set_leader(&mut self, leader: usize) {
+    pub(crate) fn move_leader(&self, to: usize) -> impl Future<Output = Result<()>> + use<> {
+        note(format_args!("the leadership moves to node {to}"));
+        let db = self.cluster.as_ref().expect("a node has a cluster").node(to);
+        async move { db.move_leader(db.peer_id()).await }
+    }
+
+    pub(crate) fn set_leader(&mut self, leader: usize) {
         self.sites[self.leader].place = Place::Follower;
         self.sites[leader].place = Place::Leader;
         self.leader = leader;

@@ -15,6 +15,7 @@ mod moved_structs;
 mod old_copies;
 mod operators;
 mod own_conversions;
+mod progress;
 mod purges;
 mod removals;
 mod repairs;

@@ -28,6 +28,20 @@ async fn an_admin_adds_and_removes_members() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_admin_moves_the_leadership() -> Result {
+    let cluster = Cluster::start(2, 1).await?;
+    for node in cluster.nodes.iter().rev() {
+        let id = node.peer_id().to_string();
+        cluster.cli.text(&format!("move-leader {}", &id[id.len() - 6..])).await?;
+        assert_eq!(node.status().await?.leader, Some(node.peer_id()));
+    }
+    assert!(cluster.cli.text("status").await?.contains("ROUND TRIP"));
+
+    let stranger = netabase::Identity::generate().peer_id();
+    cluster.cli.fails(&format!("move-leader {stranger}"), 2, "is not a voter").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_an_admin_manages_the_cluster() -> Result {
     let cluster = Cluster::start(1, 1).await?;
     let (client, backup) = (Cli::of(&cluster.nodes[0], Role::Client).await?, cluster.path("backup"));

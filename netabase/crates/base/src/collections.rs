@@ -4,12 +4,16 @@
 //! a map again for each pair of types, and a `BTreeMap` has about ten times as much of it. In return, an insertion moves all
 //! greater entries, so a map that can have many thousands of entries in random order must be a `BTreeMap`.
 
+mod recent;
+
 use std::borrow::Borrow;
 use std::fmt;
 use std::marker::PhantomData;
 
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub use self::recent::Recent;
 
 #[cfg(not(feature = "testing"))]
 type HashKeys = std::hash::RandomState;

@@ -52,12 +52,14 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No majority of the voters can be reached. Nothing was written.
+    /// No majority of the voters has decided on the operation. Nothing was written. Usually too few of them can be reached.
+    /// `Status::stalls` of a node names the cause.
     ///
     /// Members do not answer strangers. So a client also gets this if its invite was revoked while it was disconnected.
     #[error(
-        "no majority of the voters answers, so the operation did not happen: check that most nodes run and can connect \
-         to each other, then retry; on a client, also check that it can reach one, and that its invite was not revoked"
+        "no quorum has confirmed the operation, so it did not happen: retry. If that lasts, `netabase doctor` or \
+         `status().stalls` of a node names the cause; on a client, also check that it can reach a node, and that its invite \
+         was not revoked"
     )]
     NoQuorum,
 

@@ -34,7 +34,9 @@ impl Level {
     pub const THIRD: Level = Level(3);
     /// Sessions and request ids have owners, and the roster keeps the clients that are in use.
     pub const FOURTH: Level = Level(4);
-    const NEWEST: Level = Level::FOURTH;
+    /// Nodes probe each other and compress the log, and a client waits for its commands without sending them again.
+    pub const FIFTH: Level = Level(5);
+    const NEWEST: Level = Level::FIFTH;
 
     /// Returns the level with this number. There is no level 0: that gives the first one.
     pub fn new(number: u8) -> Level {

@@ -14,6 +14,6 @@ pub mod network;
 pub mod testing;
 
 use netabase_base::error::Error;
-use netabase_base::{clock, entropy, error, level, sync, system, tasks};
 #[cfg(any(test, feature = "testing"))]
-use netabase_base::{collections, simulated};
+use netabase_base::simulated;
+use netabase_base::{clock, collections, entropy, error, level, sync, system, tasks};

@@ -48,7 +48,7 @@ fn a_repeated_command_waits_for_its_copy_in_transit() {
     assert!(take(&relay).is_empty());
     assert_eq!(second.cancel(), CommandStatus::Unknown, "the first copy may still be applied");
 
-    relay.end_transit(tickets[0]);
+    relay.resend(tickets[0]);
     let _third = submit(&relay, 1);
     assert_eq!(take(&relay).len(), 1);
 }

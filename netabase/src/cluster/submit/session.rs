@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A command keeps its number each time it is sent, so it is applied once. No number is used twice.
 //! - The floor never passes a number whose outcome is still awaited.
-//! - A command is not sent again while the request that carries it is in transit, unless the leader changes.
+//! - A command is sent again only if its request has failed, or the leader has changed. A leader drops no command that it has taken.
 //! - If a command may have been proposed, it never ends with an error that says it did not happen.
 
 use std::collections::BTreeMap;
@@ -17,18 +17,14 @@ use crate::error::{Error, Result};
 use crate::machine::{CommandAnswer, WriteReply};
 use crate::tasks::time::Instant;
 
-/// How long to wait for an answer before a command is sent again: this many times as long as answers take, within these limits.
-const SEND_AGAIN_FACTOR: u32 = 3;
-pub(super) const SEND_AGAIN: Duration = Duration::from_secs(2);
-const SEND_AGAIN_MAX: Duration = Duration::from_secs(8);
+/// The command that opens a session is tiny, and all others wait for it. So it is sent again after this time in any case.
+pub(super) const OPEN_AGAIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Session {
     phase: Phase,
     next: u64,
     pending: BTreeMap<u64, Pending>,
-    /// The smoothed time from sending a command to its answer.
-    answer_time: Duration,
 }
 
 #[derive(Default)]
@@ -44,9 +40,7 @@ enum Phase {
 
 struct Pending {
     action: Action,
-    /// When it was last sent, or when the leader took it.
-    sent: Option<Instant>,
-    is_in_transit: bool,
+    is_under_way: bool,
     /// How often the command was sent without a definite refusal.
     uncertain_sends: u32,
     answer: oneshot::Sender<Result<Outcome>>,
@@ -67,11 +61,15 @@ impl Session {
         self.pending.len()
     }
 
+    pub(super) fn awaits(&self, number: u64) -> bool {
+        self.pending.contains_key(&number)
+    }
+
     /// Adds a command, and returns its number.
     pub(super) fn add(&mut self, action: Action, answer: oneshot::Sender<Result<Outcome>>) -> u64 {
         let number = self.next;
         self.next += 1;
-        self.pending.insert(number, Pending { action, sent: None, is_in_transit: false, uncertain_sends: 0, answer });
+        self.pending.insert(number, Pending { action, is_under_way: false, uncertain_sends: 0, answer });
         number
     }
 
@@ -80,7 +78,7 @@ impl Session {
         self.pending.remove(&number).is_some_and(|pending| pending.uncertain_sends == 0)
     }
 
-    /// Returns the commands that were never sent, or not answered for too long. Notifies `more` if the limits leave some.
+    /// Returns the commands that are not under way. Notifies `more` if the limits leave some.
     pub(super) fn take(
         &mut self,
         now: Instant,
@@ -91,7 +89,6 @@ impl Session {
         let Some(&floor) = self.pending.keys().next() else { return Vec::new() };
         let Some(session) = self.id() else { return self.take_opening(now).into_iter().collect() };
         let (mut outgoing, mut bytes) = (Vec::new(), 0);
-        let patience = (SEND_AGAIN_FACTOR * self.answer_time).clamp(SEND_AGAIN, SEND_AGAIN_MAX);
         for (&number, pending) in &mut self.pending {
             if outgoing.len() >= commands_max || bytes >= bytes_max {
                 more.notify_one();
@@ -101,13 +98,12 @@ impl Session {
             if number - floor >= OUTSTANDING_MAX as u64 {
                 break;
             }
-            if !pending.is_due(now, patience) {
+            if pending.is_under_way {
                 continue;
             }
             let command = Command::Execute { session, number, floor, action: pending.action.clone() }.encode();
             bytes += command.as_bytes().len();
-            pending.sent = Some(now);
-            pending.is_in_transit = true;
+            pending.is_under_way = true;
             pending.uncertain_sends += 1;
             outgoing.push(OutgoingCommand { source: CommandSource::ThisNode(number), command });
         }
@@ -117,7 +113,7 @@ impl Session {
     fn take_opening(&mut self, now: Instant) -> Option<OutgoingCommand> {
         let nonce = match self.phase {
             Phase::None => crate::entropy::bytes(),
-            Phase::Opening { nonce, sent } if is_due(sent, now, SEND_AGAIN) => nonce,
+            Phase::Opening { nonce, sent } if sent.is_none_or(|sent| now >= sent + OPEN_AGAIN) => nonce,
             Phase::Opening { .. } | Phase::Open(_) => return None,
         };
         self.phase = Phase::Opening { nonce, sent: Some(now) };
@@ -134,26 +130,25 @@ impl Session {
     /// Sends a command again that was definitely not taken.
     pub(super) fn requeue(&mut self, number: u64) {
         if let Some(pending) = self.pending.get_mut(&number) {
-            pending.sent = None;
+            pending.is_under_way = false;
             pending.uncertain_sends = pending.uncertain_sends.saturating_sub(1);
         }
     }
 
-    /// The request with this command has ended. If the leader has taken it, the wait for the answer begins only now.
-    pub(super) fn end_transit(&mut self, number: u64, taken_at: Option<Instant>) {
+    /// Sends a command again that may have been taken.
+    pub(super) fn resend(&mut self, number: u64) {
         if let Some(pending) = self.pending.get_mut(&number) {
-            pending.is_in_transit = false;
-            pending.sent = pending.sent.map(|sent| taken_at.unwrap_or(sent));
+            pending.is_under_way = false;
         }
     }
 
     pub(super) fn resend_all(&mut self) {
         self.requeue_opening();
-        self.pending.values_mut().for_each(|pending| pending.sent = None);
+        self.pending.values_mut().for_each(|pending| pending.is_under_way = false);
     }
 
     /// Delivers an answer if it belongs to this session. Notifies `opened` once commands can be sent.
-    pub(super) fn on_answer(&mut self, answer: CommandAnswer, now: Instant, opened: &Notify) {
+    pub(super) fn on_answer(&mut self, answer: CommandAnswer, opened: &Notify) {
         match answer {
             CommandAnswer::Opened { nonce, session } => {
                 if matches!(self.phase, Phase::Opening { nonce: ours, .. } if ours == nonce) {
@@ -162,29 +157,21 @@ impl Session {
                 }
             }
             CommandAnswer::Write { session, number, reply } if self.id() == Some(session) => {
-                self.on_reply(number, reply, now)
+                self.on_reply(number, reply)
             }
             CommandAnswer::Write { .. } => {}
         }
     }
 
-    fn on_reply(&mut self, number: u64, reply: WriteReply, now: Instant) {
+    fn on_reply(&mut self, number: u64, reply: WriteReply) {
         match reply {
             WriteReply::Done(outcome) => {
                 if let Some(pending) = self.pending.remove(&number) {
-                    // The answer to a repeated command may belong to any of its copies.
-                    if let Some(sent) = pending.sent.filter(|_| pending.uncertain_sends == 1) {
-                        self.answer_time = (7 * self.answer_time + now.saturating_duration_since(sent)) / 8;
-                    }
                     let _ = pending.answer.send(Ok(outcome));
                 }
             }
             // The number was too far above the floor that was sent with it, so send it again with the current floor.
-            WriteReply::TooFarAhead => {
-                if let Some(pending) = self.pending.get_mut(&number) {
-                    pending.sent = None;
-                }
-            }
+            WriteReply::TooFarAhead => self.resend(number),
             // The number is below the floor, so no caller waits for it.
             WriteReply::Stale => {}
             // Commands that were sent in the session may have been applied, so they must not be sent again in a new one.
@@ -215,14 +202,4 @@ impl Session {
             }
         }
     }
-}
-
-impl Pending {
-    fn is_due(&self, now: Instant, patience: Duration) -> bool {
-        self.sent.is_none() || (!self.is_in_transit && is_due(self.sent, now, patience))
-    }
-}
-
-fn is_due(sent: Option<Instant>, now: Instant, patience: Duration) -> bool {
-    sent.is_none_or(|sent| now.duration_since(sent) >= patience)
 }

@@ -7,7 +7,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use futures::poll;
 
-use super::session::SEND_AGAIN;
+use super::session::OPEN_AGAIN;
 use super::*;
 use crate::command::Write;
 use crate::machine::WriteReply;
@@ -50,9 +50,7 @@ impl TestSubmitter {
     }
 
     fn take(&self) -> Vec<OutgoingCommand> {
-        let outgoing = self.submitter.take(self.now, 10_000, 1 << 20);
-        self.submitter.end_transit(&outgoing, None);
-        outgoing
+        self.submitter.take(self.now, 10_000, 1 << 20)
     }
 
     /// Returns the number and floor of each command that is sent now.
@@ -115,7 +113,7 @@ async fn the_session_is_opened_before_any_command() {
     assert!(fixture.take().is_empty());
     fixture.submitter.on_answers(vec![CommandAnswer::Opened { nonce: [9; 16], session: SESSION }]);
     assert!(fixture.take().is_empty(), "the session of another node");
-    fixture.now += SEND_AGAIN;
+    fixture.now += OPEN_AGAIN;
     assert_eq!(fixture.take()[0].command, *command);
     fixture.submitter.requeue(&opening);
     assert!(waits(&mut waiting).await, "the command itself was not sent yet");
@@ -168,24 +166,20 @@ async fn a_command_is_not_sent_again_while_it_is_in_transit() {
     let mut fixture = TestSubmitter::open().await;
     let _waiting = fixture.submit().await;
     let outgoing = fixture.submitter.take(fixture.now, 1, 1 << 20);
-    fixture.now += 3 * SEND_AGAIN;
+    fixture.now += TIMEOUT;
     assert!(fixture.take().is_empty());
 
-    fixture.submitter.end_transit(&outgoing, Some(fixture.now));
-    assert!(fixture.take().is_empty(), "the leader has only just taken it");
-    fixture.now += SEND_AGAIN;
+    fixture.submitter.resend(&outgoing);
     assert_eq!(fixture.take_numbers(), [(1, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_command_keeps_its_number_when_it_is_sent_again() {
     crate::testing::follow_paused_clock();
-    let mut fixture = TestSubmitter::open().await;
+    let fixture = TestSubmitter::open().await;
     let mut waiting = fixture.submit().await;
     let first = fixture.take();
-    fixture.now += SEND_AGAIN - Duration::from_millis(1);
-    assert!(fixture.take().is_empty());
-    fixture.now += Duration::from_millis(1);
+    fixture.submitter.resend(&first);
     assert_eq!(fixture.take_numbers(), [(1, 1)]);
     fixture.submitter.resend_all();
     assert_eq!(
@@ -203,7 +197,7 @@ async fn a_command_keeps_its_number_when_it_is_sent_again() {
 #[tokio::test(start_paused = true)]
 async fn only_unsent_commands_fail_with_no_quorum() {
     crate::testing::follow_paused_clock();
-    let mut fixture = TestSubmitter::open().await;
+    let fixture = TestSubmitter::open().await;
     let mut never = fixture.submit().await;
     let outgoing = fixture.take();
     fixture.submitter.requeue(&outgoing);
@@ -211,8 +205,7 @@ async fn only_unsent_commands_fail_with_no_quorum() {
     assert!(matches!(ended(&mut never).await, Err(Error::NoQuorum)));
 
     let mut maybe = fixture.submit().await;
-    fixture.take();
-    fixture.now += SEND_AGAIN;
+    fixture.submitter.resend(&fixture.take());
     let second = fixture.take();
     fixture.submitter.requeue(&second);
     fixture.submitter.fail_unproposed();

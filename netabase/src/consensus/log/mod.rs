@@ -240,9 +240,15 @@ impl Log {
         self.size.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How long the writer has been committing the current group. A leader whose disk is stuck must step down (D13).
-    pub(crate) fn busy_for(&self) -> Duration {
-        self.queue.busy_for()
+    /// Whether the current commit has taken `at_least`, and far longer than the recent ones. A leader then steps down (D13).
+    pub(crate) fn hangs(&self, at_least: Duration) -> bool {
+        /// A commit of redb has more fsyncs than one of the journal.
+        const FACTOR: u32 = 4;
+        self.queue.busy_for() > at_least.max(FACTOR * self.recent_commits().max().unwrap_or_default())
+    }
+
+    pub(crate) fn recent_commits(&self) -> queue::RecentCommits {
+        self.queue.recent_commits()
     }
 
     /// The durations of the synced commits.

@@ -9,8 +9,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::file::NotLogged;
 use super::request::{Inbox, Op, Request};
+use crate::collections::Recent;
 use crate::consensus::id::Epoch;
 use crate::error::Error;
+use crate::sync::lock;
 use crate::tasks::time::Instant;
 use crate::tasks::{self, SharedTask};
 use crate::timing::Histogram;
@@ -20,6 +22,11 @@ const QUEUE_RECORDS: usize = 16_384;
 /// A sender writes by itself only after this many commits that took at most about this long. A slow disk would gain nothing.
 const FAST_COMMITS_MIN: u64 = 16;
 const FAST_COMMIT_MS: u64 = 2;
+/// A longer commit counts as this one among the recent ones, so that one hang does not hide the next.
+const RECENT_COMMIT_MAX: Duration = Duration::from_secs(5);
+
+/// The durations of the last commits.
+pub(crate) type RecentCommits = Recent<Duration, 9>;
 
 /// The sending side of the bounded queue.
 #[derive(Clone, Debug)]
@@ -42,6 +49,7 @@ pub(super) struct WriterStatus {
     pub(super) task: Arc<SharedTask>,
     /// How many of the last commits were fast, without a slow one between them.
     fast_commits: AtomicU64,
+    recent_commits: Mutex<RecentCommits>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,6 +72,9 @@ impl WriterStatus {
         let now = || u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX - 1);
         let since = self.busy_since.swap(if is_busy { now() + 1 } else { 0 }, Ordering::Relaxed);
         if !is_busy {
+            let took = Duration::from_millis((now() + 1).saturating_sub(since));
+            lock(&self.recent_commits).push(took.min(RECENT_COMMIT_MAX));
+
             let before = self.fast_commits.load(Ordering::Relaxed);
             self.fast_commits.store(if now() < since + FAST_COMMIT_MS { before + 1 } else { 0 }, Ordering::Relaxed);
         }
@@ -99,6 +110,7 @@ impl Queue {
             commits: Histogram::default(),
             task: Arc::default(),
             fast_commits: AtomicU64::new(0),
+            recent_commits: Mutex::default(),
         });
         let (alive, ended) = watch::channel(());
         (Queue { sender, urgent, watch: Arc::clone(&status), ended }, Inbox::new(requests, urgency), status, alive)
@@ -149,6 +161,10 @@ impl Queue {
             0 => Duration::ZERO,
             since => self.watch.started.elapsed().saturating_sub(Duration::from_millis(since - 1)),
         }
+    }
+
+    pub(super) fn recent_commits(&self) -> RecentCommits {
+        *lock(&self.watch.recent_commits)
     }
 
     pub(super) fn failure(&self) -> Option<Arc<Error>> {

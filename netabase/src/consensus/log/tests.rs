@@ -95,13 +95,13 @@ async fn a_stuck_writer_does_not_look_idle() {
     let disk = ForgetfulDisk::new();
     let log = open_log(&disk);
     log.promise(1).await.unwrap();
-    until(|| log.busy_for() == Duration::ZERO).await;
+    until(|| log.queue.busy_for() == Duration::ZERO).await;
     disk.hold_syncs(true);
     let promised = log.promise(2);
-    until(|| log.busy_for() > Duration::from_millis(20)).await;
+    until(|| log.queue.busy_for() > Duration::from_millis(20)).await;
     disk.hold_syncs(false);
     promised.await.unwrap();
-    until(|| log.busy_for() == Duration::ZERO).await;
+    until(|| log.queue.busy_for() == Duration::ZERO).await;
 }
 
 #[tokio::test]

@@ -34,6 +34,7 @@ impl ConsensusTask {
                 if epoch == context.config.epoch =>
             {
                 self.snapshot_server.on_applied(peer, applied);
+                context.deliveries().on_reached(now, &peer, applied, context.decided());
                 self.peers.on_heartbeat_answer(context, peer, NodeProgress { applied, durable, at: now, clock_ms });
                 self.paxos.on_heartbeat_answer(now, context, peer, promised);
                 if self.integrity.on_checkpoints(context, &self.peers, peer, checkpoints) {
@@ -47,6 +48,7 @@ impl ConsensusTask {
             }
             Report::PreVoteOver { epoch } if epoch == context.config.epoch => self.paxos.on_pre_vote_over(now),
             Report::HeartbeatAnswered { .. } | Report::PreVoteAnswered { .. } | Report::PreVoteOver { .. } => {}
+            Report::Probed { peer, condition } => self.probes.on_condition(now, peer, condition),
             Report::LogSynced => self.paxos.on_log_synced(),
             Report::SuccessionAnswered { agrees } => self.paxos.on_succession_answer(agrees),
             Report::Forwarded { leader_number, outgoing, answer } => {
@@ -141,7 +143,7 @@ impl ConsensusTask {
                 self.forwarder.forward(now, &self.context, leader);
             }
         }
-        self.reads.pump(now, &self.context, self.paxos.leadership());
+        self.reads.pump(now, &self.context, self.paxos.leadership(), self.paxos.majority_answers());
         if self.fetch.due().is_some_and(|due| due <= now) {
             self.start_fetch(now);
         }

@@ -3,9 +3,9 @@
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-use super::ConsensusTask;
 use super::seal::objection_to_removing;
 use super::wire::{answer_heartbeat, answer_with};
+use super::{ConsensusTask, LeaderRequest};
 use crate::clock;
 use crate::cluster::client_message::ServerError;
 use crate::consensus::addresses::member_id;
@@ -71,7 +71,15 @@ impl ConsensusTask {
                 answer_with(&self.context, reply, self.paxos.on_forward(now, &self.context, commands));
             }
             ForwardRequest::Read => self.reads.on_remote_read(&self.context, reply),
-            ForwardRequest::CheckLeave { leaving } => answer_with(&self.context, reply, self.on_check_leave(&leaving)),
+            ForwardRequest::CheckLeave { leaving } => {
+                let request = PeerId::from_bytes(&leaving).map(LeaderRequest::CheckLeave);
+                let answer = request.map_or(ForwardAnswer::Taken, |request| self.on_leader_request(now, request));
+                answer_with(&self.context, reply, answer);
+            }
+            ForwardRequest::MoveLeader { to } => {
+                let answer = self.on_leader_request(now, LeaderRequest::MoveTo(to));
+                answer_with(&self.context, reply, answer);
+            }
         }
     }
 
@@ -160,7 +168,7 @@ impl ConsensusTask {
         Ok(())
     }
 
-    /// Answers a heartbeat, a pre-vote, a leadership transfer or a read confirmation of this epoch.
+    /// Answers a heartbeat, a pre-vote, a probe, a leadership transfer or a read confirmation of this epoch.
     #[expect(clippy::disallowed_methods, reason = "voters report their time, which decides when records expire")]
     fn on_pulse_in_epoch(&mut self, from: PeerId, envelope: Envelope<HeartbeatRequest>, reply: Reply) -> Result<()> {
         self.peers.on_entered(&self.context, from);
@@ -176,7 +184,7 @@ impl ConsensusTask {
                     self.check_integrity()?;
                     self.identity.record_progress(now, &self.context, &synced_rounds);
                     if is_new_leader {
-                        self.fetch.on_new_leader(from);
+                        self.fetch.on_new_leader(from, |peer| self.context.network.moved_at(peer));
                         self.submitter.resend_all();
                     }
                     if self.paxos.leadership().role() == LeadershipRole::Follower {
@@ -199,6 +207,12 @@ impl ConsensusTask {
                     self.start_election(now);
                 }
                 HeartbeatAnswer::TransferLeadership { agrees }
+            }
+            HeartbeatRequest::Probe(condition) => {
+                if self.takes_part_in_log(&from) {
+                    self.probes.on_condition(now, from, condition);
+                }
+                HeartbeatAnswer::Probe(self.probes.own().clone())
             }
             HeartbeatRequest::Confirm { ballot } => match self.answer_confirm(&from, ballot, envelope.incarnation) {
                 Some(answer) => answer,
@@ -230,6 +244,7 @@ impl ConsensusTask {
     /// Handles a peer's greeting, or its answer to the greeting of this node.
     pub(super) fn on_greeting(&mut self, peer: PeerId, theirs: &Greeting) -> Result<()> {
         self.snapshot_server.on_applied(peer, theirs.applied);
+        self.context.deliveries().on_greeting(&peer);
         if let Some(reason) = self.peers.on_greeting(&self.context, peer, theirs) {
             self.give_up_vote(&reason)?;
         }
@@ -257,16 +272,14 @@ impl ConsensusTask {
             .then(|| HeartbeatAnswer::Confirm { promised: self.context.promised_ballot() })
     }
 
-    /// Answers whether a member can be removed. Only the leader can tell which voters are up to date.
-    pub(super) fn on_check_leave(&self, leaving: &[u8]) -> ForwardAnswer {
-        let now = Instant::now();
+    pub(super) fn on_leader_request(&mut self, now: Instant, request: LeaderRequest) -> ForwardAnswer {
         if !self.paxos.leads() {
             return ForwardAnswer::not_leader(self.paxos.leadership().leader(now));
         }
-        let Ok(leaving) = PeerId::from_bytes(leaving) else { return ForwardAnswer::Taken };
-        match objection_to_removing(now, &self.context, &self.peers, leaving) {
-            Some(reason) => ForwardAnswer::Refused { reason },
-            None => ForwardAnswer::Taken,
+        match request {
+            LeaderRequest::CheckLeave(leaving) => objection_to_removing(now, &self.context, &self.peers, leaving)
+                .map_or(ForwardAnswer::Taken, |reason| ForwardAnswer::Refused { reason }),
+            LeaderRequest::MoveTo(to) => self.on_move_leader(now, to),
         }
     }
 

@@ -37,23 +37,21 @@ pub(super) struct ReadConfirmer {
     /// The reads that the handle requested, and below, those in progress.
     inbox: ReadInbox,
     reads: Reads<PendingRead>,
-    answer_timeout: Duration,
     submitter: Arc<Submitter>,
     reporter: Reporter,
 }
 
 impl ReadConfirmer {
-    pub(super) fn new(
-        inbox: ReadInbox,
-        answer_timeout: Duration,
-        submitter: Arc<Submitter>,
-        reporter: Reporter,
-    ) -> Self {
-        ReadConfirmer { inbox, reads: Reads::default(), answer_timeout, submitter, reporter }
+    pub(super) fn new(inbox: ReadInbox, submitter: Arc<Submitter>, reporter: Reporter) -> Self {
+        ReadConfirmer { inbox, reads: Reads::default(), submitter, reporter }
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
         self.reads.due()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.reads.len() == 0
     }
 
     /// Resolves when the handle requests a read, unless too many are in progress.
@@ -67,30 +65,47 @@ impl ReadConfirmer {
     }
 
     /// Moves reads forward: from the handle to the voters or the leader, and from a known read index to the answer.
-    pub(super) fn pump(&mut self, now: Instant, context: &Arc<EpochContext>, leadership: &Leadership) {
+    pub(super) fn pump(
+        &mut self,
+        now: Instant,
+        context: &Arc<EpochContext>,
+        leadership: &Leadership,
+        majority_answers: bool,
+    ) {
         self.inbox.take(self.reads.free_slots()).into_iter().for_each(|reader| self.reads.join(reader));
+        let answer_timeout = leadership.timing().answer_timeout();
         match leadership.role() {
-            LeadershipRole::Leader { ballot } => self.pump_confirms(now, context, ballot, leadership.has_quorum(now)),
-            _ => self.pump_index_requests(now, context, leadership.leader(now)),
+            LeadershipRole::Leader { ballot } => {
+                let has_quorum = majority_answers || leadership.has_quorum(now);
+                self.pump_confirms(now, context, ballot, has_quorum, answer_timeout);
+            }
+            _ => self.pump_index_requests(now, context, leadership.leader(now), answer_timeout),
         }
         for reader in self.reads.on_applied(context.replica.applied()) {
             answer_reader(context, reader, Ok(context.replica.applied()));
         }
     }
 
-    fn pump_confirms(&mut self, now: Instant, context: &Arc<EpochContext>, ballot: Ballot, has_quorum: bool) {
+    fn pump_confirms(
+        &mut self,
+        now: Instant,
+        context: &Arc<EpochContext>,
+        ballot: Ballot,
+        has_quorum: bool,
+        answer_timeout: Duration,
+    ) {
         self.reads.restart_unless(Some(IndexSource::Voters(ballot)));
         if !has_quorum {
             for reader in self.reads.take_waiting(|_| true) {
                 answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
             }
         } else if self.reads.is_due(now) && !context.may_be_sealed() {
-            self.confirm(context, ballot);
+            self.confirm(context, ballot, answer_timeout);
         }
     }
 
     /// Asks every voter whether it has seen a greater ballot, on behalf of all waiting readers.
-    fn confirm(&mut self, context: &Arc<EpochContext>, ballot: Ballot) {
+    fn confirm(&mut self, context: &Arc<EpochContext>, ballot: Ballot, answer_timeout: Duration) {
         let voters = &context.config.voters;
         // At least the last round that was applied at the election, because applied rounds are decided.
         let index = context.decided();
@@ -103,7 +118,8 @@ impl ReadConfirmer {
         let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Confirm { ballot }) else { return };
         let number = self.reads.ask_voters(ballot, index, voters.majority() - 1, voters.len() - 1);
         for &peer in voters.iter().filter(|peer| **peer != context.config.me) {
-            let answer = context.network.request(peer, Channel::Heartbeat, payload.clone(), self.answer_timeout);
+            let answer =
+                context.network.request_until_silent(peer, Channel::Heartbeat, payload.clone(), answer_timeout);
             let context = Arc::clone(context);
             self.reporter.spawn(async move {
                 let promise = answer.await.ok().and_then(|bytes| promise(&context, &peer, &bytes));
@@ -132,7 +148,13 @@ impl ReadConfirmer {
 
     /// On a follower: asks the leader for a read index on behalf of all waiting readers. Readers of other nodes are
     /// redirected.
-    fn pump_index_requests(&mut self, now: Instant, context: &Arc<EpochContext>, leader: Option<PeerId>) {
+    fn pump_index_requests(
+        &mut self,
+        now: Instant,
+        context: &Arc<EpochContext>,
+        leader: Option<PeerId>,
+        answer_timeout: Duration,
+    ) {
         self.reads.restart_unless(leader.map(IndexSource::Leader));
         for reader in self.reads.take_waiting(|reader| matches!(reader, PendingRead::Remote(_))) {
             answer_reader(context, reader, Err(NoReadIndex::NotLeader(leader)));
@@ -141,7 +163,7 @@ impl ReadConfirmer {
         let Ok(payload) = context.envelope(ForwardRequest::Read).encode() else { return };
         let number = self.reads.ask_leader(leader);
         // The leader may first finish one confirmation, and then needs another one.
-        let answer = ask_leader(context, leader, payload, self.answer_timeout * 5 / 2);
+        let answer = ask_leader(context, leader, payload, answer_timeout * 5 / 2);
         self.reporter.spawn(async move { Report::Indexed { number, answer: answer.await } });
     }
 
@@ -195,7 +217,7 @@ impl ReadConfirmer {
     /// Ends reads that have timed out. A read has no effect, so the error is always "no quorum", never "outcome
     /// unknown".
     pub(super) fn end_timed_out(&mut self, now: Instant, context: &EpochContext) {
-        for reader in self.reads.take(|reader| reader.is_over(now)) {
+        for reader in self.reads.take(|reader| reader.is_over(now, &self.submitter)) {
             answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
         }
     }

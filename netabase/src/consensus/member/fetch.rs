@@ -36,10 +36,10 @@ const MISSING_ROUND_DELAY: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum delay of a campaign that waits for missing rows.
 const CAMPAIGN_DELAY_MAX: Duration = Duration::from_millis(300);
-/// Bounds of the silence before a page, after which another peer is asked. The peer may just have been cut off from the
-/// network, while all others have the rows.
-const PAGE_TIMEOUT_MIN: Duration = Duration::from_millis(300);
-const PAGE_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+/// The silence after which another peer is asked. The peer may just have been cut off from the network, while all others have the rows.
+const SILENCE_MAX: Duration = Duration::from_millis(300);
+/// How long a peer that answers probes may take to read a page.
+const READ_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum time to wait until the rows of a page are applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -47,8 +47,6 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Fetch {
     is_running: bool,
-    /// Timeout of the next page, derived from the duration of the last ones.
-    page_timeout: Duration,
     /// The peer that is being asked. Dropping the sender cancels the request.
     asking: Option<(PeerId, oneshot::Sender<()>)>,
     /// The last peer, if it did not answer.
@@ -86,13 +84,13 @@ pub(super) enum AfterFetch {
 enum Page {
     Rows(Vec<AcceptedRow>),
     Compacted,
+    UnderWay,
 }
 
 impl Fetch {
     pub(super) fn new(reporter: Reporter) -> Self {
         Fetch {
             is_running: false,
-            page_timeout: PAGE_TIMEOUT_MIN,
             asking: None,
             unresponsive: None,
             due: None,
@@ -144,16 +142,14 @@ impl Fetch {
         self.compacted.filter(|_| peers.iter().all(|peer| self.asked.contains(peer)))
     }
 
-    /// Adapts the page timeout: it grows on slow links and after timeouts, and shrinks after fast answers.
-    fn on_page(&mut self, took: Duration, came: bool) {
-        let page_timeout = if came { 4 * took } else { 2 * self.page_timeout };
-        self.page_timeout = page_timeout.clamp(PAGE_TIMEOUT_MIN, PAGE_TIMEOUT_MAX);
+    pub(super) fn asked_peer(&self) -> Option<PeerId> {
+        self.asking.as_ref().map(|(peer, _)| *peer)
     }
 
-    /// Cancels a request to any other peer: the new leader has every decided row, and the other peer may be the old
-    /// leader, cut off from the network.
-    pub(super) fn on_new_leader(&mut self, leader: PeerId) {
-        self.asking.take_if(|(peer, _)| *peer != leader);
+    /// Cancels a request to any other peer, unless its page is arriving. The new leader has every decided row, and the other peer may
+    /// be the old leader, cut off from the network.
+    pub(super) fn on_new_leader(&mut self, leader: PeerId, moved_at: impl Fn(PeerId) -> Option<Instant>) {
+        self.asking.take_if(|(peer, _)| *peer != leader && moved_at(*peer).is_none_or(|at| at.elapsed() > PAUSE));
     }
 
     /// Discards what the requests without rows have shown.
@@ -204,18 +200,25 @@ impl Fetch {
         self.is_running = true;
         let (asking, cancelled) = oneshot::channel();
         self.asking = Some((peer, asking));
-        let (context, page_timeout) = (Arc::clone(context), self.page_timeout);
+        let context = Arc::clone(context);
         self.reporter.spawn(async move {
             let page = tokio::select! {
                 biased;
-                page = ask(&context, peer, page_timeout) => page,
+                page = ask(&context, peer) => page,
                 _ = cancelled => None,
             };
-            let took = now.elapsed();
+            let is_under_way = matches!(page, Some(Page::UnderWay));
             let (answered, compacted) = (page.is_some(), matches!(page, Some(Page::Compacted)));
             let rows = if let Some(Page::Rows(rows)) = page { rows } else { Vec::new() };
             let applied_rows = apply(&context, acceptor.as_deref(), rows).await;
-            Report::Fetched(FetchResult { epoch: context.config.epoch, peer, took, applied_rows, answered, compacted })
+            Report::Fetched(FetchResult {
+                epoch: context.config.epoch,
+                peer,
+                applied_rows,
+                answered,
+                compacted,
+                is_under_way,
+            })
         });
     }
 
@@ -249,7 +252,12 @@ impl Fetch {
             (self.is_running, self.due) = (false, Some(now));
             return Ok(AfterFetch::Ignore);
         }
-        self.on_page(fetched.took, fetched.answered);
+        if fetched.is_under_way {
+            self.is_running = false;
+            self.failed_requests = 0;
+            self.due = (context.replica.applied() < context.fetch_target()).then(|| now + PAUSE);
+            return Ok(AfterFetch::ResumeCampaign);
+        }
         self.unresponsive = Some(fetched.peer).filter(|_| !fetched.answered);
         if rows == 0
             && let Some(peer) = self.pruned_everywhere(fetched.peer, fetched.compacted, &peers.available(context))
@@ -276,10 +284,11 @@ impl Fetch {
 }
 
 /// Asks `peer` for a page of chosen rows that begins with the first missing round and has no gap.
-async fn ask(context: &EpochContext, peer: PeerId, page_timeout: Duration) -> Option<Page> {
+async fn ask(context: &EpochContext, peer: PeerId) -> Option<Page> {
     let from = context.replica.applied() + 1;
     let payload = context.envelope(SyncRequest::Rows { from, bytes_max: FETCH_BYTES_MAX }).encode().ok()?;
-    let answer = context.network.request_until_silent(peer, Channel::Sync, payload, page_timeout).await.ok()?;
+    let answer =
+        context.network.request_while_answering(peer, Channel::Sync, payload, SILENCE_MAX, READ_TIME_MAX).await.ok()?;
     // The answer may be of a later epoch: these rows lead this node there.
     let envelope = Envelope::<SyncAnswer>::decode(&answer).ok()?;
     let envelope = Some(envelope).filter(|envelope| envelope.cluster == context.config.cluster)?;
@@ -289,6 +298,7 @@ async fn ask(context: &EpochContext, peer: PeerId, page_timeout: Duration) -> Op
             context.note_claim(through);
             return Some(Page::Compacted);
         }
+        SyncAnswer::UnderWay => return Some(Page::UnderWay),
         _ => return None,
     };
     context.note_claim(through);
@@ -327,32 +337,15 @@ fn apply_directly(context: &EpochContext, round: Round, entry: &Entry) -> Result
 mod tests {
     use super::*;
 
-    /// After the leader was cut off, a node kept waiting 5 s for a row from it, although a new leader existed after
-    /// 300 ms.
-    #[test]
-    fn page_timeouts_follow_the_speed_of_answers() {
-        let mut fetch = Fetch::new(Reporter::channel().0);
-        let mut waited = Vec::new();
-        for _ in 0..6 {
-            waited.push(fetch.page_timeout.as_millis());
-            fetch.on_page(fetch.page_timeout, false);
-        }
-        assert_eq!(waited, [300, 600, 1_200, 2_400, 4_800, 5_000]);
-        fetch.on_page(Duration::from_millis(700), true);
-        assert_eq!(fetch.page_timeout.as_millis(), 2_800);
-        fetch.on_page(Duration::from_millis(1), true);
-        assert_eq!(fetch.page_timeout, PAGE_TIMEOUT_MIN);
-    }
-
     /// Writes waited until the request to the old leader, which was cut off, had timed out.
     #[test]
     fn a_new_leader_cancels_a_request_to_another_peer() {
         let (leader, other) = (PeerId::random(), PeerId::random());
         let (asking, mut cancelled) = oneshot::channel();
         let mut fetch = Fetch { asking: Some((leader, asking)), ..Fetch::new(Reporter::channel().0) };
-        fetch.on_new_leader(leader);
+        fetch.on_new_leader(leader, |_| None);
         assert_eq!(cancelled.try_recv(), Err(oneshot::error::TryRecvError::Empty));
-        fetch.on_new_leader(other);
+        fetch.on_new_leader(other, |_| None);
         assert_eq!(cancelled.try_recv(), Err(oneshot::error::TryRecvError::Closed));
     }
 }

@@ -1,4 +1,4 @@
-//! Requests of a follower to the leader: it forwards its commands, and asks whether a member can be removed.
+//! Requests of a follower to the leader: it forwards its commands, and the requests of operators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,24 +6,26 @@ use std::time::Duration;
 use libp2p::PeerId;
 use tokio::sync::oneshot;
 
+use super::local_status::LeaderRequest;
 use super::report::{Report, Reporter};
-use super::wire::{answer_of_leader, ask_leader};
+use super::wire::ask_leader;
 use crate::command::{BATCH_BYTES, COMMANDS_MAX};
 use crate::consensus::context::EpochContext;
 use crate::consensus::message::{ForwardAnswer, ForwardRequest};
 use crate::consensus::submit::{OutgoingCommand, Submitter};
 use crate::error::{Error, Result};
-use crate::network::{Channel, RequestError};
+use crate::network::RequestError;
 use crate::tasks;
 use crate::tasks::time::Instant;
 
 /// How long the link may be silent before a request that forwards commands to the leader fails.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after the leader refused forwarded commands.
+/// Pause after the leader refused forwarded commands. Each attempt sends them again, so it grows with the time for which that lasts.
 const FORWARD_PAUSE: Duration = Duration::from_millis(20);
+const FORWARD_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of forwarding requests in flight. Further commands gather for the next one.
 const FORWARDS_MAX: usize = 4;
-/// Timeout of the question whether a member can be removed.
+/// Timeout of the request of an operator.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The forwarding requests in flight to the current leader. Requests to earlier leaders do not count against the limit.
@@ -34,17 +36,30 @@ pub(super) struct Forwarder {
     requests_in_flight: usize,
     /// Earliest time to forward commands again after the current leader refused some.
     paused_until: Option<Instant>,
+    refused_since: Option<Instant>,
     submitter: Arc<Submitter>,
     reporter: Reporter,
 }
 
 impl Forwarder {
     pub(super) fn new(submitter: Arc<Submitter>, reporter: Reporter) -> Self {
-        Forwarder { leader: None, leader_number: 0, requests_in_flight: 0, paused_until: None, submitter, reporter }
+        Forwarder {
+            leader: None,
+            leader_number: 0,
+            requests_in_flight: 0,
+            paused_until: None,
+            refused_since: None,
+            submitter,
+            reporter,
+        }
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
         self.paused_until
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.requests_in_flight > 0
     }
 
     /// Must be called even if nothing is forwarded: otherwise the task would wake up for the pause again and again.
@@ -58,6 +73,7 @@ impl Forwarder {
             self.leader_number += 1;
             self.requests_in_flight = 0;
             self.paused_until = None;
+            self.refused_since = None;
         }
         if self.paused_until.is_some() {
             return;
@@ -69,12 +85,11 @@ impl Forwarder {
             }
             let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
             let Ok(payload) = context.envelope(ForwardRequest::Commands(commands)).encode() else {
-                return self.submitter.end_transit(&outgoing, None);
+                return self.submitter.requeue(&outgoing);
             };
             self.requests_in_flight += 1;
             let leader_number = self.leader_number;
-            let request = context.network.request_until_silent(leader, Channel::Forward, payload, FORWARD_TIMEOUT);
-            let answer = answer_of_leader(context, request);
+            let answer = ask_leader(context, leader, payload, FORWARD_TIMEOUT);
             self.reporter.spawn(async move { Report::Forwarded { leader_number, outgoing, answer: answer.await } });
         }
     }
@@ -90,7 +105,7 @@ impl Forwarder {
             self.requests_in_flight = self.requests_in_flight.saturating_sub(1);
         }
         match answer {
-            Ok(ForwardAnswer::Taken) => self.submitter.end_transit(outgoing, Some(now)),
+            Ok(ForwardAnswer::Taken) => self.refused_since = None,
             Ok(ForwardAnswer::NoQuorum) => {
                 self.submitter.requeue(outgoing);
                 self.submitter.fail_unproposed();
@@ -111,43 +126,42 @@ impl Forwarder {
                 self.submitter.requeue(outgoing);
                 self.pause(now, leader_number);
             }
-            // The leader may have accepted the commands. The submitter resends them if no outcome arrives.
-            Err(RequestError::Timeout | RequestError::ConnectionLost) => self.submitter.end_transit(outgoing, None),
+            // The next leader has got the commands already.
+            Err(RequestError::Timeout | RequestError::ConnectionLost) if leader_number != self.leader_number => {}
+            Err(RequestError::Timeout | RequestError::ConnectionLost) => {
+                self.submitter.resend(outgoing);
+                self.pause(now, leader_number);
+            }
         }
     }
 
     /// A refusal of an earlier leader says nothing about the current one.
     fn pause(&mut self, now: Instant, leader_number: u64) {
         if leader_number == self.leader_number {
-            self.paused_until = Some(now + FORWARD_PAUSE);
+            let lasted = now - *self.refused_since.get_or_insert(now);
+            self.paused_until = Some(now + (lasted / 2).clamp(FORWARD_PAUSE, FORWARD_PAUSE_MAX));
         }
     }
 
-    /// Asks the leader whether the cluster keeps a working majority without the member `leaving`.
-    pub(super) fn check_leave(
+    /// Passes the request of an operator to the leader.
+    pub(super) fn ask(
         &self,
         context: &Arc<EpochContext>,
         leader: Option<PeerId>,
-        leaving: PeerId,
+        request: LeaderRequest,
         answer: oneshot::Sender<Result<()>>,
     ) {
-        let request = context.envelope(ForwardRequest::CheckLeave { leaving: leaving.to_bytes() }).encode();
-        let (Some(leader), Ok(payload)) = (leader, request) else {
+        let message = match request {
+            LeaderRequest::CheckLeave(leaving) => ForwardRequest::CheckLeave { leaving: leaving.to_bytes() },
+            LeaderRequest::MoveTo(to) => ForwardRequest::MoveLeader { to },
+        };
+        let (Some(leader), Ok(payload)) = (leader, context.envelope(message).encode()) else {
             let _ = answer.send(Err(self.submitter.no_quorum()));
             return;
         };
         let asked = ask_leader(context, leader, payload, CHECK_TIMEOUT);
         tasks::spawn_local(async move {
-            let _ = answer.send(asked.await.map_or(Err(Error::NoQuorum), leave_verdict));
+            let _ = answer.send(asked.await.map_or(Err(Error::NoQuorum), |answer| request.verdict(answer)));
         });
-    }
-}
-
-/// Converts the leader's answer to [`ForwardRequest::CheckLeave`].
-pub(super) fn leave_verdict(answer: ForwardAnswer) -> Result<()> {
-    match answer {
-        ForwardAnswer::Taken => Ok(()),
-        ForwardAnswer::Refused { reason } => Err(Error::InvalidCall { call: "remove_member", reason }),
-        _ => Err(Error::NoQuorum),
     }
 }

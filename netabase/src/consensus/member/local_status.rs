@@ -5,19 +5,44 @@ use std::sync::Arc;
 use libp2p::PeerId;
 use tokio::sync::oneshot;
 
+use crate::cluster::Stall;
 use crate::collections::SortedMap;
 use crate::consensus::id::{Epoch, Round, Voters};
-use crate::error::Result;
+use crate::consensus::message::ForwardAnswer;
+use crate::error::{Error, Result};
 
 /// A request of the node to its consensus task.
 #[derive(Debug)]
 pub(crate) enum Control {
     /// Stop after making everything durable. The sender is dropped when that is done.
     ShutDown(#[expect(dead_code, reason = "only dropping it matters")] oneshot::Sender<()>),
-    /// Check whether the cluster keeps a working majority without this member. The error names the reason if not.
-    CheckLeave { leaving: PeerId, answer: oneshot::Sender<Result<()>> },
+    /// Pass this request to the leader. The error names the reason of a refusal.
+    AskLeader { request: LeaderRequest, answer: oneshot::Sender<Result<()>> },
     /// The stored rows do not match their checksum.
     StoreDamaged,
+}
+
+/// A request that only the leader can answer, since it has the progress of all voters.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LeaderRequest {
+    /// Check whether the cluster keeps a working majority without this member.
+    CheckLeave(PeerId),
+    /// Begin to hand the leadership to this voter.
+    MoveTo(PeerId),
+}
+
+impl LeaderRequest {
+    pub(super) fn verdict(self, answer: ForwardAnswer) -> Result<()> {
+        let call = match self {
+            LeaderRequest::CheckLeave(_) => "remove_member",
+            LeaderRequest::MoveTo(_) => "move_leader",
+        };
+        match answer {
+            ForwardAnswer::Taken => Ok(()),
+            ForwardAnswer::Refused { reason } => Err(Error::InvalidCall { call, reason }),
+            _ => Err(Error::NoQuorum),
+        }
+    }
 }
 
 /// The status that the consensus task publishes.
@@ -28,6 +53,8 @@ pub(crate) struct LocalStatus {
     pub(crate) votes: bool,
     /// Whether a majority answers the heartbeats of this leader.
     pub(crate) has_quorum: bool,
+    /// The stalls that this node has detected, or that others have reported to it.
+    pub(crate) stalls: Arc<[Stall]>,
     /// Whether a campaign of this node is in flight. It may succeed although this node already follows another one.
     pub(crate) campaigns: bool,
     pub(crate) leader: Option<PeerId>,

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::disk::copy_error;
-use super::handover::{Handover, HandoverAction};
+use super::handover::Handover;
 use super::local_status::Control;
 use super::peers::Peers;
+use super::probes::{Pace, Probes};
 use super::report::{Report, Reporter};
 use super::retention::{is_store_lagging, store_awaits_space};
-use super::wire::{decode_heartbeat, encode_heartbeat};
 use crate::command::{BATCH_BYTES, Batch, COMMANDS_MAX, EncodedCommand, EntryIds, Seal, single_command_body_bytes};
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
@@ -26,15 +26,14 @@ use crate::consensus::id::Ballot;
 use crate::consensus::instance::{AppendOutcome, InstanceError, PaxosInstance};
 use crate::consensus::leadership::{Leadership, LeadershipAction, LeadershipRole, Timing};
 use crate::consensus::log::Mirror;
-use crate::consensus::message::{ForwardAnswer, HeartbeatAnswer, HeartbeatRequest};
+use crate::consensus::message::{Activity, ForwardAnswer};
 use crate::consensus::proposer::Proposer;
 use crate::consensus::submit::Submitter;
 use crate::entropy;
 use crate::error::{Error, Result, repair_advice};
-use crate::network::Channel;
 use crate::tasks::time::Instant;
 
-/// A leader whose oldest append or log commit has run longer than this stops sending heartbeats and steps down (D13).
+/// A leader steps down if a commit of its log hangs for at least this long (D13), or if its appends wait this long for no request.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between campaigns of the node that is to lead first in an epoch.
 const FIRST_CAMPAIGN_PAUSE: Duration = Duration::from_millis(20);
@@ -49,6 +48,7 @@ pub(super) enum PaxosAction {
 /// The Paxos instance of this node, its role, and the leader's queue.
 pub(super) struct PaxosDriver {
     timing: Timing,
+    pace: Pace,
     leadership: Leadership,
     proposer: Proposer,
     entries: Arc<EntryFactory>,
@@ -63,7 +63,7 @@ pub(super) struct PaxosDriver {
     expected_wakeup: Instant,
     /// The last time that had already passed when the task planned to wake up for it.
     last_overdue: Option<Instant>,
-    /// The state of the handover; `None` unless this node is stopping.
+    /// The state of the handover; `None` unless this node is stopping or moving its leadership.
     handover: Option<Handover>,
     submitter: Arc<Submitter>,
     reporter: Reporter,
@@ -81,6 +81,7 @@ impl PaxosDriver {
         let (me, voters) = (context.config.me, context.config.voters.clone());
         PaxosDriver {
             timing,
+            pace: Pace::default(),
             leadership: Leadership::new(timing, me, voters, now, entropy::fraction),
             proposer: Proposer::default(),
             entries: Arc::new(EntryFactory::new(ids)),
@@ -100,6 +101,7 @@ impl PaxosDriver {
     pub(super) fn enter_epoch(&mut self, now: Instant, context: &EpochContext, first: Option<PeerId>) {
         self.leadership =
             Leadership::new(self.timing, context.config.me, context.config.voters.clone(), now, entropy::fraction);
+        self.leadership.set_round_trip(self.pace.round_trip + self.pace.extra_delay);
         if let Some(first) = first {
             self.leadership.begin_epoch(now, first);
         }
@@ -115,6 +117,41 @@ impl PaxosDriver {
 
     pub(super) fn campaigns(&self) -> bool {
         self.campaign_in_flight
+    }
+
+    pub(super) fn has_open_round(&self) -> bool {
+        self.leads() && self.proposer.has_open_round()
+    }
+
+    pub(super) fn majority_answers(&self) -> bool {
+        self.pace.majority_answers
+    }
+
+    pub(super) fn activity(&self, context: &EpochContext) -> Activity {
+        let has_disk = !context.log.hangs(STUCK_TIMEOUT) && !store_awaits_space(context);
+        match self.leadership.role() {
+            LeadershipRole::Leader { .. } => Activity::Leading,
+            _ if !has_disk || !self.takes_part_in_elections() => Activity::Passive,
+            LeadershipRole::Candidate if self.campaign_in_flight => Activity::Campaigning,
+            _ => Activity::Following,
+        }
+    }
+
+    /// Adapts the failure detector and the entries to the links.
+    pub(super) fn adapt(&mut self, now: Instant, context: &EpochContext, probes: &Probes, pace: Pace) {
+        self.pace = pace;
+        self.proposer.set_rate(pace.bytes_per_second);
+        self.leadership.set_round_trip(pace.round_trip + pace.extra_delay);
+        self.leadership.set_candidate(probes.candidate(now, context, 2 * self.leadership.timing().election_timeout));
+
+        for voter in context.other_voters() {
+            // Other traffic must not hide that a leader has stepped down.
+            let may_lead = |activity| matches!(activity, Activity::Leading | Activity::Campaigning);
+            let counts = self.leads() || probes.condition(voter).is_none_or(|voter| may_lead(voter.activity));
+            if counts && let Some(at) = context.network.moved_at(voter) {
+                self.leadership.on_bytes_moved(voter, at);
+            }
+        }
     }
 
     /// Returns the acceptor of the running instance; `None` if no instance runs.
@@ -143,6 +180,7 @@ impl PaxosDriver {
         self.instance_number += 1;
         self.campaign_in_flight = false;
         self.proposer.reset();
+        self.end_move();
     }
 
     /// Stops the Paxos instance and becomes a follower.
@@ -200,7 +238,7 @@ impl PaxosDriver {
 
     /// Whether this node takes part in elections. A node that is stopping does so only while it leads.
     fn takes_part_in_elections(&self) -> bool {
-        self.instance.is_some() && (self.handover.is_none() || self.leads())
+        self.instance.is_some() && (!self.is_stopping() || self.leads())
     }
 
     /// Returns the step that is due. A leader that must not send heartbeats steps down instead.
@@ -210,7 +248,7 @@ impl PaxosDriver {
         }
         let action = self.leadership.act(now)?;
         // As the leader, this node would stop the writes of all others. They would also wait for a campaign that hangs on its disk.
-        let cannot_campaign = !self.leads() && context.log.busy_for() > STUCK_TIMEOUT;
+        let cannot_campaign = !self.leads() && context.log.hangs(STUCK_TIMEOUT);
         if context.config.voters.len() > 1 && (cannot_campaign || store_awaits_space(context)) {
             self.step_down(now);
             self.leadership.on_lost(now);
@@ -221,7 +259,9 @@ impl PaxosDriver {
             return Some(if is_agreed { PaxosAction::Campaign } else { PaxosAction::RequestPreVotes });
         };
         let oldest = self.proposer.oldest(now);
-        if context.log.busy_for() > STUCK_TIMEOUT || oldest > STUCK_TIMEOUT {
+        let is_stuck = oldest > STUCK_TIMEOUT && !context.deliveries().was_busy_within(now, STUCK_TIMEOUT);
+        // The only voter has no successor, and would only propose its commands a second time.
+        if context.config.voters.len() > 1 && (context.log.hangs(STUCK_TIMEOUT) || is_stuck) {
             tracing::warn!(?oldest, "this leader steps down: its disk or its appends are stuck");
         } else if context.log.durable(Mirror::ballot) <= ballot {
             return Some(PaxosAction::SendHeartbeats { ballot });
@@ -256,7 +296,7 @@ impl PaxosDriver {
         self.leadership.on_disconnected(now, peer);
     }
 
-    /// Handles a heartbeat. Returns `None` if it does not count, or else whether its sender is a new leader.
+    /// Handles a heartbeat. Returns `None` if it does not count, or else whether it is the first one of a new term.
     pub(super) fn on_heartbeat(
         &mut self,
         now: Instant,
@@ -272,8 +312,8 @@ impl PaxosDriver {
             // The new leader sent this. No append is in flight that would reveal the greater ballot, so step down here.
             self.step_down(now);
         }
-        let before = self.leadership.leader(now);
-        self.leadership.on_heartbeat(now, from, ballot, promised).then_some(before != Some(from))
+        let before = self.leadership.last_ballot();
+        self.leadership.on_heartbeat(now, from, ballot, promised).then(|| before != self.leadership.last_ballot())
     }
 
     pub(super) fn on_heartbeat_answer(&mut self, now: Instant, context: &EpochContext, peer: PeerId, promised: Ballot) {
@@ -342,14 +382,23 @@ impl PaxosDriver {
             tracing::info!("this node is no longer the leader");
             self.leadership.on_lost(now);
             self.proposer.step_down();
+            self.end_move();
             self.submitter.resend_all();
         }
     }
 
     /// On the leader: moves this node's commands into the queue, and the queue into rounds.
     pub(super) fn lead(&mut self, now: Instant, context: &Arc<EpochContext>, peers: &Peers) {
-        if self.is_stopping() {
+        self.handover.take_if(|handover| handover.has_move_failed(now, self.pace));
+        if self.handover.is_some() {
             return self.hand_over(context, peers);
+        }
+        if !self.leadership.has_quorum(now) {
+            if !self.pace.majority_answers {
+                // Commands that may have been proposed keep waiting for their outcome; all others fail now.
+                self.submitter.fail_unproposed();
+            }
+            return;
         }
         self.queue_local_commands(now, context);
         let Some(instance) = &self.instance else { return };
@@ -369,11 +418,6 @@ impl PaxosDriver {
     }
 
     fn queue_local_commands(&mut self, now: Instant, context: &EpochContext) {
-        if !self.leadership.has_quorum(now) {
-            // Commands that may have been proposed keep waiting for their outcome; all others fail now.
-            self.submitter.fail_unproposed();
-            return;
-        }
         // Commands that arrive while this epoch is being sealed are proposed in the next one.
         if self.proposer.is_sealing() || is_store_lagging(context) {
             return;
@@ -387,17 +431,16 @@ impl PaxosDriver {
                 self.submitter.requeue(&outgoing);
                 return;
             }
-            self.submitter.end_transit(&outgoing, None);
         }
     }
 
     /// Queues the commands that another node has forwarded.
     pub(super) fn on_forward(&mut self, now: Instant, context: &EpochContext, commands: Vec<Bytes>) -> ForwardAnswer {
-        if self.handover.is_some() || !self.leads() {
+        if self.is_stopping() || !self.leads() {
             return ForwardAnswer::not_leader(self.leadership.leader(now));
         }
         if !self.leadership.has_quorum(now) {
-            return ForwardAnswer::NoQuorum;
+            return if self.pace.majority_answers { ForwardAnswer::Overloaded } else { ForwardAnswer::NoQuorum };
         }
         if self.proposer.is_sealing() || is_store_lagging(context) {
             return ForwardAnswer::Overloaded;
@@ -440,11 +483,20 @@ impl PaxosDriver {
         let seeks_successor = self.leads() && self.leadership.has_quorum(now) && context.config.voters.len() > 1;
         // Drops the queued commands: their senders resend them to the next leader.
         self.proposer.step_down();
-        self.handover = Some(Handover::new(now, stop_request, seeks_successor));
+        self.handover = Some(Handover::for_stop(now, self.pace, stop_request, seeks_successor));
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.handover.is_some()
+        self.handover.as_ref().is_some_and(|handover| handover.target().is_none())
+    }
+
+    /// Begins to hand the leadership to this voter. Returns `false` while another handover runs.
+    pub(super) fn move_leadership(&mut self, now: Instant, to: PeerId) -> bool {
+        self.handover.get_or_insert_with(|| Handover::for_move(now, self.pace, to)).target() == Some(to)
+    }
+
+    fn end_move(&mut self) {
+        self.handover.take_if(|handover| handover.target().is_some());
     }
 
     /// Returns the handover once this node may stop.
@@ -455,7 +507,7 @@ impl PaxosDriver {
             && context.config.voters.len() == 1
             && (self.proposer.open() > 0 || context.replica.applied() < context.decided());
         self.handover.take_if(|handover| {
-            if has_open_rounds && now < handover.deadline() {
+            if handover.target().is_some() || (has_open_rounds && now < handover.deadline()) {
                 return false;
             }
             let other_leads = self.leadership.leader(now).is_some_and(|leader| leader != context.config.me);
@@ -468,28 +520,8 @@ impl PaxosDriver {
         let Some(handover) = &mut self.handover else { return };
         let voters = context.config.voters.iter().filter(|peer| **peer != context.config.me && peers.has_greeted(peer));
         let voters = voters.filter_map(|peer| Some((*peer, *peers.connected().get(peer)?)));
-        match handover.poll(self.proposer.open(), voters) {
-            Some(HandoverAction::SyncLog) => {
-                let durable = context.log.barrier();
-                self.reporter.spawn(async move {
-                    // If the log failed, this node ends anyway.
-                    let _ = durable.await;
-                    Report::LogSynced
-                });
-            }
-            Some(HandoverAction::Ask(peer)) => {
-                tracing::info!(%peer, "this leader is stopping: asking a voter to succeed it");
-                let request = HeartbeatRequest::TransferLeadership { ballot, decided: context.decided() };
-                let Some(payload) = encode_heartbeat(context, request) else { return };
-                let answer = context.network.request(peer, Channel::Heartbeat, payload, self.timing.answer_timeout());
-                let context = Arc::clone(context);
-                self.reporter.spawn(async move {
-                    let answer = answer.await.ok().and_then(|bytes| Some(decode_heartbeat(&context, &bytes)?.body));
-                    let agrees = matches!(answer, Some(HeartbeatAnswer::TransferLeadership { agrees: true }));
-                    Report::SuccessionAnswered { agrees }
-                });
-            }
-            None => {}
+        if let Some(action) = handover.poll(self.proposer.open(), context.decided(), voters) {
+            action.start(context, ballot, self.leadership.timing().answer_timeout(), &self.reporter);
         }
     }
 

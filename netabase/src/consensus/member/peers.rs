@@ -7,7 +7,7 @@
 //! - Only a node with eventually consistent record types asks, and only a peer with protocol level 2. Both compare.
 //! - After a difference, the greetings of that process are refused.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,16 +23,17 @@ use crate::consensus::context::EpochContext;
 use crate::consensus::handshake::{self, HandshakeOutcome, Handshakes};
 use crate::consensus::id::Round;
 use crate::consensus::leadership::Timing;
-use crate::consensus::message::{Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest};
+use crate::consensus::message::{Condition, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest};
 use crate::consensus::submit::{ErrorFactory, Submitter};
 use crate::error::Result;
 use crate::level::Level;
 use crate::machine::{consistencies, other_consistency, with_other_consistency};
 use crate::network::{Channel, Reply};
 use crate::schema::{Summary, codec};
-use crate::tasks::time::Instant;
+use crate::tasks;
+use crate::tasks::time::{self, Instant};
 
-/// Timeout of a greeting.
+/// How long the link may be silent before a greeting is repeated.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The progress of a node, as its last answer to a heartbeat reported it.
@@ -52,6 +53,8 @@ pub(super) struct Peers {
     /// The connected nodes, each with the last applied round that it reported.
     connected: Arc<SortedMap<PeerId, Option<Round>>>,
     handshakes: Handshakes,
+    /// The request of each greeting that is under way holds the other end.
+    greetings: HashMap<PeerId, Weak<()>>,
     /// The reason for each peer that is incompatible with this node.
     errors: HashMap<PeerId, ErrorFactory>,
     /// Voters that have sent a message in this epoch, and so have entered it.
@@ -69,6 +72,7 @@ impl Peers {
             timing,
             connected: Arc::default(),
             handshakes: Handshakes::default(),
+            greetings: HashMap::default(),
             errors: HashMap::default(),
             entered_voters: HashSet::default(),
             progress: HashMap::default(),
@@ -80,7 +84,12 @@ impl Peers {
     /// Every peer has to greet again in a new epoch.
     pub(super) fn enter_epoch(&mut self) {
         self.handshakes = Handshakes::default();
+        self.greetings.clear();
         self.entered_voters.clear();
+    }
+
+    pub(super) fn set_timing(&mut self, timing: Timing) {
+        self.timing = timing;
     }
 
     pub(super) fn schema(&self) -> &Summary {
@@ -137,7 +146,7 @@ impl Peers {
         let Some(payload) = encode_heartbeat(context, heartbeat) else { return };
         let epoch = context.config.epoch;
         for peer in heartbeat_receivers(context) {
-            let answer = self.ask(context, peer, payload.clone(), self.timing.answer_timeout());
+            let answer = self.ask(context, peer, payload.clone());
             self.reporter.spawn(async move {
                 let HeartbeatAnswer::Heartbeat { promised, applied, durable, checkpoints, clock_ms } = answer.await?
                 else {
@@ -148,16 +157,32 @@ impl Peers {
         }
     }
 
+    pub(super) fn send_probes(&self, context: &Arc<EpochContext>, own: &Condition) {
+        let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Probe(own.clone())) else { return };
+        let understands =
+            |peer: &PeerId| self.has_greeted(peer) && context.network.level_with(*peer) >= Some(Level::FIFTH);
+        for peer in context.other_voters().filter(understands) {
+            let answer = self.ask(context, peer, payload.clone());
+            self.reporter.spawn(async move {
+                let HeartbeatAnswer::Probe(condition) = answer.await? else { return None };
+                Some(Report::Probed { peer, condition })
+            });
+        }
+    }
+
     /// Asks every voter whether it still receives heartbeats from a leader.
     pub(super) fn request_pre_votes(&self, context: &Arc<EpochContext>) {
         let Some(payload) = encode_heartbeat(context, HeartbeatRequest::PreVote) else { return };
         let mut asked = Vec::new();
         let epoch = context.config.epoch;
-        for &peer in context.config.voters.iter().filter(|peer| **peer != context.config.me) {
-            let answer = self.ask(context, peer, payload.clone(), self.timing.pre_vote_timeout());
+        for peer in context.other_voters() {
+            // A late answer must not count for a later pre-vote. It still measures the link, in a task of its own.
+            let answer = tasks::spawn_local(self.ask(context, peer, payload.clone()));
+            let timeout = self.timing.pre_vote_timeout().max(context.network.link(peer).round_trips(2));
             let (context, reporter) = (Arc::clone(context), self.reporter.clone());
             asked.push(async move {
-                if let Some(HeartbeatAnswer::PreVote { agrees, decided }) = answer.await {
+                let answer = time::timeout(timeout, answer).await.ok().flatten().flatten();
+                if let Some(HeartbeatAnswer::PreVote { agrees, decided }) = answer {
                     context.note_claim(decided);
                     reporter.send(Report::PreVoteAnswered { epoch, peer, agrees }).await;
                 }
@@ -176,9 +201,8 @@ impl Peers {
         context: &Arc<EpochContext>,
         peer: PeerId,
         payload: Bytes,
-        timeout: Duration,
     ) -> impl Future<Output = Option<HeartbeatAnswer>> + use<> {
-        let answer = context.network.request(peer, Channel::Heartbeat, payload, timeout);
+        let answer = context.network.measure(peer, payload, self.timing.answer_timeout());
         let (context, reporter) = (Arc::clone(context), self.reporter.clone());
         async move {
             let answer = answer.await.ok()?;
@@ -217,6 +241,7 @@ impl Peers {
         if Arc::make_mut(&mut self.connected).insert(peer, None).is_some() {
             self.handshakes.on_disconnected(&peer);
         }
+        self.greetings.remove(&peer);
         self.greet(context, peer);
     }
 
@@ -225,11 +250,20 @@ impl Peers {
         self.handshakes.on_disconnected(&peer);
     }
 
-    pub(super) fn greet(&self, context: &EpochContext, peer: PeerId) {
+    /// Does nothing while a greeting to this peer is under way.
+    pub(super) fn greet(&mut self, context: &EpochContext, peer: PeerId) {
+        self.greetings.retain(|_, under_way| under_way.strong_count() > 0);
+        if self.greetings.contains_key(&peer) {
+            return;
+        }
+        let under_way = Arc::new(());
+        self.greetings.insert(peer, Arc::downgrade(&under_way));
+
         let mine = handshake::greeting(context, &self.schema, &peer);
         let Ok(payload) = codec::encode(&HeartbeatMessage::<()>::Greeting(Box::new(mine))) else { return };
-        let answer = context.network.request(peer, Channel::Heartbeat, payload.into(), GREETING_TIMEOUT);
+        let answer = context.network.request_until_silent(peer, Channel::Heartbeat, payload.into(), GREETING_TIMEOUT);
         self.reporter.spawn(async move {
+            let _under_way = under_way;
             match codec::decode::<HeartbeatMessage<HeartbeatAnswer>>(&answer.await.ok()?) {
                 Ok(HeartbeatMessage::Greeting(greeting)) => Some(Report::Greeted { peer, greeting }),
                 _ => None,
@@ -238,7 +272,7 @@ impl Peers {
     }
 
     /// Repeats greetings to connected nodes that have not completed one.
-    pub(super) fn greet_again(&self, context: &EpochContext, nodes: Vec<PeerId>) {
+    pub(super) fn greet_again(&mut self, context: &EpochContext, nodes: Vec<PeerId>) {
         for peer in nodes {
             if !self.handshakes.has_greeted(&peer) && context.network.is_connected(peer) {
                 self.greet(context, peer);
@@ -288,7 +322,7 @@ impl Peers {
             return;
         }
         let Ok(payload) = codec::encode(&HeartbeatMessage::<()>::Consistencies(Box::new(ours))) else { return };
-        let answer = context.network.request(peer, Channel::Heartbeat, payload.into(), GREETING_TIMEOUT);
+        let answer = context.network.request_until_silent(peer, Channel::Heartbeat, payload.into(), GREETING_TIMEOUT);
         self.reporter.spawn(async move {
             let HeartbeatMessage::<()>::Consistencies(theirs) = codec::decode(&answer.await.ok()?).ok()? else {
                 return None;

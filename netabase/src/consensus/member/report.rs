@@ -1,7 +1,5 @@
 //! Reports: the results of operations that run in parallel to the consensus task.
 
-use std::time::Duration;
-
 use libp2p::PeerId;
 use tokio::sync::mpsc;
 
@@ -11,7 +9,7 @@ use crate::consensus::checkpoint::Checkpoint;
 use crate::consensus::election::Elected;
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 use crate::consensus::instance::AppendOutcome;
-use crate::consensus::message::{ForwardAnswer, Greeting};
+use crate::consensus::message::{Condition, ForwardAnswer, Greeting};
 use crate::consensus::replica::ReplicaFailed;
 use crate::consensus::snapshot_files::ExportedSnapshot;
 use crate::consensus::submit::OutgoingCommand;
@@ -40,6 +38,8 @@ pub(crate) enum Report {
         checkpoints: Vec<Checkpoint>,
         clock_ms: u64,
     },
+    /// A voter answered a probe.
+    Probed { peer: PeerId, condition: Condition },
     /// A voter answered a pre-vote; `agrees` if it receives no heartbeats from a leader either.
     PreVoteAnswered { epoch: Epoch, peer: PeerId, agrees: bool },
     /// The pre-vote is over: every voter has answered, or its request has failed.
@@ -87,11 +87,12 @@ pub(crate) enum Report {
 pub(crate) struct FetchResult {
     pub(super) epoch: Epoch,
     pub(super) peer: PeerId,
-    pub(super) took: Duration,
     pub(super) applied_rows: Result<usize, ReplicaFailed>,
     pub(super) answered: bool,
     /// Whether the peer has pruned the rows.
     pub(super) compacted: bool,
+    /// Whether the peer leads, and has sent the rows already.
+    pub(super) is_under_way: bool,
 }
 
 /// Sends reports to the consensus task.

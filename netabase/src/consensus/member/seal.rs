@@ -77,15 +77,16 @@ pub(super) fn objection_to_removing(
 }
 
 /// Whether a node is connected, answers heartbeats, and lags by at most [`LAG_ROUNDS_MAX`] rounds.
-fn is_up_to_date(now: Instant, context: &EpochContext, peers: &Peers, peer: PeerId) -> bool {
+pub(super) fn is_up_to_date(now: Instant, context: &EpochContext, peers: &Peers, peer: PeerId) -> bool {
     if peer == context.config.me {
         return true;
     }
     let applied = context.replica.applied();
     context.network.is_connected(peer)
         && peers.progress(&peer).is_some_and(|progress| {
-            progress.applied + LAG_ROUNDS_MAX >= applied
-                && now.saturating_duration_since(progress.at) < peers.liveness_timeout()
+            progress.applied.saturating_add(LAG_ROUNDS_MAX) >= applied
+                && (now.saturating_duration_since(progress.at) < peers.liveness_timeout()
+                    || context.network.has_moved_within(peer, peers.liveness_timeout()))
         })
 }
 

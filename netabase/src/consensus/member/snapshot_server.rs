@@ -10,6 +10,7 @@
 //! - A chunk is sent only if its hash is still the one from when it was written.
 //! - Copying and reading run on other threads, with few reads at a time.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::consensus::log::Mirror;
 use crate::consensus::message::{SyncAnswer, SyncRequest};
 use crate::consensus::snapshot_files::{CHUNK_BYTES, ExportedSnapshot, SnapshotFiles};
 use crate::error::Result;
+use crate::level::Level;
 use crate::machine::SnapshotId;
 use crate::network::Reply;
 use crate::tasks;
@@ -38,6 +40,8 @@ const PIN_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 const PIN_BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of chunks being read. Further requests are refused, and the peer retries.
 const READS_MAX: usize = 8;
+/// A request for rows may arrive this long, and two round trips, after the answer to their commits.
+const CROSSING_TIME: Duration = Duration::from_millis(50);
 /// Pause after writing the snapshot file failed, for example because the disk is full.
 const FAILED_PAUSE: Duration = Duration::from_secs(5);
 
@@ -122,7 +126,15 @@ impl SnapshotServer {
         match request {
             SyncRequest::Rows { from, bytes_max } => {
                 self.on_applied(peer, from.saturating_sub(1));
-                serve_rows(Arc::clone(context), from, bytes_max, reply);
+                let crossing = CROSSING_TIME + context.network.link(peer).round_trips(2);
+                let under_way_from = context.deliveries().under_way_from(now, &peer, crossing);
+                match under_way_from {
+                    Some(end) if from < end => serve_rows(Arc::clone(context), from..end, bytes_max, reply),
+                    Some(_) if from <= context.decided() + 1 && reply.level() >= Level::FIFTH => {
+                        answer_with(context, reply, SyncAnswer::UnderWay)
+                    }
+                    _ => serve_rows(Arc::clone(context), from..Round::MAX, bytes_max, reply),
+                }
             }
             SyncRequest::Snapshot { above } => answer_with(context, reply, self.offer(now, context, peer, above)),
             SyncRequest::Chunk { id, offset } => self.serve_chunk(context, id, offset, reply),
@@ -264,7 +276,8 @@ impl SnapshotServer {
 }
 
 /// Reads the rows on another thread: a page takes milliseconds, which would delay heartbeats.
-fn serve_rows(context: Arc<EpochContext>, from: Round, bytes_max: u64, reply: Reply) {
+fn serve_rows(context: Arc<EpochContext>, rounds: Range<Round>, bytes_max: u64, reply: Reply) {
+    let from = rounds.start;
     let bytes_max = usize::try_from(bytes_max.min(FETCH_BYTES_MAX)).unwrap_or(0);
     drop(tasks::spawn_blocking(move || {
         let through = context.log.durable(Mirror::chosen);
@@ -274,7 +287,7 @@ fn serve_rows(context: Arc<EpochContext>, from: Round, bytes_max: u64, reply: Re
                 answer_with(&context, reply, SyncAnswer::Compacted { through });
             }
             Ok(rows) => {
-                let rows = rows.into_iter().map(Into::into).collect();
+                let rows = rows.into_iter().take_while(|row| row.round < rounds.end).map(Into::into).collect();
                 answer_with(&context, reply, SyncAnswer::Rows { rows, through });
             }
             Err(error) => tracing::warn!(%error, "cannot read chosen rows for a peer"),

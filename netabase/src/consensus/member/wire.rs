@@ -48,16 +48,9 @@ pub(super) fn ask_leader(
     context: &Arc<EpochContext>,
     leader: PeerId,
     payload: Bytes,
-    timeout: Duration,
+    silence_max: Duration,
 ) -> impl Future<Output = Result<ForwardAnswer, RequestError>> + use<> {
-    answer_of_leader(context, context.network.request(leader, Channel::Forward, payload, timeout))
-}
-
-/// Decodes the answer to a request on the forward channel.
-pub(super) fn answer_of_leader<F: Future<Output = Result<Bytes, RequestError>>>(
-    context: &Arc<EpochContext>,
-    answer: F,
-) -> impl Future<Output = Result<ForwardAnswer, RequestError>> + use<F> {
+    let answer = context.network.request_until_silent(leader, Channel::Forward, payload, silence_max);
     let context = Arc::clone(context);
     async move {
         match Envelope::<ForwardAnswer>::decode(&answer.await?) {

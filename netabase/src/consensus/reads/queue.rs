@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::READERS_MAX;
+use crate::cluster::Submitter;
 use crate::error::{Error, Result};
 use crate::network::Reply;
 use crate::tasks::time::{self, Instant};
@@ -18,7 +19,7 @@ use crate::timing::Histogram;
 /// A reader that waits for a read index.
 #[derive(Debug)]
 pub(crate) enum PendingRead {
-    /// A read of this node's handle, which times out at `until`.
+    /// A read of this node's handle, which times out at `until` unless the cluster advances.
     Local { answer: oneshot::Sender<Result<()>>, until: Instant },
     /// A follower, which asks for all its readers.
     Remote(Reply),
@@ -26,9 +27,9 @@ pub(crate) enum PendingRead {
 
 impl PendingRead {
     /// Returns whether the reader has timed out or no longer waits.
-    pub(crate) fn is_over(&self, now: Instant) -> bool {
+    pub(crate) fn is_over(&self, now: Instant, submitter: &Submitter) -> bool {
         match self {
-            PendingRead::Local { answer, until } => *until <= now || answer.is_closed(),
+            PendingRead::Local { answer, until } => submitter.patience.extended(*until) <= now || answer.is_closed(),
             PendingRead::Remote(_) => false,
         }
     }

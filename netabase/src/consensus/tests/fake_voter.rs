@@ -179,6 +179,7 @@ impl Script {
 
     fn pulse(&mut self, request: &HeartbeatRequest, reply: Reply) {
         let answer = match *request {
+            HeartbeatRequest::Probe(_) => return reply.refuse("a scripted voter reports no condition"),
             HeartbeatRequest::PreVote => {
                 self.pre_vote_requests += 1;
                 HeartbeatAnswer::PreVote { agrees: self.agrees, decided: 0 }

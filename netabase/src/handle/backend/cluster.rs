@@ -82,7 +82,9 @@ impl Origin {
     /// The same, but waits briefly if the cluster may be about to leave the first level.
     pub(in crate::handle) async fn settled_level(&self) -> Result<Level> {
         let awaited_at = &self.submitter()?.level_awaited_at;
-        while self.level()? == Level::FIRST && time::now() < *awaited_at.get_or_init(time::now) + LEVEL_TIMEOUT {
+        let patience = &self.submitter()?.patience;
+        let deadline = || *awaited_at.get_or_init(time::now) + LEVEL_TIMEOUT + patience.for_several_rounds();
+        while self.level()? == Level::FIRST && time::now() < deadline() {
             time::sleep(LEVEL_POLL_INTERVAL).await;
         }
         self.level()

@@ -24,7 +24,7 @@ pub(super) async fn take_number(origin: &Origin, record: RecordId, name: &str) -
     let deadline = time::now() + LEVEL_TIMEOUT;
     while origin.level()? < Level::SECOND {
         origin.confirm_reads().await?;
-        if time::now() >= deadline {
+        if time::now() >= deadline + origin.submitter()?.patience.for_several_rounds() {
             return Err(Error::UpgradePending { record: name.to_owned(), active: None });
         }
         time::sleep(LEVEL_POLL_INTERVAL).await;

@@ -18,6 +18,7 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
         peer_id,
         role,
         connected: client.network().is_connected(peer_id),
+        round_trip: client.network().round_trip(peer_id),
         applied_round: None,
         protocol_level: None,
     };

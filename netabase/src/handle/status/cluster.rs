@@ -17,6 +17,7 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     let (failure, mut local_status) = (node.failure(), node.local_status());
     if failure.is_some() {
         (local_status.votes, local_status.leader, local_status.peers) = (false, None, Default::default());
+        local_status.stalls = Default::default();
     }
     let voters: Vec<PeerId> = local_status.voters.iter().copied().collect();
     let applied_round = local_status.applied.max(replica.applied());
@@ -28,6 +29,7 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
             peer_id,
             role,
             connected: is_me || report.is_some(),
+            round_trip: report.and(node.network.round_trip(peer_id)),
             applied_round: if is_me { Some(applied_round) } else { report.flatten().filter(|_| local_status.leads) },
             protocol_level: roster.member(&member_id(&peer_id)).map(|member| member.level().number()),
         }
@@ -38,6 +40,7 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     Ok(Status {
         damage: node.damage.to_vec(),
         failure: failure.map(|failure| failure.to_string()),
+        stalls: local_status.stalls.to_vec(),
         leader: local_status.leader,
         members: with_roles(&voters, &replica.list()).into_iter().map(member).collect(),
         epoch: local_status.epoch.0,

@@ -14,6 +14,7 @@ fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStat
     let status = |(peer_id, missing_writes)| PeerStatus {
         peer_id,
         connected: network.is_connected(peer_id),
+        round_trip: network.round_trip(peer_id),
         missing_writes,
         protocol_level: network.level_with(peer_id).map(Level::number),
     };

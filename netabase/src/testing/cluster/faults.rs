@@ -55,12 +55,21 @@ impl<S: Schema> Cluster<S> {
         self.double_messages(0);
         self.reorder_messages(0);
         self.limit_bandwidth(None);
+        (0..self.len()).for_each(|host| self.limit_uplink(host, None));
         self.cut_connections_after(None);
     }
 
     /// Sets how many bytes per second each connection of a node or a client carries, in each direction. `None` ends the limit.
     pub fn limit_bandwidth(&self, bytes_per_second: Option<u64>) {
         self.network.set_bandwidth(bytes_per_second);
+    }
+
+    /// Sets how many bytes per second a node can send to all others together, in place of the limit for each connection. `None`
+    /// ends the limit. Has no effect over sockets.
+    pub fn limit_uplink(&self, host: usize, bytes_per_second: Option<u64>) {
+        if let Some(messages) = self.network.messages() {
+            messages.set_uplink(self.peer_id(host), bytes_per_second);
+        }
     }
 
     /// Returns what all nodes and clients have sent so far. `None` over sockets.

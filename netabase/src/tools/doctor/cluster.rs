@@ -3,6 +3,7 @@
 use libp2p::PeerId;
 
 use crate::cluster::tool_message::{Health, StuckRecords};
+use crate::cluster::{Stall, StallCause};
 use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
 use crate::network::{Reach, describe_addresses};
@@ -19,6 +20,7 @@ pub(in crate::tools) fn of_cluster(survey: &Survey) -> Vec<Finding> {
         findings.extend(node.health.iter().flat_map(|health| of_node(node, health)));
     }
     findings.extend(conversions(survey));
+    findings.extend(stalls(survey, &findings));
     findings.sort_by_key(|finding| finding.fault);
     findings
 }
@@ -42,6 +44,40 @@ fn quorum(survey: &Survey) -> Option<Finding> {
         )
     };
     Some(Finding::new(Fault::NoQuorum, None, problem, advice))
+}
+
+/// Returns one finding for each stalled node, unless an earlier finding explains it.
+fn stalls(survey: &Survey, earlier: &[Finding]) -> Vec<Finding> {
+    let explains = |finding: &Finding, stall: &Stall| match finding.fault {
+        Fault::NoQuorum => matches!(stall.cause, StallCause::NoMajority | StallCause::NoLeader),
+        Fault::FullDisk | Fault::LostVote | Fault::MissingMember => finding.member == Some(stall.node),
+        _ => false,
+    };
+    let mut stalls: Vec<Stall> = survey.nodes.iter().flat_map(|node| &node.stalls).copied().collect();
+    stalls.retain(|stall| !earlier.iter().any(|finding| explains(finding, stall)));
+    stalls.sort_unstable();
+    stalls.dedup_by_key(|stall| stall.node);
+    stalls.into_iter().map(of_stall).collect()
+}
+
+fn of_stall(Stall { node, cause }: Stall) -> Finding {
+    let fault = if matches!(cause, StallCause::OpenRound { .. }) { Fault::OpenRound } else { Fault::StalledNode };
+    let advice = match cause {
+        StallCause::HungDisk => {
+            "Check its disk, and keep the other voters running. It continues by itself when the fsync returns."
+        }
+        StallCause::NoMajority => "Check the network and the firewall between it and the voters.",
+        StallCause::NoLeader => {
+            "Check the network between it and the leader, or choose a leader that it reaches with `netabase move-leader`."
+        }
+        StallCause::OpenRound { .. } => {
+            "Writes wait until a majority votes. Repair the voters in the other findings. If there are none, restart this node."
+        }
+        StallCause::NotCatchingUp | StallCause::NoVotes => {
+            "Keep the other voters running. If its lag in `netabase members` does not shrink, check its disk and its link."
+        }
+    };
+    Finding::new(fault, Some(node), format!("Node {} {cause}.", short_id(node)), advice)
 }
 
 fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {

@@ -213,6 +213,33 @@ async fn only_readiness_depends_on_a_quorum() -> Result {
     Ok(())
 }
 
+/// Regression test: a node confirms reads without its disk, so it stayed ready, and a rollout stopped the next voter.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_hung_disk_is_not_ready() -> Result {
+    let cluster = Cluster::<Item>::start(3).await?;
+    let leader = cluster.leader().await?;
+    let hung = (leader + 1) % 3;
+    let address = serve(&cluster.node(hung)).await?;
+    let mut registry = Registry::default();
+    cluster.node(leader).metrics(&mut registry)?;
+
+    cluster.log_disk(hung).hold_syncs(true);
+    cluster.node(leader).put_record(Item { id: 1 }).await?;
+    let stall = format!("netabase_stall{{peer=\"{}\",cause=\"hung_disk\"}} 1", cluster.peer_id(hung));
+    let began = Instant::now();
+    while !scrape(&registry).contains(&stall) && began.elapsed() < DEADLINE {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let scraped = scrape(&registry);
+    let ready = request(address, "GET /readyz", &["host: 10.0.0.1"], "");
+    cluster.log_disk(hung).hold_syncs(false);
+
+    assert!(scraped.contains(&stall), "{scraped}");
+    let (status, response) = ready?;
+    assert!(status == 503 && response.contains("an fsync of its log hangs"), "{response}");
+    Ok(cluster.shutdown().await?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_checks_the_token_the_host_and_the_origin_and_only_reads() -> Result {
     let cluster = Cluster::<Item>::start(1).await?;

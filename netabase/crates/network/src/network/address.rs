@@ -125,6 +125,11 @@ fn is_host(part: &Protocol<'_>) -> bool {
     }
 }
 
+/// Returns the peer id at the end of an address.
+pub(super) fn peer_in(address: &Multiaddr) -> Option<PeerId> {
+    if let Protocol::P2p(peer) = address.iter().last()? { Some(peer) } else { None }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

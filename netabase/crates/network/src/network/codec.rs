@@ -8,8 +8,12 @@
 use bytes::Bytes;
 
 use super::{
+    compression::{compress, decompress},
     limits::{READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_DIRECT_BYTES},
-    protocol::{COUNTED_BYTES, HEADER_BYTES, KIND_REFUSED, KIND_REQUEST, KIND_RESPONSE, RECEIPT_ID, REFUSAL_BYTES_MAX},
+    protocol::{
+        COUNTED_BYTES, Channel, HEADER_BYTES, KIND_COMPRESSED_REQUEST, KIND_COMPRESSED_RESPONSE, KIND_NARROW_REQUEST,
+        KIND_REFUSED, KIND_REQUEST, KIND_RESPONSE, RECEIPT_ID, REFUSAL_BYTES_MAX,
+    },
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,6 +23,11 @@ pub(super) enum FrameKind {
     Response = KIND_RESPONSE,
     /// The payload is the reason, in at most `REFUSAL_BYTES_MAX` bytes.
     Refused = KIND_REFUSED,
+    /// A plain request over a narrow link: its answer may be compressed.
+    NarrowRequest = KIND_NARROW_REQUEST,
+    /// Its answer may be compressed, too.
+    CompressedRequest = KIND_COMPRESSED_REQUEST,
+    CompressedResponse = KIND_COMPRESSED_RESPONSE,
 }
 
 impl FrameKind {
@@ -27,6 +36,9 @@ impl FrameKind {
             KIND_REQUEST => Ok(FrameKind::Request),
             KIND_RESPONSE => Ok(FrameKind::Response),
             KIND_REFUSED => Ok(FrameKind::Refused),
+            KIND_NARROW_REQUEST => Ok(FrameKind::NarrowRequest),
+            KIND_COMPRESSED_REQUEST => Ok(FrameKind::CompressedRequest),
+            KIND_COMPRESSED_RESPONSE => Ok(FrameKind::CompressedResponse),
             other => Err(FrameError::UnknownKind(other)),
         }
     }
@@ -41,6 +53,28 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) const RECEIPT: Frame = Frame { id: RECEIPT_ID, kind: FrameKind::Response, payload: Bytes::new() };
+
+    /// Returns this request or response as it crosses a narrow link.
+    pub(super) fn compressed(self) -> Frame {
+        match (self.kind, compress(&self.payload)) {
+            (FrameKind::Request, None) => Frame { kind: FrameKind::NarrowRequest, ..self },
+            (FrameKind::Request, Some(payload)) => Frame { kind: FrameKind::CompressedRequest, payload, ..self },
+            (FrameKind::Response, Some(payload)) => Frame { kind: FrameKind::CompressedResponse, payload, ..self },
+            _ => self,
+        }
+    }
+
+    /// Returns this frame with its original payload.
+    pub(super) fn decompressed(self, channel: Channel, bytes_max: usize) -> Result<Frame, FrameError> {
+        let kind = match self.kind {
+            FrameKind::Request | FrameKind::Response | FrameKind::Refused => return Ok(self),
+            _ if !channel.carries_log() => return Err(FrameError::Misplaced(self.kind)),
+            FrameKind::NarrowRequest => return Ok(self),
+            FrameKind::CompressedRequest => FrameKind::NarrowRequest,
+            FrameKind::CompressedResponse => FrameKind::Response,
+        };
+        Ok(Frame { id: self.id, kind, payload: decompress(&self.payload, bytes_max)? })
+    }
 }
 
 /// The peer broke the protocol: its connection is closed.
@@ -56,6 +90,8 @@ pub(super) enum FrameError {
     Misplaced(FrameKind),
     #[error("the stream ended within a frame")]
     Truncated,
+    #[error("a compressed payload is invalid")]
+    BadCompression,
 }
 
 /// A frame that has arrived in part.
@@ -144,10 +180,7 @@ impl FrameCodec {
         let counted = u32::from_be_bytes([l0, l1, l2, l3]) as usize;
         let kind = FrameKind::of_byte(kind)?;
         let bytes = counted.checked_sub(COUNTED_BYTES).ok_or(FrameError::TooShort(counted))?;
-        let bytes_max = match kind {
-            FrameKind::Request | FrameKind::Response => self.payload_bytes_max,
-            FrameKind::Refused => REFUSAL_BYTES_MAX,
-        };
+        let bytes_max = if kind == FrameKind::Refused { REFUSAL_BYTES_MAX } else { self.payload_bytes_max };
         if bytes > bytes_max {
             return Err(FrameError::TooLarge { bytes, bytes_max });
         }

@@ -185,6 +185,11 @@ impl Dialer {
         self.with_target(peer, |target| target.on_round_trip(round_trip));
     }
 
+    /// A dial has reached the machine of the peer, so no other one starts next to it.
+    pub(super) fn on_handshake_open(&mut self, peer: PeerId, now: Instant) {
+        self.with_target(peer, |target| target.on_handshake_open(now));
+    }
+
     /// The peer is connected and does not answer: dials it again, next to the old connection.
     pub(super) fn on_silent(&mut self, peer: PeerId, now: Instant) {
         self.with_target(peer, |target| target.on_silent(now));

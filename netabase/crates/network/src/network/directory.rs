@@ -17,7 +17,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::peer_limits::{AllowedPeers, RestrictedPeers};
 use super::protocol::PerChannel;
 use super::{
+    estimate::LinkMeter,
     handle::{RequestError, RequestResult, Transport},
+    handshakes::OpenHandshakes,
     in_flight::{InFlightLimit, InFlightPermit},
     inbound::{NetworkEvent, Routes},
     limits::{NetworkLimits, OUTBOUND_QUEUE_BYTES_MAX, OUTBOUND_QUEUE_MAX},
@@ -38,6 +40,8 @@ use crate::tasks::time::{self, Instant};
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) payload: Bytes,
+    /// Whether the request and its answer are worth compressing.
+    pub(super) is_narrow: bool,
     pub(super) deadline: Instant,
     pub(super) requester: oneshot::Sender<RequestResult>,
     /// Counts the request against the limits of its queue until it leaves the queue.
@@ -74,7 +78,7 @@ impl OutboundQueues {
     }
 }
 
-/// After this long without an answer from a peer, a new connection to it is opened next to the old one. After a network
+/// After this long and two round trips without an answer from a peer, a new connection to it is opened next to the old one. After a network
 /// cut the kernel retransmits at growing intervals, so the old connection may stay silent for as long again as the cut
 /// lasted.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -87,12 +91,13 @@ struct Peer {
     peer_limits: Arc<PeerLimits>,
     /// The time of the first timeout since the last answer; `None` if the peer answers.
     silent_since: Mutex<Option<Instant>>,
+    meter: Arc<Mutex<LinkMeter>>,
 }
 
 impl Peer {
     fn new(limits: &NetworkLimits, access: Access) -> Self {
         let peer_limits = PeerLimits::new(limits, access, Instant::now());
-        Peer { connections: Vec::new(), peer_limits, silent_since: Mutex::default() }
+        Peer { connections: Vec::new(), peer_limits, silent_since: Mutex::default(), meter: Arc::default() }
     }
 
     fn newest_open(&self) -> Option<&(ConnectionId, OutboundQueues)> {
@@ -100,7 +105,8 @@ impl Peer {
     }
 
     fn is_silent(&self, now: Instant) -> bool {
-        let is_old = |at: Instant| now.saturating_duration_since(at) >= SILENCE_MAX;
+        let silence_max = SILENCE_MAX + lock(&self.meter).estimate().round_trips(2);
+        let is_old = |at: Instant| now.saturating_duration_since(at) >= silence_max;
         // Requests use this connection. Another one that works must not hide that it is dead.
         let moved_at = self.newest_open().and_then(|(_, outbound)| outbound.transfer.moved_at());
         lock(&self.silent_since).is_some_and(is_old) && moved_at.is_none_or(is_old)
@@ -129,6 +135,7 @@ pub(super) struct Directory {
     refusals: RefusalCounters,
     pub(super) strangers: StrangerLimits,
     pub(super) new_transfers: Arc<NewTransfers>,
+    pub(super) handshakes: Arc<OpenHandshakes>,
     pub(super) routes: Arc<Routes>,
     pub(super) dial_results: DialResults,
 }
@@ -147,6 +154,7 @@ impl Directory {
             refusals: RefusalCounters::default(),
             strangers: StrangerLimits::new(limits.strangers_per_second_max, Instant::now()),
             new_transfers: Arc::default(),
+            handshakes: Arc::default(),
             routes: Arc::default(),
             dial_results: DialResults::default(),
         })
@@ -225,7 +233,7 @@ impl Directory {
     pub(super) fn is_silent(&self, peer: PeerId, now: Instant) -> bool {
         // A new connection would start the transfer of a phone over.
         let may_continue = |peer: &Peer| {
-            self.limits.is_resting && peer.moved_at().is_some_and(|at| now < at + super::handle::PAUSE_MAX)
+            self.limits.is_resting && peer.moved_at().is_some_and(|at| now < at + super::pending::PAUSE_MAX)
         };
         self.peers().get(&peer).is_some_and(|peer| peer.is_silent(now) && !may_continue(peer))
     }
@@ -267,11 +275,14 @@ impl Transport for Directory {
             return Err(RequestError::TooLarge { bytes, bytes_max });
         }
         let peers = self.peers();
-        let (_, outbound) = peers.get(&to).and_then(Peer::newest_open).ok_or(RequestError::NotConnected)?;
+        let peer = peers.get(&to).ok_or(RequestError::NotConnected)?;
+        let (_, outbound) = peer.newest_open().ok_or(RequestError::NotConnected)?;
+        let is_narrow = channel.carries_log() && lock(&peer.meter).estimate().is_narrow();
         let (queue, in_flight) = &outbound.queues[channel.index()];
         let queued = in_flight.try_acquire(bytes).ok_or(RequestError::QueueFull)?;
         let (requester, response) = oneshot::channel();
-        queue.try_send(Outgoing { payload, deadline, requester, _queued: queued }).map_err(|error| match error {
+        let outgoing = Outgoing { payload, is_narrow, deadline, requester, _queued: queued };
+        queue.try_send(outgoing).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => RequestError::NotConnected,
         })?;
@@ -324,6 +335,10 @@ impl Transport for Directory {
 
     fn moved_at(&self, peer: PeerId) -> Option<Instant> {
         self.peers().get(&peer)?.moved_at()
+    }
+
+    fn meter(&self, peer: PeerId) -> Option<Arc<Mutex<LinkMeter>>> {
+        self.peers().get(&peer).map(|peer| Arc::clone(&peer.meter))
     }
 
     fn record_answer(&self, peer: &PeerId, answered: bool) {

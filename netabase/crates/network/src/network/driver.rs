@@ -39,6 +39,7 @@ use super::refused::RefusalReason;
 use super::swarm::{Behaviour, BehaviourEvent};
 use crate::Error;
 use crate::entropy;
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 const LOG_TARGET: &str = "netabase::network::driver";
@@ -324,6 +325,9 @@ impl Driver {
             SwarmEvent::Behaviour(BehaviourEvent::Paxos(ClosedForViolation(peer))) => self.on_lost(peer),
             SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, result: Ok(round_trip), .. })) => {
                 self.dialer.on_round_trip(peer, round_trip);
+                if let Some(meter) = self.directory.meter(peer) {
+                    lock(&meter).on_round_trip(round_trip);
+                }
             }
             SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, connection, result: Err(error) }))
                 if !matches!(error, ping::Failure::Unsupported)
@@ -339,6 +343,7 @@ impl Driver {
 
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId, dialled: bool) {
         let now = Instant::now();
+        self.directory.handshakes.on_connected(peer);
         if self.directory.is_private && !self.peers.contains(&peer) {
             self.peers.push(peer);
         }

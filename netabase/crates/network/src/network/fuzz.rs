@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::codec::{Frame, FrameCodec, FrameError, FrameKind};
+use super::compression::decompress;
 use super::protocol::HEADER_BYTES;
 
 const PAYLOAD_BYTES_MAX: usize = 4_096;
@@ -19,6 +20,9 @@ pub fn frames(bytes: &[u8], pieces: [u8; 4]) {
     let mut codec = FrameCodec::new(PAYLOAD_BYTES_MAX);
     let mut written = Vec::new();
     for frame in frames {
+        if let Ok(payload) = decompress(&frame.payload, PAYLOAD_BYTES_MAX) {
+            assert!(payload.len() <= PAYLOAD_BYTES_MAX);
+        }
         if !codec.can_buffer_frame() {
             write(&mut codec, &mut written);
         }

@@ -4,7 +4,12 @@
 //! `request` queues the request immediately, in the order of the calls; the future only waits for the answer. It always
 //! resolves: with the answer, when the connection is lost, or at the timeout.
 
-use std::{fmt, ops::Deref, pin::pin, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    ops::Deref,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
@@ -12,17 +17,22 @@ use tokio::sync::{mpsc, oneshot};
 
 #[cfg(feature = "dht")]
 use super::discovery::DhtHandle;
+use super::estimate::{LinkEstimate, LinkMeter};
 use super::inbound::NetworkEvent;
 use super::limits::{ROUTE_QUEUE_MAX, TRANSFER_TIME_MAX};
 use super::peer_limits::{AllowedPeers, RestrictedPeers};
+use super::pending::PendingAnswer;
 use super::protocol::Channel;
 use super::reachability::PeerConnection;
 use super::refused::{RefusalCounters, RefusalReason};
 use crate::level::Level;
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
-const PAUSE_FACTOR: u32 = 4;
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// No peer counts as silent before so many round trips.
+const SILENCE_ROUND_TRIPS: u32 = 3;
+/// How long a late answer to a heartbeat or a probe still counts.
+const LATE_ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Why a request has no answer. `NotConnected`, `TooLarge` and `QueueFull` mean that the peer has not received the
 /// request. After any other error the peer may have processed it.
@@ -72,6 +82,8 @@ pub trait Transport: Send + Sync {
     fn report_bad_message(&self, peer: &PeerId, reason: RefusalReason);
     /// Returns when a part of a message last crossed the link to this peer, in either direction (`transfer.rs`).
     fn moved_at(&self, peer: PeerId) -> Option<Instant>;
+    /// Returns the measurements of the link to this peer. `None` if the peer may not connect.
+    fn meter(&self, peer: PeerId) -> Option<Arc<Mutex<LinkMeter>>>;
     /// Records whether the peer has answered a request in time. A connection that brings no answers is replaced.
     fn record_answer(&self, peer: &PeerId, answered: bool);
     /// From now on, puts the requests of this channel into this queue. Before, they arrive with all other requests.
@@ -121,10 +133,12 @@ impl Network {
         payload: Bytes,
         timeout: Duration,
     ) -> impl Future<Output = RequestResult> + Send + use<> {
-        self.request_within(to, channel, payload, timeout, timeout)
+        let pending = PendingAnswer::send(&self.transport, to, channel, payload, timeout);
+        async move { pending?.until_deadline().await }
     }
 
-    /// Like [`request`](Self::request), but waits while messages are crossing a slow link, for `TRANSFER_TIME_MAX` at most.
+    /// Like [`request`](Self::request), but waits while messages are crossing a slow link, for `TRANSFER_TIME_MAX` at most. With
+    /// a long round trip, the link may be silent for longer.
     pub fn request_until_silent(
         &self,
         to: PeerId,
@@ -132,51 +146,65 @@ impl Network {
         payload: Bytes,
         silence_max: Duration,
     ) -> impl Future<Output = RequestResult> + Send + use<> {
-        self.request_within(to, channel, payload, silence_max, TRANSFER_TIME_MAX)
+        let pending = PendingAnswer::send(&self.transport, to, channel, payload, TRANSFER_TIME_MAX.max(silence_max));
+        let meter = self.transport.meter(to).unwrap_or_default();
+        let silence_max = move || silence_max.max(lock(&meter).estimate().round_trips(SILENCE_ROUND_TRIPS));
+        async move { pending?.until(|moved_at| moved_at + silence_max()).await }
     }
 
-    fn request_within(
+    /// Like [`request_until_silent`](Self::request_until_silent), for a request that needs the disk of the peer. It also waits while
+    /// the peer answers [measured](Self::measure) requests, for up to `work_max` after the last bytes have moved.
+    pub fn request_while_answering(
         &self,
         to: PeerId,
         channel: Channel,
         payload: Bytes,
         silence_max: Duration,
-        timeout: Duration,
+        work_max: Duration,
     ) -> impl Future<Output = RequestResult> + Send + use<> {
-        let began = time::now();
-        let (mut due, deadline) = (began + silence_max, began + timeout);
-        let sent = self.transport.send(to, channel, payload, deadline);
-        let transport = Arc::clone(&self.transport);
-        async move {
-            let mut answer = pin!(sent?);
-            let answer = loop {
-                let answer = time::timeout_at(due, &mut answer).await;
-                let moved_at = answer.is_err().then(|| transport.moved_at(to)).flatten();
-                // The longer a transfer has run, the more it costs to start it over.
-                let pause_max =
-                    |at: Instant| (PAUSE_FACTOR * at.saturating_duration_since(began)).min(PAUSE_MAX).max(silence_max);
-                match moved_at.map(|at| deadline.min(at + pause_max(at))) {
-                    Some(later) if later > due => due = later,
-                    _ => break answer,
-                }
-            };
-            match answer {
-                Ok(Ok(result)) => {
-                    // Only these count as a sign of life: between nodes, heartbeats and the regular exchange of records, and at
-                    // clients, their only channel. There are always some. Other errors come from this node itself, for example when a connection is dead.
-                    let is_answer = matches!(result, Ok(_) | Err(RequestError::Refused(_)));
-                    if is_answer && matches!(channel, Channel::Heartbeat | Channel::Records | Channel::Client) {
-                        transport.record_answer(&to, true);
-                    }
-                    result
-                }
-                Ok(Err(_closed)) => Err(RequestError::ConnectionLost),
-                Err(_elapsed) => {
-                    transport.record_answer(&to, false);
-                    Err(RequestError::Timeout)
-                }
-            }
-        }
+        let pending = PendingAnswer::send(&self.transport, to, channel, payload, TRANSFER_TIME_MAX);
+        let meter = self.transport.meter(to).unwrap_or_default();
+        let give_up_at = move |moved_at: Instant| {
+            let link = lock(&meter).estimate();
+            let alive_at = link.unanswered_since.unwrap_or_else(time::now).clamp(moved_at, moved_at + work_max);
+            alive_at + silence_max.max(link.round_trips(SILENCE_ROUND_TRIPS))
+        };
+        async move { pending?.until(give_up_at).await }
+    }
+
+    /// Queues a request on the heartbeat channel that the peer answers at once, and measures the round trip with it. An answer
+    /// after `expected_within` still counts.
+    pub fn measure(
+        &self,
+        to: PeerId,
+        payload: Bytes,
+        expected_within: Duration,
+    ) -> impl Future<Output = RequestResult> + Send + use<> {
+        let timeout = expected_within.max(LATE_ANSWER_MAX);
+        let pending = PendingAnswer::send(&self.transport, to, Channel::Heartbeat, payload, timeout);
+        async move { pending?.round_trip(expected_within).await }
+    }
+
+    pub fn link(&self, peer: PeerId) -> LinkEstimate {
+        self.transport.meter(peer).map(|meter| lock(&meter).estimate()).unwrap_or_default()
+    }
+
+    /// Returns the round trip to a connected peer, once it is measured.
+    pub fn round_trip(&self, peer: PeerId) -> Option<Duration> {
+        if self.is_connected(peer) { self.link(peer).round_trip } else { None }
+    }
+
+    /// Returns the measured round trips to the connected nodes, sorted by their ids.
+    pub fn round_trips(&self) -> Vec<(PeerId, Duration)> {
+        let mut nodes = self.connected_peers();
+        nodes.sort_unstable();
+        nodes.into_iter().filter_map(|node| Some((node, self.round_trip(node)?))).collect()
+    }
+
+    /// Returns since when a peer has neither answered a [measured](Self::measure) request nor moved bytes. `None` if it owes no answer.
+    pub fn silent_since(&self, peer: PeerId) -> Option<Instant> {
+        let asked_at = self.link(peer).unanswered_since?;
+        Some(asked_at).max(self.transport.moved_at(peer))
     }
 
     /// Returns whether a part of a message has crossed the link to this peer within this time.

@@ -69,7 +69,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
     pub(super) fn new(stream: S, source: Source) -> Self {
         // There is always room: every answer holds a permit, and there are no more permits than this.
         let (answer, answers) = mpsc::channel(UNANSWERED_MAX);
-        let substream = Substream::new(stream, source.payload_bytes_max, Arc::clone(&source.transfer));
+        let substream = Substream::new(stream, source.channel, source.payload_bytes_max, Arc::clone(&source.transfer));
         Inlet {
             source,
             substream,
@@ -136,7 +136,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
                 ready!(self.substream.poll_read(cx))?
             }
         };
-        if frame.kind != FrameKind::Request {
+        if !matches!(frame.kind, FrameKind::Request | FrameKind::NarrowRequest) {
             return Poll::Ready(Err(FrameError::Misplaced(frame.kind).into()));
         }
         if self.poll_rate(cx).is_pending() {
@@ -152,6 +152,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
             id: self.source.level.on_request(frame.id),
             level: self.source.level.common(),
             payload_bytes_max: self.source.payload_bytes_max,
+            is_narrow: frame.kind == FrameKind::NarrowRequest,
             permit,
             answers: self.answer.clone(),
         });
@@ -258,6 +259,7 @@ struct InletReplyPath {
     id: u64,
     level: Level,
     payload_bytes_max: usize,
+    is_narrow: bool,
     permit: InFlightPermit,
     answers: mpsc::Sender<(Frame, InFlightPermit)>,
 }
@@ -272,7 +274,7 @@ impl ReplyPath for InletReplyPath {
     }
 
     fn send_answer(self: Box<Self>, answer: Answer) {
-        let InletReplyPath { id, payload_bytes_max, mut permit, answers, .. } = *self;
+        let InletReplyPath { id, payload_bytes_max, is_narrow, mut permit, answers, .. } = *self;
         let (kind, payload) = match answer {
             Answer::Response(payload) if payload.len() <= payload_bytes_max => (FrameKind::Response, payload),
             Answer::Response(payload) => {
@@ -285,10 +287,12 @@ impl ReplyPath for InletReplyPath {
             }
             Answer::Refused(reason) => (FrameKind::Refused, refusal(reason)),
         };
-        permit.resize(payload.len());
+        let frame = Frame { id, kind, payload };
+        let frame = if is_narrow { frame.compressed() } else { frame };
+        permit.resize(frame.payload.len());
         // If the queue is closed, the connection is gone and the requester gets `ConnectionLost`. It is never full, see
         // `Inlet::new`.
-        let _ = answers.try_send((Frame { id, kind, payload }, permit));
+        let _ = answers.try_send((frame, permit));
     }
 }
 

@@ -25,17 +25,20 @@ mod bucket;
 mod checked_text;
 mod cluster_id;
 mod codec;
+mod compression;
 mod dialer;
 mod directory;
 #[cfg(feature = "discovery")]
 mod discovery;
 mod driver;
+mod estimate;
 #[cfg(any(test, feature = "testing"))]
 mod faults;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod handle;
 mod handler;
+mod handshakes;
 mod identity;
 mod in_flight;
 mod inbound;
@@ -53,6 +56,7 @@ mod nat;
 mod outlet;
 mod peer_level;
 mod peer_limits;
+mod pending;
 mod pings;
 mod protocol;
 mod reachability;
@@ -89,6 +93,7 @@ pub use cluster_id::ClusterId;
 pub use discovery::{
     CONTENT_BYTES_MAX, DhtHandle, Neighbours, Publisher, RunningDiscovery, SignedValue, Unsigned, ValueKey,
 };
+pub use estimate::LinkEstimate;
 pub use handle::{Network, RequestError};
 pub use inbound::{Inbound, NetworkEvent, Reply};
 pub use interfaces::Reach;
@@ -108,6 +113,8 @@ pub use protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL};
 pub use {bandwidth::Pacer, faults::PartitionMode, links::Links};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use {
+    compression::compress,
+    estimate::LinkMeter,
     faults::Faults,
     handle::{RequestResult, Transport},
     inbound::{Answer, ReplyPath, Routes},

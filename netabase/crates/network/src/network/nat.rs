@@ -104,8 +104,13 @@ fn is_node(directory: &Directory, peer: PeerId) -> bool {
 
 /// Returns TCP that also dials through relays. Both kinds of connections have the same encryption, so a relay cannot read
 /// what it forwards.
-pub(super) fn transport(relayed: RelayTransport, noise: MeteredNoise, muxer: Yamux) -> Boxed<(PeerId, StreamMuxerBox)> {
-    let tcp = Tcp::with_port_reuse();
+pub(super) fn transport(
+    tcp: Tcp,
+    relayed: RelayTransport,
+    noise: MeteredNoise,
+    muxer: Yamux,
+) -> Boxed<(PeerId, StreamMuxerBox)> {
+    let tcp = tcp.with_port_reuse();
     #[cfg(feature = "websocket")]
     let tcp = with_websocket(tcp);
     let streams = relayed.or_transport(tcp).map_err(|error| error.map_left(std::io::Error::other).into_inner());

@@ -23,6 +23,7 @@ use super::{
     substream::{Substream, SubstreamError},
     transfer::Transfer,
 };
+use crate::level::Level;
 use crate::tasks::time::Instant;
 
 const LOG_TARGET: &str = "netabase::network::outlet";
@@ -82,7 +83,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
             State::Closed | State::Open { .. } => None,
         };
         self.state = State::Open {
-            substream: Substream::new(stream, self.payload_bytes_max, Arc::clone(&self.transfer)),
+            substream: Substream::new(stream, self.channel, self.payload_bytes_max, Arc::clone(&self.transfer)),
             first,
         };
     }
@@ -182,7 +183,7 @@ impl AwaitedAnswers {
 
     /// Registers a request and returns its frame. `None` if its deadline has passed or too many requests are in flight.
     fn register(&mut self, outgoing: Outgoing, level: &PeerLevel) -> Option<Frame> {
-        let Outgoing { payload, deadline, requester, .. } = outgoing;
+        let Outgoing { payload, is_narrow, deadline, requester, .. } = outgoing;
         if deadline <= Instant::now() {
             let _ = requester.send(Err(RequestError::Timeout));
             return None;
@@ -197,7 +198,8 @@ impl AwaitedAnswers {
         }
         self.last_id += 1;
         self.requesters.insert(self.last_id, requester);
-        Some(Frame { id: level.request_id(self.last_id), kind: FrameKind::Request, payload })
+        let frame = Frame { id: level.request_id(self.last_id), kind: FrameKind::Request, payload };
+        Some(if is_narrow && level.common() >= Level::FIFTH { frame.compressed() } else { frame })
     }
 
     /// Ready only with the error that ends the substream.
@@ -229,7 +231,7 @@ impl AwaitedAnswers {
         let result = match kind {
             FrameKind::Response => Ok(payload),
             FrameKind::Refused => Err(RequestError::Refused(String::from_utf8_lossy(&payload).into_owned())),
-            FrameKind::Request => return Err(FrameError::Misplaced(kind)),
+            _ => return Err(FrameError::Misplaced(kind)),
         };
         if let Some(requester) = self.requesters.remove(&level.on_answer(id)) {
             let _ = requester.send(result);

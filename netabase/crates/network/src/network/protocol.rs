@@ -47,6 +47,11 @@ impl Channel {
         self as usize
     }
 
+    /// Returns whether this channel carries commands, entries or snapshots. Only nodes may use those.
+    pub(crate) const fn carries_log(self) -> bool {
+        matches!(self, Channel::Paxos | Channel::Forward | Channel::Sync)
+    }
+
     pub(crate) fn of_protocol(protocol: &StreamProtocol) -> Option<Channel> {
         Channel::ALL.into_iter().find(|channel| channel.protocol() == *protocol)
     }
@@ -78,6 +83,10 @@ pub(crate) const COUNTED_BYTES: usize = ID_BYTES + KIND_BYTES;
 pub(crate) const KIND_REQUEST: u8 = 1;
 pub(crate) const KIND_RESPONSE: u8 = 2;
 pub(crate) const KIND_REFUSED: u8 = 3;
+/// From protocol level 5 on, and only on the channels of the log (`compression.rs`).
+pub(crate) const KIND_NARROW_REQUEST: u8 = 4;
+pub(crate) const KIND_COMPRESSED_REQUEST: u8 = 5;
+pub(crate) const KIND_COMPRESSED_RESPONSE: u8 = 6;
 
 /// An empty response with this id is a receipt (`transfer.rs`). Requests are numbered from 1.
 pub(crate) const RECEIPT_ID: u64 = 0;

@@ -36,6 +36,7 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
+use super::address::peer_in;
 use super::reachability::DialFailure;
 use crate::sync::lock;
 
@@ -89,10 +90,7 @@ impl Transport for Resolving {
     }
 
     fn dial(&mut self, address: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
-        let wanted = match address.iter().last() {
-            Some(Protocol::P2p(peer)) => Some(peer),
-            _ => None,
-        };
+        let wanted = peer_in(&address);
         let (name, is_wanted): (_, fn(&IpAddr) -> bool) = match address.iter().next() {
             Some(Protocol::Dns(name)) => (name.into_owned(), |_| true),
             Some(Protocol::Dns4(name)) => (name.into_owned(), IpAddr::is_ipv4),

@@ -11,6 +11,7 @@ use futures::{AsyncRead, AsyncWrite};
 
 use super::codec::{Frame, FrameCodec, FrameError};
 use super::limits::FRAMES_PER_POLL;
+use super::protocol::Channel;
 use super::transfer::Transfer;
 
 /// Why a substream ended.
@@ -30,6 +31,8 @@ pub(super) enum SubstreamError {
 
 pub(super) struct Substream<S> {
     stream: S,
+    channel: Channel,
+    payload_bytes_max: usize,
     codec: FrameCodec,
     /// Whether written bytes wait for a flush.
     unflushed: bool,
@@ -38,8 +41,9 @@ pub(super) struct Substream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Substream<S> {
-    pub(super) fn new(stream: S, payload_bytes_max: usize, transfer: Arc<Transfer>) -> Self {
-        Substream { stream, codec: FrameCodec::new(payload_bytes_max), unflushed: false, written: 0, transfer }
+    pub(super) fn new(stream: S, channel: Channel, payload_bytes_max: usize, transfer: Arc<Transfer>) -> Self {
+        let codec = FrameCodec::new(payload_bytes_max);
+        Substream { stream, channel, payload_bytes_max, codec, unflushed: false, written: 0, transfer }
     }
 
     pub(super) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, SubstreamError>> {
@@ -55,7 +59,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Substream<S> {
                     }
                     continue;
                 }
-                Some(frame) => return Poll::Ready(Ok(frame)),
+                Some(frame) => return Poll::Ready(Ok(frame.decompressed(self.channel, self.payload_bytes_max)?)),
                 None if has_read && self.codec.is_within_frame() => self.transfer.on_part(),
                 None => {}
             }

@@ -96,13 +96,18 @@ pub(super) fn build(
         _ if listens => {
             let (relayed, nat) = nat::new(me, &directory);
             behaviour.nat = Toggle::from(Some(nat));
-            system_transport(nat::transport(relayed, noise, muxer), keypair, key, &limits)
+            system_transport(
+                nat::transport(Tcp::new(&directory.handshakes), relayed, noise, muxer),
+                keypair,
+                key,
+                &limits,
+            )
         }
         #[cfg(target_family = "wasm")]
         _ => super::browser::transport(noise, muxer, limits.handshake_timeout),
         #[cfg(not(target_family = "wasm"))]
         _ => {
-            let tcp = Tcp::default();
+            let tcp = Tcp::new(&directory.handshakes);
             #[cfg(feature = "websocket")]
             let tcp = with_websocket(tcp);
             let tcp = tcp.upgrade(Version::V1Lazy).authenticate(noise).multiplex(muxer).boxed();

@@ -18,6 +18,7 @@ use std::{
     io,
     net::{IpAddr, Ipv6Addr, SocketAddr},
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -26,7 +27,7 @@ use futures::{AsyncRead, AsyncWrite, FutureExt, future::BoxFuture};
 #[cfg(feature = "nat")]
 use libp2p::core::transport::PortUse;
 use libp2p::{
-    Multiaddr,
+    Multiaddr, PeerId,
     core::transport::{DialOpts, ListenerId, Transport, TransportError, TransportEvent},
     multiaddr::Protocol,
 };
@@ -37,6 +38,8 @@ use tokio::{
     time::{Interval, Sleep},
 };
 
+use super::address::peer_in;
+use super::handshakes::OpenHandshakes;
 use crate::system::sockets::{allow_rebind, is_listener_lost};
 
 const LOG_TARGET: &str = "netabase::network::tcp";
@@ -55,6 +58,7 @@ type Event = TransportEvent<Ready<io::Result<TcpStream>>, io::Error>;
 pub struct Tcp {
     listeners: Vec<Listener>,
     events: VecDeque<Event>,
+    handshakes: Arc<OpenHandshakes>,
     /// Whether a dial can use the port of a listener, as hole punching needs it.
     #[cfg(feature = "nat")]
     reuses_ports: bool,
@@ -72,6 +76,18 @@ struct Listener {
     reported: BTreeSet<IpAddr>,
     next_check: Interval,
     pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl Tcp {
+    pub(super) fn new(handshakes: &Arc<OpenHandshakes>) -> Self {
+        Tcp { handshakes: Arc::clone(handshakes), ..Tcp::default() }
+    }
+
+    /// Returns a transport without listeners that reports its handshakes to the same place.
+    #[cfg(feature = "websocket")]
+    pub(super) fn sibling(&self) -> Self {
+        Tcp::new(&self.handshakes)
+    }
 }
 
 impl Transport for Tcp {
@@ -103,6 +119,7 @@ impl Transport for Tcp {
 
     #[cfg_attr(not(feature = "nat"), expect(unused_variables, reason = "only hole punching needs a certain port"))]
     fn dial(&mut self, address: Multiaddr, options: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
+        let peer = peer_in(&address);
         let at = socket_address(&address).filter(|at| !at.ip().is_unspecified() && at.port() != 0);
         let at = at.ok_or(TransportError::MultiaddrNotSupported(address))?;
         #[cfg(feature = "nat")]
@@ -112,7 +129,12 @@ impl Transport for Tcp {
             let from = from.ok_or_else(|| TransportError::Other(io::ErrorKind::AddrNotAvailable.into()))?;
             return Ok(async move { TcpStream::new(port_reuse::connect(from, at).await.map_err(keep_cause)?) }.boxed());
         }
-        Ok(async move { TcpStream::new(tokio::net::TcpStream::connect(at).await.map_err(keep_cause)?) }.boxed())
+
+        let handshakes = Arc::clone(&self.handshakes);
+        Ok(Box::pin(async move {
+            let socket = tokio::net::TcpStream::connect(at).await.map_err(keep_cause)?;
+            Ok(TcpStream { _handshake: peer.map(|peer| handshakes.begin(peer)), ..TcpStream::new(socket)? })
+        }))
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
@@ -246,40 +268,43 @@ fn multiaddr(at: SocketAddr) -> Multiaddr {
 }
 
 /// A connection, with the I/O traits of `futures`, which libp2p uses.
-pub struct TcpStream(tokio::net::TcpStream);
+pub struct TcpStream {
+    socket: tokio::net::TcpStream,
+    _handshake: Option<Arc<PeerId>>,
+}
 
 impl TcpStream {
     pub fn new(stream: tokio::net::TcpStream) -> io::Result<Self> {
         // Messages are small, and each one is awaited: do not wait for more bytes to fill a packet.
         stream.set_nodelay(true)?;
-        Ok(TcpStream(stream))
+        Ok(TcpStream { socket: stream, _handshake: None })
     }
 
     #[cfg(feature = "websocket")]
     pub(super) fn peer_address(&self) -> io::Result<SocketAddr> {
-        self.0.peer_addr()
+        self.socket.peer_addr()
     }
 }
 
 impl AsyncRead for TcpStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         let mut buffer = ReadBuf::new(buffer);
-        ready!(Pin::new(&mut self.0).poll_read(cx, &mut buffer))?;
+        ready!(Pin::new(&mut self.socket).poll_read(cx, &mut buffer))?;
         Poll::Ready(Ok(buffer.filled().len()))
     }
 }
 
 impl AsyncWrite for TcpStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
+        Pin::new(&mut self.socket).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.socket).poll_flush(cx)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }
 

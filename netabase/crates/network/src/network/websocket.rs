@@ -29,6 +29,7 @@ use libp2p::{
 };
 
 use self::stream::WebSocketStream;
+use super::address::peer_in;
 use super::tcp::Tcp;
 
 /// Adds WebSocket to TCP, for addresses that end with `/ws`.
@@ -42,11 +43,11 @@ pub(super) fn with_websocket(
 > + Send
 + Unpin
 + 'static {
-    tcp.or_transport(WebSocket::default()).map_err(|error| error.into_inner())
+    let websocket = WebSocket(tcp.sibling());
+    tcp.or_transport(websocket).map_err(|error| error.into_inner())
 }
 
 /// The listeners for WebSocket of a node.
-#[derive(Default)]
 struct WebSocket(Tcp);
 
 impl Transport for WebSocket {
@@ -102,14 +103,12 @@ fn on_tcp<T>(
     })
 }
 
-/// Returns `/ip4/…/tcp/…` of `/ip4/…/tcp/…/ws`, with or without a name and a peer id.
+/// Returns `/ip4/…/tcp/…` of `/ip4/…/tcp/…/ws`, without the name. A peer id stays.
 fn tcp_address(address: &Multiaddr) -> Option<Multiaddr> {
     let mut address: Multiaddr = address.iter().filter(|part| !matches!(part, Protocol::Sni(_))).collect();
-    let mut last = address.pop()?;
-    if matches!(last, Protocol::P2p(_)) {
-        last = address.pop()?;
-    }
-    (last == Protocol::Ws("/".into())).then_some(address)
+    let peer = peer_in(&address).and_then(|_| address.pop());
+    let is_websocket = address.pop()? == Protocol::Ws("/".into());
+    is_websocket.then(|| address.iter().chain(peer).collect())
 }
 
 /// Returns the name that the resolver has left in the address. Peers choose addresses, so a name with other characters is

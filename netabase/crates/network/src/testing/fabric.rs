@@ -8,6 +8,7 @@
 //! - The seed determines which messages are lost, delayed, duplicated and reordered.
 //! - There is only one lock.
 
+mod link;
 mod port;
 mod wires;
 
@@ -18,24 +19,22 @@ use std::{
 };
 
 use bytes::Bytes;
-use libp2p::{Multiaddr, PeerId};
+use libp2p::PeerId;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
 
 use crate::collections::{HashMap, HashSet};
-use crate::level::Level;
 use crate::network::{
-    AllowedPeers, Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits,
-    NetworkLimitsInternal as _, PartitionMode, PeerConnection, RefusalCounters, RefusalReason, RequestError,
-    RequestResult, RestrictedPeers, Route, Routes, Transport,
+    Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, NetworkLimitsInternal as _,
+    PartitionMode, RequestError, RequestResult, Routes, compress,
 };
 use crate::simulated::World;
-use crate::tasks;
+use link::FabricLink;
 use port::{Port, QueuedRequest};
 pub use wires::Traffic;
-use wires::Wires;
+use wires::{Sent, StreamId, Wires};
 
 /// A message in transit, as a filter receives it.
 #[derive(Debug)]
@@ -66,7 +65,7 @@ struct State {
     clients: HashSet<PeerId>,
     paused: HashSet<PeerId>,
     faults: Faults,
-    wires: Wires,
+    wires: Wires<Transit>,
     filter: Option<Filter>,
     lost_per_thousand: u64,
     doubled_per_thousand: u64,
@@ -83,8 +82,26 @@ struct Pending {
     from: PeerId,
     to: PeerId,
     channel: Channel,
+    /// Whether the request and its answer are compressed.
+    is_narrow: bool,
     requester: oneshot::Sender<RequestResult>,
 }
+
+/// A message on a wire. Its delay begins when it has left the wire.
+struct Transit {
+    to: PeerId,
+    delay: Duration,
+    content: Content,
+}
+
+enum Content {
+    Request { request: QueuedRequest, overtakes: bool },
+    Answer { id: u64, result: RequestResult },
+}
+
+/// TCP and QUIC lose a message only together with its connection, and votes and pages of rounds rely on that: they wait while their peer
+/// answers. So a lost one fails after this time, as if the connection were reset.
+const RESET_AFTER: Duration = Duration::from_secs(1);
 
 const SWEEP_MIN: usize = 1024;
 
@@ -103,7 +120,7 @@ impl Fabric {
                 clients: HashSet::default(),
                 paused: HashSet::default(),
                 faults: Faults::new(seed),
-                wires: Wires::default(),
+                wires: Wires::new(),
                 filter: None,
                 lost_per_thousand: 0,
                 doubled_per_thousand: 0,
@@ -125,10 +142,10 @@ impl Fabric {
         state.next_id += 1;
         let incarnation = state.next_id;
         let routes = Arc::new(Routes::default());
-        state.ports.insert(peer, Port::open(incarnation, events, Arc::clone(&routes), self.clone()));
+        state.ports.insert(peer, Port::open(peer, incarnation, events, Arc::clone(&routes), self.clone()));
         state.announce();
         drop(state);
-        let link = FabricLink { fabric: self.clone(), peer, incarnation, routes, refusals: RefusalCounters::default() };
+        let link = FabricLink::new(self.clone(), peer, incarnation, routes);
         (Network::new(peer, Arc::new(link)), receiver)
     }
 
@@ -179,8 +196,16 @@ impl Fabric {
     /// Sets how many bytes per second each peer can send to each other one.
     pub fn set_bandwidth(&self, bytes_per_second: Option<u64>) {
         let mut state = self.lock();
-        if state.wires.set_bandwidth(bytes_per_second).is_some() && bytes_per_second.is_none() {
-            state.ports.values_mut().for_each(Port::hurry);
+        if state.wires.limit_connections(bytes_per_second) != bytes_per_second {
+            state.empty_wires(bytes_per_second.is_none());
+        }
+    }
+
+    /// Sets how many bytes per second a peer can send to all others together. That replaces the limit of its connections.
+    pub fn set_uplink(&self, peer: PeerId, bytes_per_second: Option<u64>) {
+        let mut state = self.lock();
+        if state.wires.limit_uplink(peer, bytes_per_second) != bytes_per_second {
+            state.empty_wires(bytes_per_second.is_none());
         }
     }
 
@@ -214,49 +239,125 @@ impl Fabric {
 
     /// Returns whether a request in transit can still be delivered.
     fn still_carries(&self, id: u64) -> bool {
-        let state = self.lock();
-        state.pending.get(&id).is_some_and(|pending| state.faults.together(pending.from, pending.to))
+        let mut state = self.lock();
+        let carries = state.pending.get(&id).is_some_and(|pending| state.faults.together(pending.from, pending.to));
+        if !carries {
+            state.on_lost(id);
+        }
+        carries
+    }
+}
+
+impl State {
+    /// Sends a request from the port with this incarnation.
+    fn request(&mut self, incarnation: u64, pending: Pending, payload: Bytes) -> Result<(), RequestError> {
+        let Pending { from, to, channel, is_narrow, .. } = pending;
+        let bytes_max = self.limits.payload_bytes_max(channel);
+        if payload.len() > bytes_max {
+            return Err(RequestError::TooLarge { bytes: payload.len(), bytes_max });
+        }
+        let is_alive = self.ports.get(&from).is_some_and(|port| port.incarnation == incarnation);
+        if !is_alive || !self.connected(from, to) {
+            return Err(RequestError::NotConnected);
+        }
+
+        self.sweep();
+        self.next_id += 1;
+        let id = self.next_id;
+        self.pending.insert(id, pending);
+        if !self.carries(&PassingMessage { from, to, channel, answer: false, request: id, payload: &payload }) {
+            self.on_lost(id);
+            return Ok(());
+        }
+
+        let copies = 1 + usize::from(self.faults.happens(self.doubled_per_thousand));
+        for _ in 0..copies {
+            let delay = self.faults.draw_delay();
+            let overtakes = self.faults.happens(self.overtaking_per_thousand);
+            let request = QueuedRequest { id, from, channel, payload: payload.clone(), due: Instant::now() };
+            let transit = Transit { to, delay, content: Content::Request { request, overtakes } };
+            self.send(StreamId { from, to, channel, is_answer: false }, &payload, is_narrow, transit);
+        }
+        Ok(())
     }
 
-    /// Delivers the answer to the request `id`.
-    fn answer(&self, id: u64, answer: Answer) {
-        let mut state = self.lock();
-        let Some(Pending { from, to, channel, .. }) = state.pending.get(&id) else {
-            return;
+    /// Sends the answer to the request `id`.
+    fn answer(&mut self, id: u64, answer: Answer) {
+        let Some(&Pending { from: to, to: from, channel, is_narrow, .. }) = self.pending.get(&id) else { return };
+        let payload = match &answer {
+            Answer::Response(payload) => payload.clone(),
+            Answer::Refused(_) => Bytes::new(),
         };
-        let (from, to, channel) = (*from, *to, *channel);
-        let payload: &[u8] = match &answer {
-            Answer::Response(payload) => payload,
-            Answer::Refused(_) => &[],
-        };
-        // A lost answer leaves the request pending, so that its requester times out.
-        if !state.carries(&PassingMessage { from: to, to: from, channel, answer: true, request: id, payload }) {
-            return;
+        if !self.carries(&PassingMessage { from, to, channel, answer: true, request: id, payload: &payload }) {
+            return self.on_lost(id);
         }
-        let (bytes_max, overtaking) = (state.limits.payload_bytes_max(channel), state.overtaking_per_thousand);
-        let delay = if state.faults.happens(overtaking) { state.faults.draw_delay() } else { Duration::ZERO };
-        let due = state.wires.send(to, from, payload.len()) + delay;
+
+        let is_delayed = self.faults.happens(self.overtaking_per_thousand);
+        let delay = if is_delayed { self.faults.draw_delay() } else { Duration::ZERO };
         let result = match answer {
-            Answer::Response(payload) if payload.len() > bytes_max => {
+            Answer::Response(payload) if payload.len() > self.limits.payload_bytes_max(channel) => {
                 Err(RequestError::Refused("the answer is above the size limit of the channel".into()))
             }
             Answer::Response(payload) => Ok(payload),
             Answer::Refused(reason) => Err(RequestError::Refused(reason)),
         };
-        // A thread without a runtime can answer, too.
-        if due <= Instant::now() || tokio::runtime::Handle::try_current().is_err() {
-            return state.complete(id, result);
-        }
-        drop(state);
-        let fabric = self.clone();
-        drop(tasks::spawn(async move {
-            tokio::time::sleep_until(due).await;
-            fabric.lock().complete(id, result);
-        }));
+        let transit = Transit { to, delay, content: Content::Answer { id, result } };
+        self.send(StreamId { from, to, channel, is_answer: true }, &payload, is_narrow, transit);
     }
-}
 
-impl State {
+    /// A request or its answer is lost. On most channels, its requester times out.
+    fn on_lost(&mut self, id: u64) {
+        if let Some(&Pending { from, channel: Channel::Paxos | Channel::Sync, .. }) = self.pending.get(&id) {
+            let content = Content::Answer { id, result: Err(RequestError::ConnectionLost) };
+            self.deliver(Transit { to: from, delay: RESET_AFTER, content }, Instant::now());
+        }
+    }
+
+    fn send(&mut self, stream: StreamId, payload: &[u8], is_narrow: bool, transit: Transit) {
+        let Some(rate) = self.wires.rate(stream.from) else { return self.deliver(transit, Instant::now()) };
+        let compressed = if is_narrow { compress(payload) } else { None };
+        self.wires.queue(stream, rate, transit, compressed.as_deref().unwrap_or(payload).len());
+        if let Some(port) = self.ports.get(&stream.from) {
+            port.wake();
+        }
+    }
+
+    /// Passes on the messages that leave the wires of this peer, and the answers that have reached it. Returns when more is due.
+    fn advance(&mut self, peer: PeerId) -> Option<Instant> {
+        for Sent { message, at } in self.wires.transmit(peer) {
+            self.deliver(message, at);
+        }
+        while let Some((id, result)) = self.ports.get_mut(&peer)?.take_due_answer() {
+            self.complete(id, result);
+        }
+        self.wires.due(peer).into_iter().chain(self.ports.get(&peer)?.next_answer_due()).min()
+    }
+
+    fn deliver(&mut self, Transit { to, delay, content }: Transit, left_at: Instant) {
+        let Some(port) = self.ports.get_mut(&to) else { return };
+        let due = left_at + delay;
+        match content {
+            Content::Request { request, overtakes } => {
+                let id = request.id;
+                if let Err(error) = port.deliver(QueuedRequest { due, ..request }, overtakes) {
+                    self.complete(id, Err(error));
+                }
+            }
+            Content::Answer { id, result } if due <= Instant::now() => self.complete(id, result),
+            Content::Answer { id, result } => port.delay_answer(due, id, result),
+        }
+    }
+
+    /// Lets all messages leave now, since a limit has changed. Otherwise a link would stay slow long after its repair.
+    fn empty_wires(&mut self, is_repaired: bool) {
+        for transit in self.wires.clear() {
+            self.deliver(transit, Instant::now());
+        }
+        if is_repaired {
+            self.ports.values_mut().for_each(Port::hurry);
+        }
+    }
+
     fn complete(&mut self, id: u64, result: RequestResult) {
         if let Some(pending) = self.pending.remove(&id) {
             // The requester may have given up.
@@ -286,6 +387,7 @@ impl State {
     fn forget(&mut self, peer: PeerId) {
         self.ports.remove(&peer);
         self.paused.remove(&peer);
+        self.wires.forget(peer);
         self.pending.retain(|_, pending| pending.from != peer && pending.to != peer);
         self.announce();
     }
@@ -310,130 +412,6 @@ impl State {
             self.sweep_at = SWEEP_MIN.max(2 * self.pending.len());
         }
     }
-}
-
-/// The part of a `Network` handle that belongs to the fabric. It is valid until the peer is cut or joins again.
-struct FabricLink {
-    fabric: Fabric,
-    peer: PeerId,
-    incarnation: u64,
-    routes: Arc<Routes>,
-    refusals: RefusalCounters,
-}
-
-impl Transport for FabricLink {
-    fn send(
-        &self,
-        to: PeerId,
-        channel: Channel,
-        payload: Bytes,
-        _deadline: Instant,
-    ) -> Result<oneshot::Receiver<RequestResult>, RequestError> {
-        let mut state = self.fabric.lock();
-        let bytes_max = state.limits.payload_bytes_max(channel);
-        if payload.len() > bytes_max {
-            return Err(RequestError::TooLarge { bytes: payload.len(), bytes_max });
-        }
-        let alive = state.ports.get(&self.peer).is_some_and(|port| port.incarnation == self.incarnation);
-        if !alive || !state.connected(self.peer, to) {
-            return Err(RequestError::NotConnected);
-        }
-        state.sweep();
-        state.next_id += 1;
-        let id = state.next_id;
-        let through = state.carries(&PassingMessage {
-            from: self.peer,
-            to,
-            channel,
-            answer: false,
-            request: id,
-            payload: &payload,
-        });
-        let (requester, response) = oneshot::channel();
-        if through {
-            let (doubled, overtaking) = (state.doubled_per_thousand, state.overtaking_per_thousand);
-            let copies = 1 + usize::from(state.faults.happens(doubled));
-            for _ in 0..copies {
-                let due = state.wires.send(self.peer, to, payload.len()) + state.faults.draw_delay();
-                let overtakes = state.faults.happens(overtaking);
-                let request = QueuedRequest { id, from: self.peer, channel, payload: payload.clone(), due };
-                let port = state.ports.get_mut(&to).ok_or(RequestError::NotConnected)?;
-                port.deliver(request, overtakes)?;
-            }
-        }
-        state.pending.insert(id, Pending { from: self.peer, to, channel, requester });
-        Ok(response)
-    }
-
-    fn listen_addresses(&self) -> Vec<Multiaddr> {
-        Vec::new()
-    }
-
-    /// Does nothing: the fabric has no addresses.
-    fn add_address(&self, _: PeerId, _: Multiaddr) -> Option<bool> {
-        Some(true)
-    }
-
-    fn remove_address(&self, _: PeerId, _: &Multiaddr) {}
-
-    fn is_connected(&self, peer: PeerId) -> bool {
-        self.fabric.lock().connected(self.peer, peer)
-    }
-
-    fn set_paused(&self, is_paused: bool) {
-        let mut state = self.fabric.lock();
-        let _ = if is_paused { state.paused.insert(self.peer) } else { state.paused.remove(&self.peer) };
-        state.announce();
-    }
-
-    fn is_paused(&self) -> bool {
-        self.fabric.lock().paused.contains(&self.peer)
-    }
-
-    /// Does nothing: the fabric connects at once.
-    fn dial_soon(&self) {}
-
-    fn level_with(&self, peer: PeerId) -> Option<Level> {
-        self.is_connected(peer).then(Level::of_program)
-    }
-
-    fn connected_peers(&self) -> Vec<PeerId> {
-        let state = self.fabric.lock();
-        state.ports.keys().copied().filter(|peer| *peer != self.peer && state.connected(self.peer, *peer)).collect()
-    }
-
-    fn connections(&self) -> Vec<PeerConnection> {
-        let direct = |peer_id| PeerConnection { peer_id, route: Some(Route::Direct), errors: Vec::new() };
-        let mut peers = self.connected_peers();
-        peers.sort_unstable();
-        peers.into_iter().map(direct).collect()
-    }
-
-    fn answered_at(&self, peer: PeerId) -> Option<Instant> {
-        self.is_connected(peer).then(Instant::now)
-    }
-
-    fn refusals(&self) -> &RefusalCounters {
-        &self.refusals
-    }
-
-    fn moved_at(&self, peer: PeerId) -> Option<Instant> {
-        self.fabric.lock().wires.moved_at(self.peer, peer)
-    }
-
-    /// Does nothing: a connection of the fabric never hangs, so no answer has to prove that it works.
-    fn record_answer(&self, _peer: &PeerId, _answered: bool) {}
-
-    fn report_bad_message(&self, _peer: &PeerId, reason: RefusalReason) {
-        self.refusals.count(reason);
-    }
-
-    fn route(&self, channel: Channel, queue: mpsc::Sender<NetworkEvent>) {
-        self.routes.open(channel, queue);
-    }
-
-    /// Does nothing: every peer may connect here. Access control is tested over sockets.
-    fn set_allowed_peers(&self, _members: AllowedPeers, _guests: &RestrictedPeers) {}
 }
 
 #[cfg(test)]

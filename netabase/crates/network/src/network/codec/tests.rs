@@ -103,7 +103,7 @@ fn size_limits_are_exact_and_checked_before_allocation() {
         (header(8, KIND_REQUEST), FrameError::TooShort(8)),
         (header(0, KIND_REQUEST), FrameError::TooShort(0)),
         (header(9, 0), FrameError::UnknownKind(0)),
-        (header(9, 4), FrameError::UnknownKind(4)),
+        (header(9, 7), FrameError::UnknownKind(7)),
     ];
     for (bytes, error) in cases {
         let mut codec = FrameCodec::new(MAX);
@@ -138,4 +138,15 @@ fn random_bytes_never_panic() {
             .map_or(0, |frames| frames.iter().map(|frame| frame.payload.len() + HEADER_BYTES).sum());
         assert!(total <= bytes.len(), "seed {seed}");
     }
+}
+
+#[test]
+fn only_the_channels_of_the_log_accept_compressed_frames() {
+    let plain = Frame { id: 1, kind: FrameKind::Response, payload: vec![7; 5_000].into() };
+    let compressed = plain.clone().compressed();
+    assert!(compressed.payload.len() < 100);
+
+    assert_eq!(compressed.clone().decompressed(Channel::Sync, 5_000), Ok(plain));
+    let refused = FrameError::Misplaced(FrameKind::CompressedResponse);
+    assert_eq!(compressed.decompressed(Channel::Client, 5_000), Err(refused));
 }

@@ -156,7 +156,13 @@ impl Target {
         let turn = TURN_MIN.max(TURN_ROUND_TRIPS * self.round_trip).mul_f64(1.0 + 0.4 * jitter);
         let turn_end = (jitter < 1.0 - FULL_DIALS).then(|| now + turn);
         self.dials.push_back(Dial { sockets, turn_end });
-        self.state = State::Dialing { again: now + PARALLEL_DIAL_AFTER };
+        self.state = State::Dialing { again: now + PARALLEL_DIAL_AFTER.max(2 * self.round_trip) };
+    }
+
+    pub(super) fn on_handshake_open(&mut self, now: Instant) {
+        if let State::Dialing { again } = &mut self.state {
+            *again = now + PARALLEL_DIAL_AFTER;
+        }
     }
 
     pub(super) fn end_dial(&mut self) {

@@ -78,6 +78,9 @@ impl Driver {
             self.give_up(peer);
         }
 
+        for peer in self.directory.handshakes.peers() {
+            self.dialer.on_handshake_open(peer, now);
+        }
         while let Some((peer, addresses)) = self.dialer.take_due(now, entropy::fraction()) {
             // Uses a new port instead of the listening port, which is the default of libp2p: else two nodes that dial
             // each other could collide on the same pair of addresses. Dials even if the peer is connected: a dead

@@ -14,8 +14,8 @@ use crate::system::sockets::share_port;
 
 impl Tcp {
     /// Creates a transport that dials from the port of a listener if `DialOpts` requests it.
-    pub(in crate::network) fn with_port_reuse() -> Self {
-        Tcp { reuses_ports: true, ..Tcp::default() }
+    pub(in crate::network) fn with_port_reuse(self) -> Self {
+        Tcp { reuses_ports: true, ..self }
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_dial_uses_the_port_of_the_listener_only_on_request() {
-        let (mut first, mut second) = (Tcp::with_port_reuse(), Tcp::with_port_reuse());
+        let (mut first, mut second) = (Tcp::default().with_port_reuse(), Tcp::default().with_port_reuse());
         let (own, _) = (listen(&mut first, LOOPBACK).unwrap(), listen(&mut second, LOOPBACK).unwrap());
         let (reusing, from) = dial(&mut first, &mut second, PortUse::Reuse).await.unwrap();
         assert_eq!(from, own);
@@ -85,16 +85,19 @@ mod tests {
     /// If two listeners shared a port, a second node that is started by mistake would get half of the connections.
     #[tokio::test]
     async fn two_listeners_cannot_share_a_port_although_dials_can() {
-        let (mut first, mut other) = (Tcp::with_port_reuse(), Tcp::with_port_reuse());
+        let (mut first, mut other) = (Tcp::default().with_port_reuse(), Tcp::default().with_port_reuse());
         let (own, _) = (listen(&mut first, LOOPBACK).unwrap(), listen(&mut other, LOOPBACK).unwrap());
         let address = multiaddr(own).to_string();
         let is_in_use = |mut second: Tcp| match listen(&mut second, &address) {
             Err(TransportError::Other(error)) => error.kind() == io::ErrorKind::AddrInUse,
             _ => false,
         };
-        assert!(is_in_use(Tcp::with_port_reuse()) && is_in_use(Tcp::default()));
+        assert!(is_in_use(Tcp::default().with_port_reuse()) && is_in_use(Tcp::default()));
         let connection = dial(&mut first, &mut other, PortUse::Reuse).await.unwrap();
-        assert!(is_in_use(Tcp::with_port_reuse()) && is_in_use(Tcp::default()), "while a dialled connection is open");
+        assert!(
+            is_in_use(Tcp::default().with_port_reuse()) && is_in_use(Tcp::default()),
+            "while a dialled connection is open"
+        );
         drop(connection);
     }
 }

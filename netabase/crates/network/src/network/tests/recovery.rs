@@ -151,3 +151,24 @@ async fn the_driver_ends_with_its_receiver_and_frees_the_port() {
     within(driver).await;
     started(&keypair, &[&address], &[]).await;
 }
+
+/// Regression: a dial began every 500 ms next to the open ones, so clients multiplied the work of an overloaded node.
+#[tokio::test]
+async fn no_second_handshake_begins_while_the_first_one_is_open() {
+    use tokio::io::AsyncReadExt as _;
+
+    let stalled = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("/ip4/127.0.0.1/tcp/{}", stalled.local_addr().unwrap().port()).parse().unwrap();
+    let limits = NetworkLimits { handshake_timeout: Duration::from_secs(2), ..NetworkLimits::default() };
+    let _node =
+        try_start(&Keypair::generate_ed25519(), &[], &[(PeerId::random(), vec![address])], limits).await.unwrap();
+
+    let (mut first, _) = within(stalled.accept()).await.unwrap();
+    let mut received = Vec::new();
+    tokio::select! {
+        biased;
+        _ = within(first.read_to_end(&mut received)) => {}
+        _ = stalled.accept() => panic!("a second handshake has begun"),
+    }
+    within(stalled.accept()).await.expect("the node dials again after the timeout");
+}

@@ -18,7 +18,9 @@ use tokio::{
 use super::Fabric;
 use crate::collections::HashMap;
 use crate::level::Level;
-use crate::network::{Answer, Channel, EVENT_QUEUE_MAX, Inbound, NetworkEvent, Reply, ReplyPath, RequestError, Routes};
+use crate::network::{
+    Answer, Channel, EVENT_QUEUE_MAX, Inbound, NetworkEvent, Reply, ReplyPath, RequestError, RequestResult, Routes,
+};
 
 /// A request in transit.
 #[derive(Debug)]
@@ -37,6 +39,8 @@ pub(super) struct Port {
     peers: PortNumbers,
     /// When the last request of each (sender, channel) is due. The next one is not due earlier, so they stay in order.
     last_due: HashMap<(PeerId, Channel), Instant>,
+    /// The answers in transit to this peer, by their due time and the number of their request.
+    answers: BTreeMap<(Instant, u64), RequestResult>,
 }
 
 /// Connected peers, each with the number of its port. A peer that has left and joined again has a new port.
@@ -52,6 +56,7 @@ struct Connected {
 
 impl Port {
     pub(super) fn open(
+        peer: PeerId,
         incarnation: u64,
         events: mpsc::Sender<NetworkEvent>,
         routes: Arc<Routes>,
@@ -60,6 +65,7 @@ impl Port {
         let (requests, queue) = mpsc::channel(EVENT_QUEUE_MAX);
         let connected = Arc::new(Connected::default());
         let delivery = Delivery {
+            peer,
             queue,
             events,
             routes,
@@ -69,7 +75,36 @@ impl Port {
             under_way: BinaryHeap::new(),
         };
         drop(crate::tasks::spawn(delivery.run()));
-        Port { incarnation, requests, connected, peers: PortNumbers::new(), last_due: HashMap::default() }
+        Port {
+            incarnation,
+            requests,
+            connected,
+            peers: PortNumbers::new(),
+            last_due: HashMap::default(),
+            answers: BTreeMap::new(),
+        }
+    }
+
+    /// Lets the delivery task check again what is due.
+    pub(super) fn wake(&self) {
+        self.connected.changed.notify_one();
+    }
+
+    pub(super) fn delay_answer(&mut self, due: Instant, id: u64, result: RequestResult) {
+        self.answers.entry((due, id)).or_insert(result);
+        self.wake();
+    }
+
+    pub(super) fn next_answer_due(&self) -> Option<Instant> {
+        self.answers.keys().next().map(|(due, _)| *due)
+    }
+
+    /// Returns an answer that is due, with the number of its request.
+    pub(super) fn take_due_answer(&mut self) -> Option<(u64, RequestResult)> {
+        if self.next_answer_due()? > Instant::now() {
+            return None;
+        }
+        self.answers.pop_first().map(|((_, id), result)| (id, result))
     }
 
     pub(super) fn deliver(&mut self, mut request: QueuedRequest, overtakes: bool) -> Result<(), RequestError> {
@@ -84,7 +119,7 @@ impl Port {
         })
     }
 
-    /// Delivers the requests in transit now, in their order. Otherwise a link would stay slow long after its repair.
+    /// Delivers the requests in transit now, in their order.
     pub(super) fn hurry(&mut self) {
         self.last_due.clear();
         self.connected.hurried.notify_one();
@@ -101,6 +136,7 @@ impl Port {
 
 /// The delivery task. It runs until the port is closed or the node stops receiving.
 struct Delivery {
+    peer: PeerId,
     queue: mpsc::Receiver<QueuedRequest>,
     events: mpsc::Sender<NetworkEvent>,
     routes: Arc<Routes>,
@@ -116,7 +152,8 @@ impl Delivery {
             if self.report_connections().await.is_err() || self.deliver_due().await.is_err() {
                 return;
             }
-            let next_due = self.under_way.peek().map(|Reverse(ByDue(request))| request.due);
+            let next_request = self.under_way.peek().map(|Reverse(ByDue(request))| request.due);
+            let next_due = self.fabric.lock().advance(self.peer).into_iter().chain(next_request).min();
             let room = self.under_way.len() < EVENT_QUEUE_MAX;
             tokio::select! {
                 biased;
@@ -194,7 +231,7 @@ impl ReplyPath for AnswerPath {
     }
 
     fn send_answer(self: Box<Self>, answer: Answer) {
-        self.fabric.answer(self.id, answer);
+        self.fabric.lock().answer(self.id, answer);
     }
 }
 
