@@ -29,6 +29,8 @@ use crate::tasks::{self, time};
 
 /// How long a member may be silent before it reports outcomes. It is longer than the member itself waits for them.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// One report of progress extends the timeouts by at most this time.
+const PATIENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a client that stops waits until a member has received its last request.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often to check for commands that must be sent again.
@@ -235,7 +237,10 @@ impl CommandSender {
                     continue;
                 }
                 CommandStatus::InProgress { ticket, patience_ms } => {
-                    self.shared.submitter.patience.extend(Instant::now() + Duration::from_millis(patience_ms.into()));
+                    self.shared
+                        .submitter
+                        .patience
+                        .extend(Instant::now() + PATIENCE_MAX.min(Duration::from_millis(patience_ms.into())));
                     unsettled.get_or_insert(Unsettled { ticket, outgoing: Vec::new() }).outgoing.push(outgoing.clone());
                     continue;
                 }

@@ -167,6 +167,12 @@ impl Relay {
         }
     }
 
+    /// Returns the number of the oldest command without an outcome.
+    pub(super) fn oldest(&self) -> Option<u64> {
+        let state = lock(&self.state);
+        state.waiting.keys().chain(state.abandoned.values()).map(|ticket| ticket.number).min()
+    }
+
     /// Returns whether no client waits for a command.
     pub(crate) fn is_idle(&self) -> bool {
         lock(&self.state).waiting.is_empty()

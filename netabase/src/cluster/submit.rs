@@ -93,6 +93,13 @@ pub(crate) struct OutgoingCommand {
     pub(crate) command: EncodedCommand,
 }
 
+/// The numbers of the oldest commands without an outcome: that of this node, and that of its clients.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OldestCommands {
+    pub(crate) own: Option<u64>,
+    pub(crate) relayed: Option<u64>,
+}
+
 /// Where a command comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandSource {
@@ -261,6 +268,11 @@ impl Submitter {
     /// Returns the number of commands that wait for their outcome.
     pub(crate) fn waiting(&self) -> usize {
         lock(&self.state).session.waiting()
+    }
+
+    pub(crate) fn oldest(&self) -> OldestCommands {
+        let own = lock(&self.state).session.floor();
+        OldestCommands { own, relayed: self.relay.oldest() }
     }
 
     /// Returns the commands to send to the leader now: those of this node and of clients that are not under way. If their

@@ -73,6 +73,7 @@ use self::seal::due_seal;
 use self::snapshot_server::SnapshotServer;
 use super::addresses::{peer_of, voters_of};
 use super::context::EpochContext;
+use super::dropped::DropDetector;
 use super::id::Epoch;
 use super::incarnations::incarnations_in;
 use super::instance::InstanceError;
@@ -102,6 +103,7 @@ pub(crate) struct ConsensusTask {
     peers: Peers,
     probes: Probes,
     stall_detector: StallDetector,
+    drop_detector: DropDetector,
     succession: Succession,
     identity: VoteIdentity,
     snapshot_server: SnapshotServer,
@@ -138,6 +140,7 @@ impl ConsensusTask {
             peers: Peers::new(parts.schema, timing, Arc::clone(&submitter), reporter.clone()),
             probes: Probes::new(now),
             stall_detector: StallDetector::new(now, context.config.me),
+            drop_detector: DropDetector::default(),
             succession: Succession::default(),
             identity,
             snapshot_server: SnapshotServer::new(Arc::clone(&snapshot_files), reporter.clone()),

@@ -43,6 +43,7 @@ mod communicator;
 mod constraints;
 mod context;
 mod deliveries;
+mod dropped;
 mod election;
 mod entries;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - At most [`WINDOW`] appends are in flight.
 //! - If an entry is not chosen in its round, its commands return to the front of the queue, in order.
-//! - A leader drops no command, since nobody sends it again while this node leads.
+//! - A leader drops no command, since its sender would detect that only after seconds.
 //! - A node that no longer leads keeps no commands. Their senders send them again.
 //! - While an epoch is being sealed, this node proposes only the seal and the no-ops that close failed rounds.
 
@@ -235,9 +235,8 @@ impl Proposer {
         self.open.values_mut().for_each(|open| open.closing = false);
     }
 
-    /// Returns whether a round is in flight or has failed.
-    pub(crate) fn has_open_round(&self) -> bool {
-        !self.open.is_empty() || self.failed_rounds > 0
+    pub(crate) fn has_failed_round(&self) -> bool {
+        self.failed_rounds > 0
     }
 
     fn closed(&mut self, now: Instant, rounds: usize) {

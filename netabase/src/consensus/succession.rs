@@ -11,12 +11,15 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::id::Round;
 use super::message::Condition;
 use crate::tasks::time::Instant;
 
 /// The disk of a leader is slow if its fsync takes this long, and so many times as long as those of a majority.
 const SLOW_SYNC_MIN: Duration = Duration::from_millis(50);
 const SLOW_FACTOR: u32 = 4;
+/// An idle node keeps its last measurements. So a disk must also stay slow for so many rounds.
+const SLOW_ROUNDS: Round = 5;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,15 @@ impl Reason {
             // When a voter dies or returns, the others detect that up to two probes later than the leader.
             Reason::UnreachableVoter => Duration::from_secs(4),
             Reason::SlowDisk => Duration::from_secs(15),
+        }
+    }
+
+    /// Returns for how long the reason may be absent, and still count as lasting.
+    fn gap_max(self) -> Duration {
+        match self {
+            Reason::UnreachableVoter => Duration::ZERO,
+            // On a busy machine, a few late heartbeats make a slow disk look bearable.
+            Reason::SlowDisk => Duration::from_secs(3),
         }
     }
 }
@@ -64,21 +76,35 @@ pub(super) fn better_voter(
 
 #[derive(Debug, Default)]
 pub(super) struct Succession {
-    /// The present reason, and when it has lasted long enough.
-    due: Option<(Reason, Instant)>,
+    due: Option<Due>,
+}
+
+/// The present reason, and when it has lasted long enough.
+#[derive(Debug)]
+struct Due {
+    reason: Reason,
+    at: Instant,
+    round: Round,
+    seen_at: Instant,
 }
 
 impl Succession {
     /// Returns the better voter once it is time to hand over.
-    pub(super) fn poll(&mut self, now: Instant, better: Option<Successor>) -> Option<Successor> {
-        self.due.take_if(|(reason, _)| better.is_none_or(|better| better.reason != *reason));
+    pub(super) fn poll(&mut self, now: Instant, applied: Round, better: Option<Successor>) -> Option<Successor> {
+        self.due.take_if(|due| match better {
+            Some(better) => better.reason != due.reason,
+            None => now >= due.seen_at + due.reason.gap_max(),
+        });
         let better = better?;
 
-        let (_, due) = self.due.get_or_insert((better.reason, now + better.reason.must_last()));
-        if now < *due {
+        let round = if better.reason == Reason::SlowDisk { applied + SLOW_ROUNDS } else { applied };
+        let at = now + better.reason.must_last();
+        let due = self.due.get_or_insert(Due { reason: better.reason, at, round, seen_at: now });
+        due.seen_at = now;
+        if now < due.at || applied < due.round {
             return None;
         }
-        *due = now + ATTEMPT_PAUSE;
+        due.at = now + ATTEMPT_PAUSE;
         Some(better)
     }
 }
@@ -117,9 +143,12 @@ mod tests {
         let better = Some(Successor { peer: PeerId::random(), reason: Reason::SlowDisk });
 
         let hands_over = |second: &u64| {
-            let better = if *second == 9 { None } else { better };
-            succession.poll(began + Duration::from_secs(*second), better).is_some()
+            let better = if matches!(second, 6..=9 | 20) { None } else { better };
+            succession.poll(began + Duration::from_secs(*second), *second, better).is_some()
         };
         assert_eq!(Vec::from_iter((0..60).filter(hands_over)), [25, 55]);
+
+        let mut idle = Succession::default();
+        assert!((0..60).all(|second| idle.poll(began + Duration::from_secs(second), 7, better).is_none()));
     }
 }

@@ -41,12 +41,19 @@ async fn ready(State(inspector): State<Inspector>) -> (StatusCode, String) {
         return live(State(inspector)).await;
     }
     if let Some(stalls) = stalls(&inspector) {
-        let (status, text) = answer(false);
-        return (status, text + &stalls);
+        return unavailable(&stalls);
     }
 
     let patience = READY_TIMEOUT.max(READY_ROUND_TRIPS * longest_round_trip(&inspector));
-    answer(matches!(timeout(patience, inspector.catch_up()).await, Ok(Ok(()))))
+    match timeout(patience, inspector.catch_up()).await {
+        Ok(result) => answer(result.is_ok()),
+        Err(_) if has_leader(&inspector) => unavailable("the latest writes have not arrived here yet\n"),
+        Err(_) => answer(false),
+    }
+}
+
+fn has_leader(inspector: &Inspector) -> bool {
+    inspector.backend.as_member().is_some_and(|node| node.local_status().working_leader().is_some())
 }
 
 /// Returns a line for each stall, if one of them affects this node. A read needs no disk, so it would succeed nevertheless.
@@ -71,5 +78,9 @@ fn longest_round_trip(inspector: &Inspector) -> Duration {
 }
 
 fn answer(is_ok: bool) -> (StatusCode, String) {
-    if is_ok { (StatusCode::OK, "ok\n".into()) } else { (StatusCode::SERVICE_UNAVAILABLE, "unavailable\n".into()) }
+    if is_ok { (StatusCode::OK, "ok\n".into()) } else { unavailable("") }
+}
+
+fn unavailable(causes: &str) -> (StatusCode, String) {
+    (StatusCode::SERVICE_UNAVAILABLE, format!("unavailable\n{causes}"))
 }

@@ -46,6 +46,8 @@ const REFUSAL_GRACE_PERIOD: Duration = Duration::from_secs(3);
 const ERROR_DELAY: Duration = Duration::from_secs(1);
 /// How long the other nodes may be silent before the start fails.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same once all founders have met. The first one answers nothing while it creates its files, which takes up to 80 fsyncs.
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl NodeParts {
     /// Finds or founds the cluster of a new directory. Returns `None` if the directory already belongs to a cluster.
@@ -115,6 +117,7 @@ impl NodeParts {
                 record_bytes_max: self.limits.record_bytes() as u64,
             },
             answers: SortedMap::new(),
+            newcomers: HashSet::default(),
             other_admission: None,
             pending_error: None,
         };
@@ -139,6 +142,8 @@ struct ClusterSearch<'a> {
     inquiry: Inquiry,
     /// The last answer of each peer.
     answers: SortedMap<PeerId, InquiryAnswer>,
+    /// The nodes that have ever said that they are new.
+    newcomers: HashSet<PeerId>,
     /// An admission to a cluster that has this node as a member, but is not the cluster of its invite.
     other_admission: Option<Admission>,
     /// Why this node can neither found nor join a cluster, and since when. Another node may still recognise it.
@@ -244,6 +249,7 @@ impl ClusterSearch<'_> {
         {
             self.pending_error = Some((Instant::now(), error));
         }
+        self.newcomers.insert(peer);
         self.answers.insert(peer, InquiryAnswer::New(theirs));
     }
 
@@ -302,7 +308,11 @@ impl ClusterSearch<'_> {
         } else if elapsed >= REFUSAL_GRACE_PERIOD {
             self.check_refusals()?;
         }
-        if elapsed < SILENCE_TIMEOUT {
+
+        let founders = &self.inquiry.founders;
+        let have_met = founders.len() > 1 && founders.iter().all(|it| *it == self.me || self.newcomers.contains(it));
+        let timeout = if have_met { FOUNDING_TIMEOUT } else { SILENCE_TIMEOUT };
+        if elapsed < timeout {
             return Ok(None);
         }
         let silent = self
@@ -354,7 +364,8 @@ impl ClusterSearch<'_> {
         for (peer, answer) in &self.answers {
             match answer {
                 InquiryAnswer::Removed { .. } => return Err(Error::Removed),
-                InquiryAnswer::Unknown { cluster } => {
+                // With an invite, the admission may still be under way. The answer to that request decides.
+                InquiryAnswer::Unknown { cluster } if self.bootstrap_options.invite.is_none() => {
                     return Err(Error::NotAuthorized {
                         reason: format!(
                             "{peer} belongs to cluster {cluster}, of which this node, {}, is not a member: ask a \

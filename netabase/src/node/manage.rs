@@ -23,6 +23,10 @@ use crate::network::PeerConnection;
 use crate::schema::Catalog;
 use crate::storage::View;
 use crate::storage::archive::RandomAccessFile;
+use crate::tasks::time;
+
+/// The connections to a machine that has lost its power stay open for half a minute. The doctor ignores them after this time.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Returns all records for a backup, with every write that this node has applied.
@@ -44,9 +48,10 @@ impl ManagedNode for Node {
     fn health(&self) -> Result<Health> {
         let (replica, volume, status) = (self.replica()?, self.volume()?, self.local_status());
         let (log, free_bytes) = (replica.log(), volume.free_bytes());
+        let is_silent = |peer| self.network.silent_since(peer).is_some_and(|since| time::now() > since + SILENCE_MAX);
         let peer = |peer| PeerHealth {
             peer,
-            is_connected: self.network.is_connected(peer),
+            is_connected: self.network.is_connected(peer) && !is_silent(peer),
             // Without the incarnation, which is a secret of the nodes.
             seen: log.durable(|log| log.seen(&peer)).map(|seen| (seen.start, seen.durable)),
         };

@@ -17,7 +17,6 @@ use crate::command::{Action, InviteHash, MemberRole, MembershipChange, Membershi
 use crate::consensus::{Control, LeaderRequest, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
-use crate::level::Level;
 use crate::tasks;
 use crate::tasks::time;
 
@@ -102,11 +101,6 @@ impl Node {
     }
 
     pub(crate) async fn move_leader(&self, to: PeerId) -> Result<()> {
-        let leader_level = self.local_status().leader.and_then(|leader| self.network.level_with(leader));
-        if leader_level.is_some_and(|level| level < Level::FIFTH) && self.replica()?.versions().level() < Level::FIFTH {
-            let reason = "the leader runs a release before 0.1.5: update it, which also moves the leadership".into();
-            return Err(Error::InvalidCall { call: "move_leader", reason });
-        }
         self.ask_leader(LeaderRequest::MoveTo(to)).await?;
 
         let mut local_status = self.follow();

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A command keeps its number each time it is sent, so it is applied once. No number is used twice.
 //! - The floor never passes a number whose outcome is still awaited.
-//! - A command is sent again only if its request has failed, or the leader has changed. A leader drops no command that it has taken.
+//! - A command is sent again only if its request has failed, or if the leader has changed or dropped it (`consensus::dropped`).
 //! - If a command may have been proposed, it never ends with an error that says it did not happen.
 
 use std::collections::BTreeMap;
@@ -61,6 +61,10 @@ impl Session {
         self.pending.len()
     }
 
+    pub(super) fn floor(&self) -> Option<u64> {
+        self.pending.keys().next().copied()
+    }
+
     pub(super) fn awaits(&self, number: u64) -> bool {
         self.pending.contains_key(&number)
     }
@@ -86,7 +90,7 @@ impl Session {
         bytes_max: usize,
         more: &Notify,
     ) -> Vec<OutgoingCommand> {
-        let Some(&floor) = self.pending.keys().next() else { return Vec::new() };
+        let Some(floor) = self.floor() else { return Vec::new() };
         let Some(session) = self.id() else { return self.take_opening(now).into_iter().collect() };
         let (mut outgoing, mut bytes) = (Vec::new(), 0);
         for (&number, pending) in &mut self.pending {

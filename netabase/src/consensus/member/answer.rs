@@ -7,6 +7,7 @@ use super::seal::objection_to_removing;
 use super::wire::{answer_heartbeat, answer_with};
 use super::{ConsensusTask, LeaderRequest};
 use crate::clock;
+use crate::cluster::StallCause;
 use crate::cluster::client_message::ServerError;
 use crate::consensus::addresses::member_id;
 use crate::consensus::id::{Ballot, Incarnation};
@@ -208,7 +209,13 @@ impl ConsensusTask {
                 }
                 HeartbeatAnswer::TransferLeadership { agrees }
             }
-            HeartbeatRequest::Probe(condition) => {
+            HeartbeatRequest::Probe(mut condition) => {
+                if self.context.config.voters.position(&from).is_none() {
+                    // A learner must not be able to make other nodes unready.
+                    condition
+                        .stalls
+                        .retain(|stall| stall.node == from && !matches!(stall.cause, StallCause::OpenRound { .. }));
+                }
                 if self.takes_part_in_log(&from) {
                     self.probes.on_condition(now, from, condition);
                 }

@@ -11,7 +11,7 @@
 //! - The successor campaigns like any other candidate (D12), and only if it follows the leader that asks.
 //! - A leader that stops does not campaign again.
 //! - A leader that keeps running asks only the chosen voter. It keeps its queue, and continues if that voter does not take over.
-//! - The handover ends at its deadline at the latest.
+//! - The handover ends at its deadline at the latest. That of a move counts from the end of the open rounds.
 //!
 //! Commands of other nodes in the queue are dropped. Those nodes resend them, and session numbers prevent duplicates.
 

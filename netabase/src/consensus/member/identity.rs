@@ -23,6 +23,8 @@ use crate::tasks::time::Instant;
 
 /// Interval at which the progress of the other voters is recorded. Each time costs a commit of the log.
 const RECORD_INTERVAL: Duration = Duration::from_secs(3);
+/// That commit has about four fsyncs, for which writes wait. So on a slow disk, the interval is as long as this many fsyncs.
+const RECORD_INTERVAL_SYNCS: u32 = 40;
 
 /// Decides whether this node votes in the current epoch.
 pub(super) struct VoteIdentity {
@@ -84,7 +86,8 @@ impl VoteIdentity {
         if now < self.next_progress_record || synced_rounds.len() != context.config.voters.len() {
             return;
         }
-        self.next_progress_record = now + RECORD_INTERVAL;
+        let sync = context.log.recent_commits().median().unwrap_or_default();
+        self.next_progress_record = now + RECORD_INTERVAL.max(RECORD_INTERVAL_SYNCS * sync);
         for (peer, &durable) in context.config.voters.iter().zip(synced_rounds) {
             if context.log.durable(|log| log.seen(peer)).is_some_and(|seen| seen.durable < durable) {
                 // If the queue is full, the next call records the progress.

@@ -13,6 +13,7 @@ use libp2p::PeerId;
 use super::ConsensusTask;
 use super::probes::Pace;
 use super::seal::is_up_to_date;
+use crate::cluster::submit::OldestCommands;
 use crate::cluster::{Stall, StallCause};
 use crate::consensus::message::{Activity, Condition, ForwardAnswer};
 use crate::consensus::stalls::{Observation, STALL_TIME};
@@ -32,16 +33,31 @@ impl ConsensusTask {
         let hung = self.context.other_voters().filter(|voter| self.is_disk_hung(*voter)).collect();
         self.context.deliveries().set_hung(hung);
 
-        let verdict = self.stall_detector.observe(now, &self.observation(now, pace));
+        let seen = self.observation(now, pace);
+        let verdict = self.stall_detector.observe(now, &seen);
         self.submitter.patience.set_step(pace.step);
         if let Some(until) = verdict.wait_until {
             self.submitter.patience.extend(until);
         }
         self.report_condition(now, verdict.stalls);
+        self.resend_if_dropped(now, &seen);
 
-        if let Some(Successor { peer, reason }) = self.succession.poll(now, self.better_leader(now, pace)) {
+        if let Some(Successor { peer, reason }) = self.succession.poll(now, seen.applied, self.better_leader(now, pace))
+        {
             tracing::warn!(%peer, ?reason, "this leader hands over to a better one");
             self.paxos.move_leadership(now, peer);
+        }
+    }
+
+    fn resend_if_dropped(&mut self, now: Instant, seen: &Observation) {
+        let follows = seen.has_leader && !self.paxos.leads();
+        let oldest = if follows { self.submitter.oldest() } else { OldestCommands::default() };
+
+        let delays =
+            |stall: &Stall| matches!(stall.cause, StallCause::OpenRound { .. }) || stall.node == self.context.config.me;
+        let is_delayed = seen.is_transferring || self.status.borrow().stalls.iter().any(delays);
+        if self.drop_detector.poll(now, oldest, seen.step, is_delayed) {
+            self.submitter.resend_all();
         }
     }
 
@@ -69,8 +85,10 @@ impl ConsensusTask {
         let is_receiving = self.fetch.asked_peer().or(leader).is_some_and(|peer| self.moves_bytes(peer));
         let is_catching_up = lacks_rounds && (is_receiving || self.installer.awaits_snapshot());
         let is_forwarding = self.forwarder.is_busy() && leader.is_some_and(|leader| self.moves_bytes(leader));
-        let others_transfer =
-            context.other_voters().filter_map(|voter| self.probes.condition(voter)).any(|voter| voter.is_transferring);
+        let others_transfer = context.other_voters().any(|voter| {
+            let Some(condition) = self.probes.condition(voter) else { return false };
+            condition.is_transferring && (Some(voter) == leader || condition.activity == Activity::Campaigning)
+        });
 
         let is_absent = |voter: &PeerId| {
             let deliveries = context.deliveries();
@@ -140,7 +158,7 @@ impl ConsensusTask {
     /// Begins the handover that an operator has asked this leader for.
     pub(super) fn on_move_leader(&mut self, now: Instant, to: PeerId) -> ForwardAnswer {
         let reason = if to == self.context.config.me {
-            return ForwardAnswer::Taken;
+            return if self.paxos.hands_over() { ForwardAnswer::Overloaded } else { ForwardAnswer::Taken };
         } else if self.context.config.voters.position(&to).is_none() {
             format!("{to} is not a voter: choose one of the voters")
         } else if !self.can_lead(now, to) {

@@ -120,7 +120,7 @@ impl PaxosDriver {
     }
 
     pub(super) fn has_open_round(&self) -> bool {
-        self.leads() && self.proposer.has_open_round()
+        self.leads() && (self.proposer.open() > 0 || self.proposer.has_failed_round())
     }
 
     pub(super) fn majority_answers(&self) -> bool {
@@ -390,7 +390,8 @@ impl PaxosDriver {
     /// On the leader: moves this node's commands into the queue, and the queue into rounds.
     pub(super) fn lead(&mut self, now: Instant, context: &Arc<EpochContext>, peers: &Peers) {
         self.handover.take_if(|handover| handover.has_move_failed(now, self.pace));
-        if self.handover.is_some() {
+        // The chosen successor cannot catch up beyond a failed round, so that one is closed first.
+        if self.handover.is_some() && !self.proposer.has_failed_round() {
             return self.hand_over(context, peers);
         }
         if !self.leadership.has_quorum(now) {
@@ -493,6 +494,10 @@ impl PaxosDriver {
     /// Begins to hand the leadership to this voter. Returns `false` while another handover runs.
     pub(super) fn move_leadership(&mut self, now: Instant, to: PeerId) -> bool {
         self.handover.get_or_insert_with(|| Handover::for_move(now, self.pace, to)).target() == Some(to)
+    }
+
+    pub(super) fn hands_over(&self) -> bool {
+        self.handover.is_some()
     }
 
     fn end_move(&mut self) {

@@ -22,7 +22,9 @@ test_in_simulation!(
     a_leader_that_a_voter_cannot_reach_hands_over,
     the_leadership_moves_under_writes,
     hung_disks_and_their_open_round_are_named,
-    only_a_missing_majority_is_reported_as_one
+    only_a_missing_majority_is_reported_as_one,
+    a_silent_machine_is_reported_as_missing,
+    a_node_waits_for_a_slow_admission
 );
 
 /// Returns three nodes with open sessions, the leader first.
@@ -149,6 +151,26 @@ async fn a_leader_that_a_voter_cannot_reach_hands_over() -> Result<()> {
     Ok(())
 }
 
+/// The leader steps down and drops its queue. If it wins again, it keeps its ballot, so the followers see no new leader.
+#[test]
+fn no_write_fails_if_the_disk_of_the_leader_hangs_briefly() {
+    Simulation::seeds(4).run(async |_| {
+        let (mut cluster, [leader, follower, third]) = three_nodes().await?;
+        cluster.crash(third).await;
+        cluster.delay_disk(leader, Some(2_100 * MS..2_100 * MS));
+        let write = async |id: u32| {
+            sleep(id * 20 * MS).await;
+            timed_put(&cluster, follower, parcel(id.into(), 16)).await
+        };
+        let recover = async {
+            sleep(SECOND).await;
+            cluster.delay_disk(leader, None);
+            Ok(())
+        };
+        futures::try_join!(try_join_all((0..40).map(write)), recover).map(drop)
+    });
+}
+
 async fn the_leadership_moves_under_writes() -> Result<()> {
     let (mut cluster, [leader, follower, third]) = three_nodes().await?;
     cluster.delay_messages(20 * MS..30 * MS);
@@ -171,7 +193,7 @@ async fn the_leadership_moves_under_writes() -> Result<()> {
     let learner = cluster.join(leader, Role::Learner).await?;
     cluster.crash(third).await;
     for (to, reason) in [(learner, "is not a voter"), (third, "does not answer")] {
-        let error = db.move_leader(cluster.peer_id(to)).await.unwrap_err();
+        let error = db.move_leader(cluster.peer_id(to)).await.expect_err("that node cannot lead");
         assert!(error.to_string().contains(reason), "{error}");
     }
     assert_eq!(cluster.leader().await?, leader);
@@ -215,4 +237,25 @@ async fn only_a_missing_majority_is_reported_as_one() -> Result<()> {
     assert_eq!(stall_of(&cluster, learner, learner).await?, Some(StallCause::NoMajority));
     assert_eq!(cluster.node(follower).status().await?.stalls, []);
     Ok(())
+}
+
+/// Its connections were still open, so the doctor blamed the firewall.
+async fn a_silent_machine_is_reported_as_missing() -> Result<()> {
+    let (cluster, [leader, follower, _]) = three_nodes().await?;
+    cluster.freeze(follower, HOUR);
+    sleep(8 * SECOND).await;
+
+    let findings = cluster.node(leader).inspector()?.overview().await?.findings;
+    assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.fault)), [Fault::MissingMember]);
+    Ok(())
+}
+
+/// After three seconds, the start failed because the node was not a member yet.
+async fn a_node_waits_for_a_slow_admission() -> Result<()> {
+    let (mut cluster, [leader, ..]) = three_nodes().await?;
+    cluster.delay_messages(600 * MS..600 * MS);
+    (0..3).for_each(|node| cluster.delay_disk(node, Some(3 * SECOND..3 * SECOND)));
+
+    let learner = cluster.join(leader, Role::Learner).await?;
+    write_and_read(&cluster.node(learner)).await
 }
