@@ -3,9 +3,8 @@
 //! node panics. Prints the longest time without a write.
 //!
 //! The bad connections have a round trip of 100 ms and lose 5 % of the packets. TCP resends a lost packet after one
-//! round trip at best, and after 200 ms, 400 ms and so on at worst, so pauses of half a second are common. For them, a
-//! heartbeat interval of 300 ms and an election timeout of 2 s fit. With the defaults for a local network (50 ms and
-//! 250 ms), healthy leaders are replaced and writes wait for the next one, but no write is lost.
+//! round trip at best, and after 200 ms, 400 ms and so on at worst, so pauses of half a second are common. The tests run
+//! with the default heartbeats, and with an interval of 300 ms and an election timeout of 2 s.
 //!
 //! `NETABASE_HOSTS_SECONDS` (20) sets the duration. `NETABASE_SEED` repeats a run.
 #![cfg(target_os = "linux")]

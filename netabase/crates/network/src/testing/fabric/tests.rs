@@ -44,6 +44,10 @@ fn ask(from: &Network, to: &Network, payload: &'static [u8]) -> impl Future<Outp
     from.request(to.peer_id(), Channel::Paxos, Bytes::from_static(payload), TIMEOUT)
 }
 
+fn heartbeat(from: &Network, to: &Network) -> impl Future<Output = RequestResult> + use<> {
+    from.request(to.peer_id(), Channel::Heartbeat, Bytes::new(), TIMEOUT)
+}
+
 /// A node once kept its greeting for a peer that had restarted so soon that no disconnect was reported. If the peer had
 /// lost its directory, the node did not recall it.
 #[tokio::test(start_paused = true)]
@@ -77,7 +81,7 @@ async fn a_silent_partition_is_a_timeout_and_heals() {
     let (a, _ea, b, mut eb) = pair(&fabric).await;
     fabric.partition(&[&[a.peer_id()], &[b.peer_id()]]);
     let start = Instant::now();
-    assert_eq!(ask(&a, &b, b"lost").await, Err(RequestError::Timeout));
+    assert_eq!(heartbeat(&a, &b).await, Err(RequestError::Timeout));
     assert_eq!(start.elapsed().as_secs(), TIMEOUT.as_secs());
     assert!(a.is_connected(b.peer_id()));
     fabric.heal();
@@ -92,7 +96,7 @@ async fn an_answer_across_a_new_partition_is_lost() {
     let (a, _ea) = fabric.join(PeerId::random());
     let (b, mut eb) = fabric.join(PeerId::random());
     connected(&mut eb, a.peer_id()).await;
-    let asked = ask(&a, &b, b"x");
+    let asked = heartbeat(&a, &b);
     let Some(NetworkEvent::Request(request)) = eb.recv().await else { panic!("no request") };
     fabric.partition(&[&[a.peer_id()]]);
     request.reply.send(Bytes::new());
@@ -203,10 +207,21 @@ async fn losses_and_one_way_blocks_are_timeouts() {
     let fabric = Fabric::new(10);
     let (a, _ea, b, _eb) = pair(&fabric).await;
     fabric.set_loss(1000);
-    assert_eq!(ask(&a, &b, b"x").await, Err(RequestError::Timeout));
+    assert_eq!(heartbeat(&a, &b).await, Err(RequestError::Timeout));
     fabric.set_loss(0);
     fabric.block(b.peer_id(), a.peer_id());
-    assert_eq!(ask(&a, &b, b"x").await, Err(RequestError::Timeout));
+    assert_eq!(heartbeat(&a, &b).await, Err(RequestError::Timeout));
     fabric.heal();
     assert_eq!(ask(&a, &b, b"x").await, Ok(Bytes::from_static(b"x")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_vote_fails_like_a_reset_connection() {
+    crate::testing::follow_paused_clock();
+    let fabric = Fabric::new(11);
+    let (a, _ea, b, _eb) = pair(&fabric).await;
+    fabric.set_loss(1000);
+    let start = Instant::now();
+    assert_eq!(ask(&a, &b, b"vote").await, Err(RequestError::ConnectionLost));
+    assert_eq!(start.elapsed().as_secs(), RESET_AFTER.as_secs());
 }
