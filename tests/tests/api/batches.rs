@@ -7,16 +7,16 @@ use netabase::Record as _;
 use netabase::testing::Cluster;
 use netabase_tests::{Note, test_in_simulation};
 
-test_in_simulation!(a_batch_first_reads_only_1_mib_ahead, a_dropped_batch_sends_no_further_records);
+test_in_simulation!(a_batch_first_reads_only_64_kib_ahead, a_dropped_batch_sends_no_further_records);
 
 /// This runtime has one thread, so no write starts before the call waits for the first time.
-async fn a_batch_first_reads_only_1_mib_ahead() -> netabase::Result<()> {
+async fn a_batch_first_reads_only_64_kib_ahead() -> netabase::Result<()> {
     let cluster = Cluster::<Note>::start(1).await?;
     let (db, taken) = (cluster.node(0), Arc::new(AtomicU64::new(0)));
     let counter = Arc::clone(&taken);
     let notes = (0..20).map(move |id| {
         counter.fetch_add(1, Ordering::Relaxed);
-        Note { text: "x".repeat(125_000), ..Note::of(id) }
+        Note { text: "x".repeat(7_800), ..Note::of(id) }
     });
     let mut batch = db.put_records(notes);
     tokio::select! {

@@ -12,7 +12,7 @@ use netabase_tests::{Host, Processes, Program, TestError};
 
 const THIS_RELEASE: &str = env!("CARGO_BIN_EXE_netabase-release-node");
 /// The protocol level of this release.
-const LEVEL: u8 = 4;
+const LEVEL: u8 = 5;
 const NODES: usize = 3;
 /// How many writes each running process must make after each step.
 const WRITES: usize = 10;
