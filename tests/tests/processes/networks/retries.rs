@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use netabase::{Identity, Record, Role, Route, Tuning};
+use netabase_tests::Random;
 use netabase_tests::net::{Machine, Topology};
 
 use super::{ANY, Document, Nodes, Outcome, open_only, status, wait_for_route, wait_until};
@@ -16,6 +17,12 @@ fn sent_bytes(machine: &Machine) -> Outcome<u64> {
     let interfaces = machine.table("dev")?;
     let line = interfaces.lines().find_map(|line| line.trim().strip_prefix("lan:")).ok_or("no such interface")?;
     Ok(line.split_whitespace().nth(8).ok_or("no such column")?.parse()?)
+}
+
+/// Returns a document that keeps its size on a slow link.
+fn incompressible(id: u64, bytes: usize) -> Document {
+    let mut random = Random::new(id);
+    Document { id, text: (0..bytes).map(|_| char::from(random.next_number().to_le_bytes()[0] % 128)).collect() }
 }
 
 #[test]
@@ -60,7 +67,7 @@ fn a_bulk_write_crosses_a_slow_uplink_once() -> Outcome {
     branch.command("tc qdisc add dev lan root tbf rate 3mbit burst 128k latency 200ms")?;
 
     let before = sent_bytes(&branch)?;
-    let documents = (0..40).map(|id| Document { id, text: "x".repeat(100_000) });
+    let documents = (0..40).map(|id| incompressible(id, 100_000));
     branch.run(async move { follower.put_records(documents).await })?;
     let sent = sent_bytes(&branch)? - before;
     assert!((4_000_000..5_200_000).contains(&sent), "{sent} bytes");
@@ -77,7 +84,7 @@ fn a_learner_catches_up_over_a_slow_link() -> Outcome {
     let leader = centre.run(nodes.member("leader").listen(ANY))?;
     let inviter = leader.clone();
     let invite = centre.run(async move {
-        inviter.put_records((0..40).map(|id| Document { id, text: "x".repeat(20_000) })).await?;
+        inviter.put_records((0..40).map(|id| incompressible(id, 20_000))).await?;
         inviter.invite(Role::Learner).await
     })?;
     centre.command("tc qdisc add dev lan root tbf rate 1mbit burst 16k latency 200ms")?;
