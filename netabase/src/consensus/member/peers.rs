@@ -271,11 +271,14 @@ impl Peers {
         });
     }
 
-    /// Repeats greetings to connected nodes that have not completed one.
+    /// Repeats greetings to connected nodes that have not completed one, and counts the others as connected.
     pub(super) fn greet_again(&mut self, context: &EpochContext, nodes: Vec<PeerId>) {
-        for peer in nodes {
-            if !self.handshakes.has_greeted(&peer) && context.network.is_connected(peer) {
+        for peer in nodes.into_iter().filter(|peer| context.network.is_connected(*peer)) {
+            if !self.handshakes.has_greeted(&peer) {
                 self.greet(context, peer);
+            } else if !self.connected.contains_key(&peer) {
+                // It connected before this node applied its admission, so that event was ignored.
+                Arc::make_mut(&mut self.connected).insert(peer, None);
             }
         }
     }

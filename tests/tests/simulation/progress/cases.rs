@@ -24,7 +24,8 @@ test_in_simulation!(
     hung_disks_and_their_open_round_are_named,
     only_a_missing_majority_is_reported_as_one,
     a_silent_machine_is_reported_as_missing,
-    a_node_waits_for_a_slow_admission
+    a_node_waits_for_a_slow_admission,
+    a_voter_that_has_just_joined_can_take_over
 );
 
 /// Returns three nodes with open sessions, the leader first.
@@ -258,4 +259,17 @@ async fn a_node_waits_for_a_slow_admission() -> Result<()> {
 
     let learner = cluster.join(leader, Role::Learner).await?;
     write_and_read(&cluster.node(learner)).await
+}
+
+/// It had connected before its admission, so the leader did not count it as connected.
+async fn a_voter_that_has_just_joined_can_take_over() -> Result<()> {
+    let (mut cluster, [leader, ..]) = three_nodes().await?;
+    let joined = cluster.join(leader, Role::Voter).await?;
+    sleep(5 * SECOND).await;
+
+    let db = cluster.node(leader);
+    assert!(db.status().await?.members.iter().all(|member| member.connected));
+    db.move_leader(cluster.peer_id(joined)).await?;
+    assert_eq!(cluster.leader().await?, joined);
+    Ok(())
 }
