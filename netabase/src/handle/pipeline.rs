@@ -133,7 +133,8 @@ impl Pipeline {
             running: VecDeque::new(),
             in_flight_max,
             running_bytes: 0,
-            window: Window::new(),
+            // Only local writes may exceed that limit.
+            window: if in_flight_max > IN_FLIGHT_MAX { Window::for_local_writes() } else { Window::new() },
             keys: HashSet::default(),
             applied: 0,
             receipt: Receipt::nothing(),
