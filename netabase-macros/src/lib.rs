@@ -91,7 +91,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// fax: String,
 /// ```
 ///
-/// The other attributes with a version work in the same way: see `netabase::docs::schema_changes`.
+/// The other attributes with a version work in the same way: see `netabase::docs::migrations`.
 ///
 /// Then restart one node after the other. Until all of them run the new program, a write with another value than the default in
 /// a new field fails with `Error::UpgradePending`, because the value would be lost. The derive generates a private struct for

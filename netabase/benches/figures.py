@@ -20,8 +20,8 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRATCH = ROOT / "target/figures"
-FIGURES = ROOT / "netabase/docs/figures.md"
-CHART = ROOT / "netabase/docs/puts.svg"
+FIGURES = ROOT / "netabase/docs/reference/figures.md"
+CHART = ROOT / "netabase/docs/reference/puts.svg"
 README = ROOT / "README.md"
 
 PEERS = "cargo run --release --manifest-path netabase/benches/peers/Cargo.toml --"

@@ -129,16 +129,16 @@
 //!
 //! `Store::open_in_browser` keeps records in a file of the browser, also without a network.
 //!
-#![doc = include_str!("../docs/features.md")]
+#![doc = include_str!("../docs/reference/features.md")]
 //!
 //! # Guides
 //!
 //! The module [`docs`] has the whole manual. Most readers begin with these pages:
 //!
 //! - [Tutorial](docs::tutorial): from `cargo new` to three nodes and a killed leader.
-//! - [Everyday tasks](docs::everyday), how to [model your data](docs::modelling), and how to [change the schema](docs::schema_changes).
+//! - [Everyday tasks](docs::everyday), how to [model your data](docs::modelling), and how to [change the schema](docs::migrations).
 //! - [Which consistency?](docs::consistency): records on which the nodes agree, and records that every node writes alone.
-//! - [Run a cluster](docs::operations), and [recover](docs::recovery) it after a failure.
+//! - [Run a cluster](docs::cluster), and [recover](docs::recovery) it after a failure.
 //! - [Guarantees](docs::guarantees), and [what you may lose](docs::failures).
 //! - [Architecture](docs::architecture): how Netabase works inside.
 //!

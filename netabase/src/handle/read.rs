@@ -222,7 +222,7 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Returns the count, sum, minimum and maximum of an index or a filter, over the records that a query selects. `V` is the type
-    /// that it contains. [Totals](crate::docs::lists#totals) has an example.
+    /// that it contains. [Totals](crate::docs::queries#totals) has an example.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the values are no `V`, or a record has several. Otherwise as for [`query`](Self::query).

@@ -46,7 +46,7 @@ use crate::tasks;
 /// # }
 /// ```
 ///
-/// The [operations guide](crate::docs::operations) shows a start line that suits systemd and Kubernetes.
+/// The [operations guide](crate::docs::cluster) shows a start line that suits systemd and Kubernetes.
 ///
 /// # When the node is ready
 /// Awaiting the options returns once local reads include every write that was acknowledged before the start. If no

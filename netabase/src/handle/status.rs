@@ -52,7 +52,7 @@ pub struct Status {
     /// The protocol level that the cluster uses. It rises when all voters and learners run a release of Netabase with a
     /// higher one. From then on, nodes with a lower one are refused. In a private network, it is the level of this program.
     ///
-    /// The guide [Upgrades](crate::docs::upgrades) says what differs while a node has a lower level.
+    /// The guide [Upgrades](crate::docs::rollouts) says what differs while a node has a lower level.
     pub protocol_level: u8,
     /// The addresses on which this node listens: public ones first, bridges of containers last. Empty on a client.
     pub listen_addresses: Vec<Multiaddr>,

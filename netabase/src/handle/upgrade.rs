@@ -19,7 +19,7 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Checks that every record fits the schema of this program, and changes none. It also names a stuck record of an earlier upgrade.
-    /// See [Try it first](crate::docs::schema_changes#try-it-first).
+    /// See [Try it first](crate::docs::migrations#try-it-first).
     ///
     /// # Errors
     /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.

@@ -97,7 +97,7 @@ impl Tuning {
     }
 
     /// Keeps the old schema in use until you call `finish_upgrade`, so that the old program can return. Set it on every voter. By
-    /// default, an upgrade finishes by itself. See [Try it first](crate::docs::schema_changes#try-it-first).
+    /// default, an upgrade finishes by itself. See [Try it first](crate::docs::migrations#try-it-first).
     #[must_use]
     pub fn upgrade_trial(mut self, is_trial: bool) -> Self {
         self.upgrade_trial = is_trial;

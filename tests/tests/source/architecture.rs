@@ -1,6 +1,6 @@
 //! Checks the source code: which module may use which, and unused files.
 //!
-//! `netabase/docs/architecture.md` lists the main modules in an order that the table below must allow.
+//! `netabase/docs/internals/architecture.md` lists the main modules in an order that the table below must allow.
 
 mod files;
 mod source;

@@ -1,7 +1,7 @@
 //! Checks the Markdown files: links resolve, and each page of the manual is listed and has its examples compiled.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 const MANUAL: &str = "netabase/docs";
 
@@ -23,10 +23,12 @@ fn each_page_is_listed_and_compiled() {
     let summary = links(&read(&root().join(MANUAL).join("SUMMARY.md")));
     let modules = read(&root().join("netabase/src/docs.rs"));
     for page in markdown_files(&root().join(MANUAL)).iter().filter(|page| !page.ends_with("SUMMARY.md")) {
-        let name = page.file_name().expect("a file has a name").to_string_lossy().into_owned();
+        let path = page.strip_prefix(root().join(MANUAL)).expect("the page is in the manual");
+        let name = path.to_string_lossy().replace(MAIN_SEPARATOR, "/");
         assert!(summary.contains(&name), "add {name} to SUMMARY.md");
+        let stem = page.file_stem().expect("a file has a name").to_string_lossy();
         // The links between pages rely on this name of the module.
-        let module = format!(" {}: \"{name}\"", name.trim_end_matches(".md").replace('-', "_"));
+        let module = format!(" {}: \"{name}\"", stem.replace('-', "_"));
         assert!(modules.contains(&module), "add `{module}` to netabase/src/docs.rs");
         let is_ignored = |line: &str| line.trim_start().starts_with("```") && line.contains("ignore");
         assert!(!read(page).lines().any(is_ignored), "{name} has an example with `ignore`: use `no_run`");
@@ -48,7 +50,7 @@ fn examples_have_no_hidden_lines() {
 fn the_named_source_files_exist() {
     let exists = |file: &str| netabase_tests::library::source_file(file).is_some() || root().join(file).exists();
     for name in ["paths.md", "architecture.md", "dependencies.md"] {
-        let page = read(&root().join(MANUAL).join(name));
+        let page = read(&root().join(MANUAL).join("internals").join(name));
         let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();
         let missing: Vec<_> = files.iter().filter(|file| !exists(file)).collect();
         assert!(!files.is_empty() && missing.is_empty(), "{name} names {missing:?}");

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 /// How many levels a test adds to the level of this process.
 static PRETENDED: AtomicU8 = AtomicU8::new(0);
 
-/// A protocol level. `docs/format-messages.md` lists what each one adds.
+/// A protocol level. `docs/internals/formats/format-messages.md` lists what each one adds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(u8);
 

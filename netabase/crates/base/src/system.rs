@@ -1,4 +1,4 @@
-//! What differs between Linux, macOS and Windows. `netabase/docs/systems.md` describes the effects for users.
+//! What differs between Linux, macOS and Windows. `netabase/docs/reference/systems.md` describes the effects for users.
 //!
 //! ```text
 //! system     syncs of files and directories, the priority of threads

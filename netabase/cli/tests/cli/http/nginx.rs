@@ -4,7 +4,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 
-const MANUAL: &str = include_str!("../../../../docs/http.md");
+const MANUAL: &str = include_str!("../../../../docs/clients/http.md");
 
 /// Returns the process and its address.
 async fn start_nginx(directory: &Path, upstream: &str) -> Result<(tokio::process::Child, String)> {

@@ -106,7 +106,7 @@ fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
 #[test]
 fn each_format_has_a_fixture_and_is_documented() {
     let stored: Vec<_> = releases().into_iter().map(|release| (stored_numbers(&release), release)).collect();
-    let documentation = read_text(&package().join("docs/format.md"));
+    let documentation = read_text(&package().join("docs/internals/formats/format.md"));
     for (format, file) in FORMATS {
         let written_by = |number| {
             let releases = stored.iter().filter(move |(numbers, _)| numbers.get(format) == Some(&number));
