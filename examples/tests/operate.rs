@@ -1,4 +1,4 @@
-//! Operates processes of the example `service` with the commands of `netabase/docs/operate/deployment.md`. The deployment once started, but
+//! Operates processes of the example `service` with the commands of `netabase/docs/operate/cluster.md`. The deployment once started, but
 //! had no admin, and its documented growth and restore failed.
 #![cfg(target_os = "linux")]
 

@@ -13,7 +13,7 @@ import { chromium } from "playwright-core";
 const OUTPUT_TIMEOUT_MS = 30 * 60_000;
 const PAGE_TIMEOUT_MS = 90_000;
 
-const guide = readFileSync("netabase/netabase/docs/clients/vite.md", "utf8");
+const guide = readFileSync("netabase/netabase/docs/clients/browser.md", "utf8");
 
 /** A command of the guide that runs until it is stopped. */
 class Program {

@@ -1,4 +1,4 @@
-//! An invite: one line of text that lets a new node or client into a cluster (see "Joining" in `docs/internals/membership.md`).
+//! An invite: one line of text that lets a new node or client into a cluster (see "Joining" in `docs/internals/consensus.md`).
 //!
 //! ```text
 //! netabase-invite- base64url( version | total length | body | signature of the inviter over everything before it )

@@ -1,4 +1,4 @@
-//! Web pages that show a cluster and its records. Needs the cargo feature `console`. The [guide](crate::docs::console) has pictures.
+//! Web pages that show a cluster and its records. Needs the cargo feature `console`. The [guide](crate::docs::tools#the-console) has pictures.
 //!
 //! ```no_run
 //! # use netabase::prelude::*;

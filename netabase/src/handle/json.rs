@@ -86,7 +86,8 @@ use crate::tasks;
 ///
 /// Writes also accept what serde_json writes for the record. They refuse unknown fields, and a decimal number that would be rounded.
 ///
-/// That is for bincode. A record that is [stored as JSON](crate::docs::types) appears as serde_json writes it, and is written as
+/// That is for bincode. A record that is [stored as JSON](crate::docs::modelling#which-structs-can-be-stored)
+/// appears as serde_json writes it, and is written as
 /// serde_json reads it. Only its integers beyond 2^53 are strings, except inside tagged enums, `flatten` and `serde_json::Value`.
 ///
 /// A key is the value of the key field, or an array if there are several. Keys and the values of indexes are spelled as the record

@@ -36,7 +36,7 @@ pub struct Status {
     /// Why this node has stopped by itself, and what to do. `None` while it runs. A stopped node has no vote, no leader and no
     /// connections, and the other values are its last ones.
     pub failure: Option<String>,
-    /// The [damage](crate::docs::damage) that this node has found in its files since it started, each with its remedy. Empty on
+    /// The [damage](crate::docs::recovery#damaged-files) that this node has found in its files since it started, each with its remedy. Empty on
     /// a client.
     pub damage: Vec<String>,
     /// The nodes that run, but [do not take part in writes](crate::docs::monitoring#stalls), each with the cause. Includes those that

@@ -41,7 +41,7 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Erases all values that were removed or replaced so far from the files of every node, and returns when that is done.
-    /// See [Erase removed records](crate::docs::storage#erase-removed-records) for what remains elsewhere.
+    /// See [Erase removed records](crate::docs::recovery#erase-removed-records) for what remains elsewhere.
     ///
     /// Reads and writes continue. A watch can no longer resume from before the call.
     ///

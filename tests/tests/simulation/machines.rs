@@ -1,5 +1,5 @@
 //! Random actions of operators on machines, over TCP and with real directories. This covers the cases of
-//! `netabase/docs/internals/membership.md`, "The life of a cluster", that are not about disks; `operators.rs` covers the
+//! `netabase/docs/internals/consensus.md`, "The life of a cluster", that are not about disks; `operators.rs` covers the
 //! others.
 //!
 //! Each seed creates a cluster and applies a few events. After each one, there must be exactly one cluster, it must

@@ -1,4 +1,4 @@
-//! Random actions of operators on the disks and members of a cluster. The cases are in `netabase/docs/internals/membership.md`,
+//! Random actions of operators on the disks and members of a cluster. The cases are in `netabase/docs/internals/consensus.md`,
 //! "The life of a cluster".
 //!
 //! Each seed creates a cluster and applies a few incidents. After each one, there must be exactly one cluster, it must

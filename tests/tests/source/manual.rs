@@ -49,12 +49,10 @@ fn examples_have_no_hidden_lines() {
 #[test]
 fn the_named_source_files_exist() {
     let exists = |file: &str| netabase_tests::library::source_file(file).is_some() || root().join(file).exists();
-    for name in ["paths.md", "architecture.md", "dependencies.md"] {
-        let page = read(&root().join(MANUAL).join("internals").join(name));
-        let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();
-        let missing: Vec<_> = files.iter().filter(|file| !exists(file)).collect();
-        assert!(!files.is_empty() && missing.is_empty(), "{name} names {missing:?}");
-    }
+    let page = read(&root().join(MANUAL).join("internals/architecture.md"));
+    let files: Vec<&str> = page.split('`').filter(|code| code.ends_with(".rs")).collect();
+    let missing: Vec<_> = files.iter().filter(|file| !exists(file)).collect();
+    assert!(!files.is_empty() && missing.is_empty(), "architecture.md names {missing:?}");
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! What differs between Linux, macOS and Windows. `netabase/docs/reference/systems.md` describes the effects for users.
+//! What differs between Linux, macOS and Windows. "Operating systems" in `netabase/docs/reference/limits.md`
+//! describes the effects for users.
 //!
 //! ```text
 //! system     syncs of files and directories, the priority of threads
