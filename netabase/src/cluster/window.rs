@@ -6,6 +6,7 @@ use std::time::Duration;
 
 const BYTES_MIN: usize = 16 << 10;
 const BYTES_FIRST: usize = 64 << 10;
+#[cfg(target_family = "wasm")]
 const BYTES_FIRST_LOCAL: usize = 2 << 20;
 const BYTES_MAX: usize = 8 << 20;
 /// A smaller record counts as this size, since applying it takes about as long.
@@ -28,6 +29,7 @@ impl Window {
     }
 
     /// For writes that cross no link. Each of their commits may copy most pages of the file, so they need few and large ones.
+    #[cfg(target_family = "wasm")]
     pub(crate) fn for_local_writes() -> Self {
         Window { bytes: BYTES_FIRST_LOCAL, ..Window::new() }
     }

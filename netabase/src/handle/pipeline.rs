@@ -38,7 +38,10 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
     if const { R::__VTABLE.merged.is_some() } {
         let sized = records
             .map(|record| Ok((record.key().to_bytes(), encode_unmarked::<S, R>(origin, &record)?.len(), record)));
-        return run_all(sized, IN_FLIGHT_MAX, |record| save::<S, R>(origin.clone(), record, IfExists::Merge)).await;
+        return run_all(sized, IN_FLIGHT_MAX, Window::new(), |record| {
+            save::<S, R>(origin.clone(), record, IfExists::Merge)
+        })
+        .await;
     }
 
     let record_id = RecordId::of_member::<S, R>();
@@ -47,16 +50,17 @@ pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
         Ok((record.key().to_bytes(), value.len(), value))
     });
     let put = |value| submit(origin.clone(), &R::__VTABLE, None, Write::Put { record: record_id, value });
-    run_all(writes, IN_FLIGHT_MAX, put).await
+    run_all(writes, IN_FLIGHT_MAX, Window::new(), put).await
 }
 
 /// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.
 pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
     keys_and_values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
     in_flight_max: usize,
+    window: Window,
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
-    let mut pipeline = Pipeline::start(in_flight_max);
+    let mut pipeline = Pipeline::start(in_flight_max, window);
     for (index, next) in (0..).zip(keys_and_values) {
         let (key, bytes, value) = match next {
             Ok(next) => next,
@@ -123,7 +127,7 @@ async fn run_writes(mut writes: mpsc::Receiver<PendingWrite>, outcomes: mpsc::Se
 }
 
 impl Pipeline {
-    fn start(in_flight_max: usize) -> Self {
+    fn start(in_flight_max: usize, window: Window) -> Self {
         let (writes, queued) = mpsc::channel(in_flight_max);
         let (finished, outcomes) = mpsc::channel(in_flight_max);
         drop(tasks::spawn(run_writes(queued, finished)));
@@ -133,8 +137,7 @@ impl Pipeline {
             running: VecDeque::new(),
             in_flight_max,
             running_bytes: 0,
-            // Only local writes may exceed that limit.
-            window: if in_flight_max > IN_FLIGHT_MAX { Window::for_local_writes() } else { Window::new() },
+            window,
             keys: HashSet::default(),
             applied: 0,
             receipt: Receipt::nothing(),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::second_level::with_meanings;
+use crate::cluster::Window;
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
 use crate::handle::json::JsonRecords;
@@ -128,7 +129,7 @@ impl JsonRecords {
                 Ok(Receipt::nothing())
             }
         };
-        run_all(writes, IN_FLIGHT_MAX, put).await?;
+        run_all(writes, IN_FLIGHT_MAX, Window::new(), put).await?;
         let mut outcomes = std::mem::take(&mut *lock(&outcomes));
         outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())

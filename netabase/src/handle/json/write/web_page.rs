@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde_json::Value;
 
 use super::check::Checked;
+use crate::cluster::Window;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
@@ -32,7 +33,7 @@ impl JsonRecords {
                 applied.map(Receipt::local).ok_or(Error::ConnectionLost)
             }
         };
-        run_all(writes, EventualRecords::BATCH_WRITES_MAX, put).await
+        run_all(writes, EventualRecords::BATCH_WRITES_MAX, Window::for_local_writes(), put).await
     }
 }
 
