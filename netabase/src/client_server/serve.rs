@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
@@ -30,6 +31,7 @@ use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::command::MemberRole;
 use crate::consensus::{invite_of, member_id};
 use crate::error::Result;
+use crate::machine::Roster;
 use crate::network::{Inbound, NetworkEvent, RefusalReason, Reply};
 use crate::schema::codec;
 use crate::tasks;
@@ -167,12 +169,7 @@ impl Router {
             }
         }
         let Some(permission) = role.and_then(Permission::of) else {
-            let status = self.parts.local_status.borrow();
-            if status.working_leader().is_none() || status.applied < status.known {
-                let reason = "the member may lack the admission of this client".to_owned();
-                return send::<()>(reply, Err(ServerError::Elsewhere { reason }));
-            }
-            return reply.refuse(NOT_A_CLIENT);
+            return self.refuse_stranger(from, roster, reply);
         };
         let Some((mut request, id)) = decode_request(&payload) else {
             self.parts.network.report_bad_message(&from, RefusalReason::Malformed);
@@ -217,6 +214,22 @@ impl Router {
             Some(id) => tasks::spawn_local(self.cancellable.register(peer, id, serve)),
             None => tasks::spawn_local(serve),
         };
+    }
+
+    /// The refusal is final, so this member must have all admissions. Over a slow link, it can lag without a sign of that.
+    fn refuse_stranger(&self, peer: PeerId, roster: Arc<Roster>, reply: Reply) {
+        let Ok(in_progress) = self.requests.take(peer, 1) else { return reply.refuse("too many unanswered requests") };
+        let parts = Rc::clone(&self.parts);
+        tasks::spawn_local(async move {
+            let has_leader = parts.local_status.borrow().working_leader().is_some();
+            if has_leader && parts.confirm().await.is_ok() && Arc::ptr_eq(&roster, &parts.replica.roster()) {
+                reply.refuse(NOT_A_CLIENT);
+            } else {
+                let reason = "the member may lack the admission of this client".to_owned();
+                send::<()>(reply, Err(ServerError::Elsewhere { reason }));
+            }
+            drop(in_progress);
+        });
     }
 
     fn release(&self, client: PeerId, id: u64) {

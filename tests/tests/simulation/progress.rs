@@ -48,24 +48,32 @@ fn sent_bytes(cluster: &Cluster<Parcel>) -> u64 {
 
 #[test]
 fn a_slow_cluster_makes_progress_for_every_seed() {
-    Simulation::seeds(4).time_limit(Duration::from_secs(1_800)).run(async |mut random| {
-        let conditions = Conditions::draw(&mut random);
-        note(format_args!("{conditions:?}"));
+    Simulation::seeds(4).time_limit(Duration::from_secs(1_800)).run(make_progress);
+}
 
-        let mut cluster = found(&conditions).await?;
-        let records = import(&cluster, &conditions, &mut random).await?;
-        lose_leader(&mut cluster, &conditions).await?;
-        add_node(&mut cluster, &conditions).await?;
+/// Regression test: a distant follower lacked the admission of a new client, and refused it for good.
+#[test]
+fn a_client_connects_to_a_distant_cluster() {
+    Simulation::of_seed(578).time_limit(Duration::from_secs(1_800)).run(make_progress);
+}
 
-        for node in running(&cluster) {
-            let db = cluster.node(node);
-            db.caught_up().await?;
-            for record in &records {
-                assert!(db.get_record::<Parcel>(record.id).await?.as_ref() == Some(record), "node {node}");
-            }
+async fn make_progress(mut random: Random) -> Result<()> {
+    let conditions = Conditions::draw(&mut random);
+    note(format_args!("{conditions:?}"));
+
+    let mut cluster = found(&conditions).await?;
+    let records = import(&cluster, &conditions, &mut random).await?;
+    lose_leader(&mut cluster, &conditions).await?;
+    add_node(&mut cluster, &conditions).await?;
+
+    for node in running(&cluster) {
+        let db = cluster.node(node);
+        db.caught_up().await?;
+        for record in &records {
+            assert!(db.get_record::<Parcel>(record.id).await?.as_ref() == Some(record), "node {node}");
         }
-        Ok::<(), Error>(())
-    });
+    }
+    Ok(())
 }
 
 async fn found(conditions: &Conditions) -> Result<Cluster<Parcel>> {
