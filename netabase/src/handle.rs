@@ -28,6 +28,8 @@ mod origin;
 mod pipeline;
 mod read;
 mod removal;
+#[cfg(feature = "client")]
+mod request;
 mod save;
 mod status;
 mod stream;

@@ -23,29 +23,43 @@ use crate::command::Applied;
 /// # db.shutdown().await
 /// # }
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Eq)]
 pub struct Receipt {
     round: u64,
     existed: bool,
+    is_repetition: bool,
+}
+
+/// A repetition has the receipt of its first call.
+impl PartialEq for Receipt {
+    fn eq(&self, other: &Receipt) -> bool {
+        self.round == other.round && self.existed == other.existed
+    }
 }
 
 impl Receipt {
     pub(crate) fn of(applied: Applied) -> Self {
-        Receipt { round: applied.round, existed: applied.existed }
+        Receipt { round: applied.round, existed: applied.existed, is_repetition: applied.is_repetition }
     }
 
     /// Creates the receipt of a [`Store`](crate::store::Store), which has no rounds.
     pub(crate) fn local(applied: Applied) -> Self {
-        Receipt { round: 0, existed: applied.existed }
+        Receipt { round: 0, ..Receipt::of(applied) }
     }
 
     pub(crate) fn nothing() -> Self {
-        Receipt { round: 0, existed: false }
+        Receipt { round: 0, existed: false, is_repetition: false }
+    }
+
+    /// Returns the receipt of an update that has found its record.
+    #[cfg(feature = "client")]
+    pub(crate) fn of_update(self) -> Self {
+        Receipt { existed: true, ..self }
     }
 
     /// Returns one receipt for the writes of both.
     pub(crate) fn and(self, other: Receipt) -> Self {
-        Receipt { round: self.round.max(other.round), existed: self.existed || other.existed }
+        Receipt { round: self.round.max(other.round), existed: self.existed || other.existed, is_repetition: false }
     }
 
     /// Returns the consensus round in which the write was decided. Later writes have higher rounds.
@@ -62,5 +76,13 @@ impl Receipt {
     #[must_use]
     pub fn existed(&self) -> bool {
         self.existed
+    }
+
+    /// Returns whether an earlier call under the same request id has made this write. This call has then changed nothing.
+    ///
+    /// Always `false` for eventually consistent records, and until all nodes run Netabase 0.1.5 or later.
+    #[must_use]
+    pub fn is_repetition(&self) -> bool {
+        self.is_repetition
     }
 }

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::SUBMITS_MAX;
 use super::ask::repeated_error;
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::client_message::{CommandStatus, Request, ServerError, Submitted};
+use crate::cluster::client_message::{CommandStatus, Request, SETTLE_TIMEOUT, ServerError, Submitted};
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};
@@ -38,6 +38,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a member did not accept commands.
 const PAUSE: Duration = Duration::from_millis(20);
+/// How many questions for outcomes wait at the member. They count as reads, and must leave room for those.
+const QUESTIONS_MAX: usize = 64;
 
 pub(super) struct CommandSender {
     shared: Arc<Shared>,
@@ -45,6 +47,7 @@ pub(super) struct CommandSender {
     /// The member that has got the last commands.
     receiver: Cell<Option<PeerId>>,
     returned: Notify,
+    questions: Semaphore,
     delay: RefCell<BatchDelay>,
     not_before: Cell<Option<Instant>>,
 }
@@ -62,6 +65,7 @@ impl CommandSender {
             in_progress: Cell::new(0),
             receiver: Cell::new(None),
             returned: Notify::new(),
+            questions: Semaphore::new(QUESTIONS_MAX),
             delay: RefCell::default(),
             not_before: Cell::new(None),
         })
@@ -159,6 +163,8 @@ impl CommandSender {
         while let Some(Unsettled { ticket, outgoing }) = unsettled
             && outgoing.iter().any(|command| self.shared.submitter.awaits(command))
         {
+            let _question = self.questions.acquire().await;
+            let _ask = self.shared.asks.acquire().await;
             let answer = self.shared.ask_until_silent(member.peer, &Request::Outcomes { ticket }, SUBMIT_TIMEOUT).await;
             // The member has taken the commands, so no refusal of this question shows that they did not happen.
             unsettled = self.on_answer(member, outgoing, answer.map_err(|_| RequestFailure::Lost));
@@ -234,6 +240,11 @@ impl CommandSender {
                 }
                 CommandStatus::Unknown => {
                     self.resend(member, std::slice::from_ref(outgoing));
+                    continue;
+                }
+                CommandStatus::Waiting { ticket } => {
+                    self.shared.submitter.patience.pause(Instant::now() + SETTLE_TIMEOUT);
+                    unsettled.get_or_insert(Unsettled { ticket, outgoing: Vec::new() }).outgoing.push(outgoing.clone());
                     continue;
                 }
                 CommandStatus::InProgress { ticket, patience_ms } => {

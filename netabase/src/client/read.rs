@@ -18,7 +18,7 @@ use crate::cluster::client_message::{
     WatchedChange, Welcome,
 };
 use crate::cluster::tool_message::{BACKUP_LEASE, Entries, ToolRequest};
-use crate::command::RequestId;
+use crate::command::{Call, RequestId};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;
@@ -270,8 +270,9 @@ impl Shared {
     }
 
     /// Returns the recorded outcome of a call with a request id; `None` if the call has not run yet.
-    pub(crate) async fn recorded(&self, id: RequestId) -> Result<Option<Recorded>> {
-        let ask = || Request::Read { seen: self.seen(), linearizable: false, view: None, read: Read::Recorded { id } };
+    pub(crate) async fn recorded(&self, id: RequestId, call: Option<Call>) -> Result<Option<Recorded>> {
+        let read = || call.map_or(Read::Recorded { id }, |call| Read::RecordedFor { id, call });
+        let ask = || Request::Read { seen: self.seen(), linearizable: false, view: None, read: read() };
         let RecordedCall { applied, recorded } = self.read(ask).await?;
         self.raise_seen_round(applied);
         Ok(recorded)

@@ -12,81 +12,41 @@
 //! - No result that depends on a wrong prediction is returned or committed: the closure runs again with the right one.
 //! - What the member keeps for a run is used by that run only, and only until the client leaves the member.
 
+mod predicted_refusals;
+mod waiting_reads;
+
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{join, join_all};
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
+pub(crate) use self::predicted_refusals::PredictedRefusals;
+use self::predicted_refusals::{WriteName, WriteNames};
+use self::waiting_reads::{Bundle, Found, WaitingReads, Wanted};
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::nesting::is_nested;
 use super::older_member::select_among;
-use super::read::rest;
+use super::read::{first_keys, rest};
 use super::shared::{CurrentMember, Shared};
 use crate::cluster::client_message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
-use crate::collections::HashMap;
 use crate::command::{Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;
-use crate::machine::{EXPIRY_REMOVAL_TIMEOUT, explain_changed_index};
+use crate::machine::explain_changed_index;
 use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
 /// How long a run waits for a lease. It is less than the time limit of a run, so that the caller learns the real cause.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Results of earlier runs of a closure: which of its writes are refused, and whether one of them is
-/// refused only until an expired record is removed.
-#[derive(Debug, Default)]
-pub(crate) struct PredictedRefusals {
-    by_number: HashMap<usize, (Write, Option<Refusal>)>,
-    /// A closure that handles a refusal with another write shifts the numbers of all later ones.
-    by_payload: HashMap<Vec<u8>, (Write, Option<Refusal>)>,
-    /// The number of the first wrong prediction in this run, and the highest such number so far.
-    first_wrong: Option<usize>,
-    furthest: Option<usize>,
-    /// Until when to wait for the removal of expired records; `None` if none has prevented a write.
-    expiry_removal_deadline: Option<Instant>,
-    awaits_expiry_removal: bool,
-}
-
-impl PredictedRefusals {
-    fn of(&self, number: usize, write: &Write) -> Option<Refusal> {
-        let found = [self.by_number.get(&number), self.by_payload.get(&write.payload()[..])];
-        found.into_iter().flatten().find(|(known, _)| known == write)?.1.clone()
-    }
-
-    fn learn(&mut self, number: usize, write: &Write, refusal: Option<Refusal>) {
-        self.first_wrong.get_or_insert(number);
-        self.by_payload.insert(write.payload().to_vec(), (write.clone(), refusal.clone()));
-        self.by_number.insert(number, (write.clone(), refusal));
-    }
-
-    /// Returns whether the last run has met an unknown refusal, and has come further than all before it.
-    pub(crate) fn take_progress(&mut self) -> bool {
-        let first_wrong = self.first_wrong.take();
-        let has_progressed = first_wrong > self.furthest;
-        self.furthest = self.furthest.max(first_wrong);
-        has_progressed
-    }
-
-    /// Notes that an expired record, which is removed soon, has refused a write. Returns whether the closure should run
-    /// again then, instead of getting the refusal.
-    pub(crate) fn awaits_expiry_removal(&mut self) -> bool {
-        let now = time::now();
-        self.awaits_expiry_removal = now < *self.expiry_removal_deadline.get_or_insert(now + EXPIRY_REMOVAL_TIMEOUT);
-        self.awaits_expiry_removal
-    }
-
-    /// Returns whether the last run ended for that reason, and resets this.
-    pub(crate) fn take_awaits_expiry_removal(&mut self) -> bool {
-        std::mem::take(&mut self.awaits_expiry_removal)
-    }
-}
+/// Requests that are sent together may arrive in any order, so each has the unsent writes. With more of them, a read goes alone.
+const REPEATED_BYTES_MAX: usize = 16 << 10;
 
 /// The result of a run.
 #[derive(Debug, Default)]
@@ -103,14 +63,15 @@ pub(crate) struct Run {
     /// The view at the member has at least this round.
     seen_round: u64,
     state: Mutex<State>,
+    waiting_reads: WaitingReads,
     /// One step at a time, since each continues where the previous one ended.
     sent_writes: tokio::sync::Mutex<SentWrites>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Every write of the closure, with its predicted refusal.
-    writes: Vec<(Write, Option<Refusal>)>,
+    writes: Vec<KeptWrite>,
+    write_names: WriteNames,
     over: bool,
     released: bool,
     /// Whether the closure must run again.
@@ -118,6 +79,24 @@ struct State {
     /// The place among the running transactions, until the run is released or has ended. A nested run has none.
     place: Option<OwnedSemaphorePermit>,
 }
+
+#[derive(Clone, Debug)]
+struct KeptWrite {
+    write: Write,
+    name: WriteName,
+    predicted: Option<Refusal>,
+}
+
+/// The writes that go with the next step.
+struct UnsentWrites {
+    member: CurrentMember,
+    /// The number of the first one.
+    first: usize,
+    writes: Vec<KeptWrite>,
+    encoded: Bytes,
+}
+
+type Answered<T> = Result<StepResult<T>, RequestFailure>;
 
 /// The part of this run that the member has received.
 #[derive(Debug, Default)]
@@ -146,6 +125,7 @@ impl Run {
             predicted_refusals,
             id: u64::from_be_bytes(entropy::bytes()),
             state: Mutex::new(State { place, ..State::default() }),
+            waiting_reads: WaitingReads::default(),
             sent_writes: tokio::sync::Mutex::default(),
         })
     }
@@ -174,14 +154,22 @@ impl Run {
     pub(crate) fn write(&self, write: Write) -> Result<()> {
         let mut state = lock(&self.state);
         state.check_running()?;
-        let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &write);
-        state.writes.push((write, refusal.clone()));
+        let name = state.write_names.name(&write, write.key(&self.shared.catalog));
+        let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &name);
+        state.writes.push(KeptWrite { write, name, predicted: refusal.clone() });
         refusal.map_or(Ok(()), |refusal| Err(refusal.into_error(&self.shared.catalog)))
     }
 
-    pub(crate) async fn get(&self, record: RecordId, key: Vec<u8>) -> Result<Option<Bytes>> {
-        lock(&self.state).check_running()?;
-        self.step(Step::Get { record, key: key.into() }).await
+    pub(crate) async fn get_all(&self, record: RecordId, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>> {
+        let mut all = Vec::with_capacity(keys.len());
+        while all.len() < keys.len() {
+            let keys = first_keys(&keys[all.len()..]).to_vec();
+            let Found::Values(values) = self.read(Wanted::Values { record, keys }).await? else {
+                return Err(self.run_again());
+            };
+            all.extend(values);
+        }
+        Ok(all)
     }
 
     pub(crate) async fn query(&self, plan: Plan) -> Result<Vec<Bytes>> {
@@ -207,8 +195,8 @@ impl Run {
         self.shared.check_plan(&plan)?;
         let mut all = Vec::new();
         loop {
-            lock(&self.state).check_running()?;
-            let Page { values, next, .. } = self.step(Step::Page { plan: plan.clone() }).await?;
+            let found = self.read(Wanted::Page(Box::new(plan.clone()))).await?;
+            let Found::Page(Page { values, next, .. }) = found else { return Err(self.run_again()) };
             plan = rest(plan, values.len(), &next);
             all.extend(values);
             if next.is_none() {
@@ -224,8 +212,8 @@ impl Run {
         let (has_sent_all, writes) = {
             let sent = self.sent_writes.lock().await.sent;
             let state = lock(&self.state);
-            let done = state.writes.iter().filter(|(_, refusal)| refusal.is_none());
-            (sent == state.writes.len(), done.map(|(write, _)| write.clone()).collect::<Vec<_>>())
+            let done = state.writes.iter().filter(|kept| kept.predicted.is_none());
+            (sent == state.writes.len(), done.map(|kept| kept.write.clone()).collect::<Vec<_>>())
         };
         let needed = !has_sent_all || (returned_ok && (named || !writes.is_empty()));
         let mut transaction = Transaction { writes, ..Transaction::default() };
@@ -247,28 +235,80 @@ impl Run {
         Ok(RunResult { transaction, again: lock(&self.state).again })
     }
 
-    /// Sends the writes since the last step to the member, then takes a step. If the run cannot continue, the closure
-    /// must run again, and the caller does not get this error.
+    /// Takes the step for one read, and at the same time those for the reads that wait behind it.
+    async fn read(&self, wanted: Wanted) -> Result<Found> {
+        lock(&self.state).check_running()?;
+        let read = self.waiting_reads.add(wanted);
+        let mut sent_writes = self.sent_writes.lock().await;
+        lock(&self.state).check_running()?;
+        if let Some(found) = read.take_answer(&lock(&self.state).writes) {
+            return Ok(found);
+        }
+
+        let unsent = &self.unsent_writes(&mut sent_writes).await?;
+        let mut own = Bundle::of(&read);
+        let_siblings_begin().await;
+        let has_company = unsent.encoded.len() <= REPEATED_BYTES_MAX;
+        let others = if has_company { self.waiting_reads.accompany(&mut own) } else { Vec::new() };
+
+        // Only one request may create the lease. A second lease would lack the notes of the first.
+        let fetch_early = |bundle| async move {
+            let _turn = self.shared.asks.try_acquire().ok()?;
+            Some((self.fetch(unsent, false, &bundle).await.ok()?, bundle))
+        };
+        let early = join_all(others.into_iter().map(fetch_early));
+        let (answer, early) = join(self.fetch(unsent, !sent_writes.has_lease, &own), early).await;
+
+        let found = self.check(&mut sent_writes, unsent, answer)?;
+        own.distribute(found, sent_writes.sent, &self.waiting_reads);
+        for (answer, bundle) in early.into_iter().flatten() {
+            bundle.distribute(answer.result, sent_writes.sent, &self.waiting_reads);
+        }
+        read.take_answer(&[]).ok_or_else(|| self.run_again())
+    }
+
+    async fn fetch(&self, unsent: &UnsentWrites, is_new: bool, bundle: &Bundle) -> Answered<Found> {
+        Ok(match bundle.wanted() {
+            Wanted::Page(plan) => {
+                self.ask(unsent, is_new, Step::Page { plan: Plan::clone(plan) }).await?.map(Found::Page)
+            }
+            Wanted::Values { .. } if self.shared.network().level_with(unsent.member.peer) >= Some(Level::FIFTH) => {
+                self.ask(unsent, is_new, Step::GetAll { keys: bundle.keys() }).await?.map(Found::Values)
+            }
+            Wanted::Values { record, keys } => {
+                let step = Step::Get { record: *record, key: keys[0].clone() };
+                self.ask(unsent, is_new, step).await?.map(|value| Found::Values(vec![value]))
+            }
+        })
+    }
+
+    /// Sends the writes since the last step to the member, then takes a step.
     async fn step<T: DeserializeOwned>(&self, step: Step) -> Result<T> {
         let mut sent_writes = self.sent_writes.lock().await;
-        let new = !sent_writes.has_lease;
+        let unsent = self.unsent_writes(&mut sent_writes).await?;
+        let answer = self.ask(&unsent, !sent_writes.has_lease, step).await;
+        self.check(&mut sent_writes, &unsent, answer)
+    }
+
+    async fn unsent_writes(&self, sent_writes: &mut SentWrites) -> Result<UnsentWrites> {
         let member = match sent_writes.member {
             Some(member) => member,
             None => self.shared.member_until(time::now() + self.shared.timeout).await?,
         };
         sent_writes.member = Some(member);
-        let writes: Vec<(Write, Option<Refusal>)> =
-            lock(&self.state).writes.get(sent_writes.sent..).unwrap_or_default().to_vec();
+
+        let first = sent_writes.sent;
+        let writes = lock(&self.state).writes.get(first..).unwrap_or_default().to_vec();
         let unsent =
-            Transaction { writes: writes.iter().map(|(write, _)| write.clone()).collect(), ..Transaction::default() };
-        let request = Request::Transact {
-            seen: self.shared.seen(),
-            lease: LeaseRef { id: self.id, new },
-            first: u32::try_from(sent_writes.sent).unwrap_or(u32::MAX),
-            writes: unsent.to_bytes(),
-            step,
-        };
-        match self.ask::<StepResult<T>>(member, &request).await {
+            Transaction { writes: writes.iter().map(|kept| kept.write.clone()).collect(), ..Transaction::default() };
+        Ok(UnsentWrites { member, first, writes, encoded: unsent.to_bytes() })
+    }
+
+    /// Compares the results of the writes with their predictions. If the run cannot continue, the closure must run again, and the
+    /// caller does not get this error.
+    fn check<T>(&self, sent_writes: &mut SentWrites, unsent: &UnsentWrites, answer: Answered<T>) -> Result<T> {
+        let &UnsentWrites { member, first, ref writes, .. } = unsent;
+        match answer {
             Ok(StepResult { blocked_by_expired: true, .. })
                 if lock(&self.predicted_refusals).awaits_expiry_removal() =>
             {
@@ -276,10 +316,10 @@ impl Run {
             }
             Ok(StepResult { refusals, result, .. }) if refusals.len() == writes.len() => {
                 let mut as_predicted = true;
-                for ((number, (write, expected)), refusal) in (sent_writes.sent..).zip(&writes).zip(refusals) {
-                    if *expected != refusal {
+                for ((number, kept), refusal) in (first..).zip(writes).zip(refusals) {
+                    if kept.predicted != refusal {
                         as_predicted = false;
-                        lock(&self.predicted_refusals).learn(number, write, refusal);
+                        lock(&self.predicted_refusals).learn(number, &kept.name, refusal);
                     }
                 }
                 sent_writes.sent += writes.len();
@@ -294,10 +334,17 @@ impl Run {
     }
 
     /// Sends a step, and again while the member has no room for its lease.
-    async fn ask<T: DeserializeOwned>(&self, member: CurrentMember, request: &Request) -> Result<T, RequestFailure> {
+    async fn ask<T: DeserializeOwned>(&self, unsent: &UnsentWrites, is_new: bool, step: Step) -> Answered<T> {
+        let request = Request::Transact {
+            seen: self.shared.seen(),
+            lease: LeaseRef { id: self.id, new: is_new },
+            first: u32::try_from(unsent.first).unwrap_or(u32::MAX),
+            writes: unsent.encoded.clone(),
+            step,
+        };
         let deadline = time::now() + LEASE_TIMEOUT;
         loop {
-            let answer = self.shared.ask(member, request, self.shared.timeout).await;
+            let answer = self.shared.ask(unsent.member, &request, self.shared.timeout).await;
             let is_full = matches!(answer, Err(RequestFailure::ServerError(ServerError::Overloaded { .. })));
             if !is_full || time::now() >= deadline {
                 return answer;
@@ -310,6 +357,19 @@ impl Run {
         lock(&self.state).again = true;
         Error::Conflict
     }
+}
+
+/// Returns `Pending` once, so that a `join` polls its other futures. Unlike a yield to the runtime, this waits for no other task.
+async fn let_siblings_begin() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 impl State {

@@ -11,8 +11,8 @@ use super::vtables::record_vtable;
 use crate::cluster::CommandKey;
 use crate::cluster::client_message::ServerError;
 use crate::command::{
-    Action, Command, EncodedCommand, NODE_NUMBER_MIN, NumbersCommand, NumbersStep, OwnerId, Read, Refusal,
-    RequestOwner, Transaction, Write, entry_bytes_max, owned_entry_bytes_max, single_command_body_bytes,
+    Action, Command, EncodedCommand, Login, NODE_NUMBER_MIN, NumbersCommand, NumbersStep, OwnerId, Read, Refusal,
+    RequestOwner, Transaction, TurnRequest, Write, entry_bytes_max, single_command_body_bytes,
 };
 use crate::level::Level;
 use crate::rights::{Access, Completion, GuardedTransaction};
@@ -32,8 +32,16 @@ impl Authorizer<'_> {
             EncodedCommand::open(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
         let name = self.name(&command).ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
         let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
-        let is_too_large =
-            |command: &EncodedCommand, bytes_max| single_command_body_bytes(command.as_bytes().len()) > bytes_max;
+        let has_notes =
+            matches!(&command, Command::Execute { action: Action::Transact(it), .. } if it.needs_fifth_level());
+        if has_notes && self.parts.replica.versions().level() < Level::FIFTH {
+            return Err(ServerError::Behind);
+        }
+
+        let notes_bytes = if has_notes { Transaction::NOTES_BYTES_MAX } else { 0 };
+        let is_too_large = |command: &EncodedCommand, bytes_max: usize| {
+            single_command_body_bytes(command.as_bytes().len()) > bytes_max + notes_bytes
+        };
         if is_too_large(&encoded, bytes_max) {
             return Err(ServerError::malformed("a command is too large for a log entry"));
         }
@@ -44,13 +52,15 @@ impl Authorizer<'_> {
         }
 
         let has_owner = self.name_owner(&mut command);
-        if client.access.is_unlimited() && !command.writes().iter().any(|write| self.may_change(write)) {
-            return Ok((name, Ok(if has_owner { command.encode() } else { encoded })));
-        }
-
         let record = command.writes().first().map_or(RecordId(0), Write::record);
-        let authorized = self.authorize(command)?.map(|command| command.encode());
-        let with_owner = if self.has_owners() { owned_entry_bytes_max(self.parts.record_bytes_max) } else { bytes_max };
+        let authorized = if client.access.is_unlimited() && !command.writes().iter().any(|write| self.may_change(write))
+        {
+            Ok(if has_owner { command.encode() } else { encoded })
+        } else {
+            self.authorize(command)?.map(|command| command.encode())
+        };
+
+        let with_owner = if self.has_owners() { bytes_max + size_of::<Login>() } else { bytes_max };
         if authorized.as_ref().is_ok_and(|command| is_too_large(command, with_owner)) {
             return Ok((name, Err(Refusal::TooLarge { record, bytes_max: bytes_max as u64 })));
         }
@@ -80,9 +90,9 @@ impl Authorizer<'_> {
                 true
             }
             Command::Execute { action: Action::Transact(transaction), .. } => {
-                let Some(name) = &mut Arc::make_mut(transaction).name else { return false };
-                name.owner = if self.has_owners() { RequestOwner::of(access.login()) } else { RequestOwner::Unknown };
-                true
+                let owner = if self.has_owners() { RequestOwner::of(access.login()) } else { RequestOwner::Unknown };
+                Arc::make_mut(transaction).names_mut().for_each(|name| name.owner = owner);
+                transaction.names().next().is_some()
             }
             _ => false,
         }
@@ -115,13 +125,18 @@ impl Authorizer<'_> {
         }
     }
 
-    /// Keeps a user from holding the writes of others, unless this member can see the upgrade that calls for it.
+    /// Keeps a user from holding the writes to a type that is closed to it, or for an upgrade that this member cannot see.
     fn drop_holds(&self, command: &mut Command) {
+        let Command::Execute { action: Action::Transact(transaction), .. } = command else { return };
         let lacks_reason = |read: &Read| matches!(read, Read::WholeType { record, .. } if !self.is_upgrading(*record));
-        if let Command::Execute { action: Action::Transact(transaction), .. } = command
-            && transaction.reads.iter().any(lacks_reason)
-        {
+        if transaction.reads.iter().any(lacks_reason) {
             Arc::make_mut(transaction).set_hold_rounds(0);
+        }
+
+        let is_closed = |read: &Read| !self.client.access.may_use(read.record());
+        if transaction.reads.iter().any(is_closed) && self.parts.replica.versions().level() >= Level::FIFTH {
+            let queue = transaction.turn.map_or(0, |turn| turn.queue);
+            Arc::make_mut(transaction).turn = Some(TurnRequest { queue, hold_ms: 0, renewable: None });
         }
     }
 

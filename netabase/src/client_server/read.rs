@@ -17,7 +17,7 @@ use crate::cluster::Round;
 use crate::cluster::client_message::{
     Count, Hash, LeaseRef, PAGE_BYTES, Page, PageWithTargets, Read, RecordedCall, ServerError, Values,
 };
-use crate::command::RequestId;
+use crate::command::{Call, RequestId};
 use crate::error::Error;
 use crate::network::Reply;
 use crate::read::LoadPlan;
@@ -89,7 +89,10 @@ impl Reads {
             Read::Version { record } => send(reply, self.newest_version(record)),
             Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
             Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
-            Read::Recorded { id } => send(reply, self.measure(self.recorded(client, seen, id)).await),
+            Read::Recorded { id } => send(reply, self.measure(self.recorded(client, seen, id, None)).await),
+            Read::RecordedFor { id, call } => {
+                send(reply, self.measure(self.recorded(client, seen, id, Some(call))).await)
+            }
         }
     }
 
@@ -225,9 +228,15 @@ impl Reads {
         Ok(PageWithTargets { page, targets })
     }
 
-    async fn recorded(&self, client: &Client, seen: Round, id: RequestId) -> Result<RecordedCall, ServerError> {
+    async fn recorded(
+        &self,
+        client: &Client,
+        seen: Round,
+        id: RequestId,
+        call: Option<Call>,
+    ) -> Result<RecordedCall, ServerError> {
         let view = self.parts.reader_since(&client.access, seen).await?;
-        let mut recorded = view.recorded(id)?;
+        let mut recorded = view.recorded(id)?.map(|recorded| recorded.for_call(call));
         if let Some(Err(refusal)) = recorded.as_mut().map(|recorded| &mut recorded.outcome) {
             *refusal = refusal.clone().for_level(client.level, &self.parts.catalog);
         }

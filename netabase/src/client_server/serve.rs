@@ -263,6 +263,9 @@ impl Router {
                     Step::Get { record, key } => {
                         send(reply, self.transactions.transact_get(client, writes, record, key).await)
                     }
+                    Step::GetAll { keys } => {
+                        send(reply, self.transactions.transact_get_all(client, writes, keys).await)
+                    }
                     Step::Page { plan } => send(reply, self.transactions.transact_page(client, writes, plan).await),
                     Step::DependOnType { record } => {
                         send(reply, self.transactions.depend_on_type(client, writes, record).await)

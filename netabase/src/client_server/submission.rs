@@ -1,19 +1,27 @@
 //! Waits for the outcomes of the commands of one request.
 //!
-//! Invariant: each wait ends after [`SETTLE_TIMEOUT`], so that a client can tell a slow cluster from a silent member.
+//! Invariants:
+//! - Each wait ends after [`SETTLE_TIMEOUT`], so that a client can tell a slow cluster from a silent member.
+//! - A command that waits for a lock or a turn delays no other outcome. That may be the one of the transaction for which it waits.
 
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use libp2p::PeerId;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::parts::ClientServerParts;
 use super::quota::InProgress;
-use crate::cluster::client_message::CommandStatus;
+use crate::cluster::client_message::{CommandStatus, SETTLE_TIMEOUT};
 use crate::cluster::relay::RelayedCommand;
-use crate::command::OwnerId;
+use crate::command::{OwnerId, Refusal};
+use crate::machine::Locks;
+use crate::tasks;
 
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long commands wait for a leader if no election advances. Then the client is told to use another member. If the client timed
 /// out by itself, it could not know that no leader had received the commands.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,27 +29,82 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum SubmittedCommand {
     Relayed(RelayedCommand),
     Settled(CommandStatus),
+    /// For a lock or a turn. Only from protocol level 5 on.
+    Waiting(oneshot::Receiver<SubmittedCommand>),
+}
+
+impl SubmittedCommand {
+    /// Returns a command that waits for its next state, also between the questions of its client.
+    pub(super) fn after(next: impl Future<Output = SubmittedCommand> + 'static) -> SubmittedCommand {
+        let mut next = Box::pin(next);
+        if let Some(next) = next.as_mut().now_or_never() {
+            return next;
+        }
+
+        let (mut sender, receiver) = oneshot::channel();
+        tasks::spawn_local(async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                next = next => drop(sender.send(next)),
+            }
+        });
+        SubmittedCommand::Waiting(receiver)
+    }
+
+    fn poll_end_of_wait(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let SubmittedCommand::Waiting(next) = self {
+            *self = ready!(next.poll_unpin(context)).unwrap_or(SubmittedCommand::Settled(CommandStatus::Unknown));
+        }
+        Poll::Ready(())
+    }
 }
 
 /// The commands of one request whose outcomes were not reported yet.
 pub(super) struct Submission {
     pub(super) commands: Vec<SubmittedCommand>,
     pub(super) began: Instant,
+    /// As of `began`.
+    pub(super) locks: Option<Locks>,
     pub(super) _of_client: InProgress<PeerId>,
     pub(super) _of_user: Option<InProgress<OwnerId>>,
 }
 
 impl Submission {
+    /// Waits while all commands wait for locks or turns.
+    pub(super) async fn wait_for_any(&mut self, asked_at: Instant) {
+        let any = poll_fn(|context| {
+            let ready = self.commands.iter_mut().map(|it| it.poll_end_of_wait(context)).filter(Poll::is_ready).count();
+            if ready > 0 { Poll::Ready(()) } else { Poll::Pending }
+        });
+        let _ = timeout_at(asked_at + SETTLE_TIMEOUT, tokio::task::coop::unconstrained(any)).await;
+    }
+
     /// Returns the status of each command. With a ticket, it keeps those that are still in progress. Without one, the client
     /// has to send them again.
-    pub(super) async fn settle(&mut self, parts: &ClientServerParts, ticket: Option<u64>) -> Vec<CommandStatus> {
-        let began = Instant::now();
+    pub(super) async fn settle(
+        &mut self,
+        parts: &Rc<ClientServerParts>,
+        asked_at: Instant,
+        ticket: Option<u64>,
+    ) -> Vec<CommandStatus> {
         let mut statuses = Vec::with_capacity(self.commands.len());
-        for command in std::mem::take(&mut self.commands) {
-            statuses.push(match command {
-                SubmittedCommand::Settled(status) => status,
-                SubmittedCommand::Relayed(relayed) => self.settle_one(parts, relayed, began, ticket).await,
-            });
+        for mut command in std::mem::take(&mut self.commands) {
+            if let SubmittedCommand::Relayed(relayed) = command {
+                command = match self.settle_one(parts, relayed, asked_at, ticket).await {
+                    CommandStatus::Done(Err(refusal @ (Refusal::Locked | Refusal::Held))) if ticket.is_some() => {
+                        SubmittedCommand::after(report_when_unlocked(Rc::clone(parts), refusal, self.locks))
+                    }
+                    status => SubmittedCommand::Settled(status),
+                };
+            }
+
+            if let SubmittedCommand::Settled(status) = command {
+                statuses.push(status);
+            } else {
+                self.commands.push(command);
+                statuses.push(ticket.map_or(CommandStatus::Unknown, |ticket| CommandStatus::Waiting { ticket }));
+            }
         }
         statuses
     }
@@ -73,6 +136,16 @@ impl Submission {
             _ => relayed.cancel(),
         }
     }
+}
+
+/// The client sends the command again when it gets the refusal.
+async fn report_when_unlocked(
+    parts: Rc<ClientServerParts>,
+    refusal: Refusal,
+    before: Option<Locks>,
+) -> SubmittedCommand {
+    parts.submitter.locks.wait_after(&refusal, before).await;
+    SubmittedCommand::Settled(CommandStatus::Done(Err(refusal)))
 }
 
 fn expects_no_leader(parts: &ClientServerParts) -> bool {

@@ -23,9 +23,9 @@ use super::quota::Quota;
 use super::submission::{Submission, SubmittedCommand};
 use super::vtables::vtable;
 use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, ServerError, Submitted};
-use crate::cluster::{MarkedRemoval, Roots, Round};
+use crate::cluster::{CommandKey, MarkedRemoval, Roots, Round, Writer};
 use crate::collections::HashMap;
-use crate::command::{Action, Command, OwnerId, Read, Refusal, SessionId};
+use crate::command::{Command, EncodedCommand, OwnerId, Refusal, SessionId};
 use crate::entropy;
 use crate::level::Level;
 use crate::storage::Ticket;
@@ -40,6 +40,8 @@ const USER_BYTES_MAX: usize = 32 << 20;
 const COMMAND_BYTES_MIN: usize = 4 << 10;
 /// How long after its start a member waits for a higher protocol level than the first.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the request of a client below protocol level 5 waits for turns. It would take a longer wait for a failed member.
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct Commands {
     parts: Rc<ClientServerParts>,
@@ -67,22 +69,6 @@ impl Commands {
         }
     }
 
-    /// A client does not know the losers of conflicts. Only a single command waits for them, since it delays its whole request.
-    async fn wait_for_losers(&self, commands: &[Bytes]) {
-        /// The waiting command probably has a conflict afterwards, so this is only for a session that starves.
-        const CONFLICTS_MIN: u32 = 4;
-        const READS_MAX: usize = 64;
-        if let [only] = commands
-            && let Ok(Command::Execute { session, action: Action::Transact(transaction), .. }) =
-                Command::decode(only.clone())
-        {
-            let claims = transaction.reads.iter().take(READS_MAX).flat_map(Read::claims);
-            let claims =
-                Vec::from_iter(claims.filter(|(record, _)| transaction.writes.iter().any(|it| it.record() == *record)));
-            self.parts.submitter.turns.wait(&claims, Some(session), CONFLICTS_MIN).await;
-        }
-    }
-
     pub(super) async fn submit(&self, client: &Client, commands: Vec<Bytes>) -> Result<Submitted, ServerError> {
         client.permission.check_write()?;
         if let Some(refusal) = self.parts.submitter.refusal() {
@@ -96,7 +82,13 @@ impl Commands {
         }
 
         self.await_level().await;
-        self.wait_for_losers(&commands).await;
+        if client.level < Level::FIFTH {
+            let deadline = Instant::now() + SILENT_WAIT_MAX;
+            for command in &commands {
+                let _ = timeout_at(deadline, wait_for_holders(&self.parts, command)).await;
+            }
+        }
+
         let open = |bytes| Authorizer { parts: &self.parts, client }.check(bytes);
         let open_all = || commands.iter().cloned().map(open).collect::<Result<Vec<_>, _>>();
         let checked_round = self.parts.replica.applied();
@@ -116,33 +108,38 @@ impl Commands {
             commands = open_all()?;
         }
         // Queue all commands before waiting for the first one.
-        let relay = self.parts.submitter.relay();
-        let submit = |(name, checked): (_, Result<_, _>)| match checked.map(|command| relay.submit(name, command)) {
-            Ok(Ok(relayed)) => SubmittedCommand::Relayed(relayed),
-            Ok(Err(_)) => SubmittedCommand::Settled(CommandStatus::NotTaken),
+        let locks = self.parts.submitter.locks.current();
+        let may_wait = client.level >= Level::FIFTH && self.parts.submitter.turns.has_holders();
+        let submit = |(name, checked)| match checked {
+            Ok(command) if may_wait => SubmittedCommand::after(relay_in_turn(Rc::clone(&self.parts), name, command)),
+            Ok(command) => relay(&self.parts, name, command),
             Err(refusal) => SubmittedCommand::Settled(CommandStatus::Done(Err(refusal))),
         };
         let commands = commands.into_iter().map(submit).collect();
-        let submission = Submission { commands, began: Instant::now(), _of_client: of_client, _of_user: of_user };
-        Ok(self.answer(client, submission).await)
+        let began = Instant::now();
+        let submission = Submission { commands, began, locks, _of_client: of_client, _of_user: of_user };
+        Ok(self.answer(client, submission, began).await)
     }
 
     /// Continues to wait for the commands that were in progress under this ticket.
     pub(super) async fn outcomes(&self, client: &Client, ticket: u64) -> Result<Submitted, ServerError> {
-        let (submission, _) =
+        let (mut submission, _) =
             self.kept.borrow_mut().remove(&(client.peer, ticket)).ok_or(ServerError::OutcomeUnknown)?;
-        Ok(self.answer(client, submission).await)
+        let asked_at = Instant::now();
+        submission.wait_for_any(asked_at).await;
+        Ok(self.answer(client, submission, asked_at).await)
     }
 
     pub(super) fn expire(&self, now: Instant) {
         self.kept.borrow_mut().retain(|_, (_, until)| now < *until);
     }
 
-    async fn answer(&self, client: &Client, mut submission: Submission) -> Submitted {
+    async fn answer(&self, client: &Client, mut submission: Submission, asked_at: Instant) -> Submitted {
         let ticket = self.last_ticket.get().wrapping_add(1);
         self.last_ticket.set(ticket);
 
-        let mut settled = submission.settle(&self.parts, (client.level >= Level::FIFTH).then_some(ticket)).await;
+        let mut settled =
+            submission.settle(&self.parts, asked_at, (client.level >= Level::FIFTH).then_some(ticket)).await;
         let duration = submission.began.elapsed();
         if !submission.commands.is_empty() {
             self.kept.borrow_mut().insert((client.peer, ticket), (submission, Instant::now() + KEPT_TIME));
@@ -166,7 +163,9 @@ impl Commands {
                     sessions.pop_front();
                 }
                 sessions.push_back((client.peer, *session));
-            } else if cfg!(feature = "metrics") && !matches!(status, CommandStatus::InProgress { .. }) {
+            } else if cfg!(feature = "metrics")
+                && !matches!(status, CommandStatus::InProgress { .. } | CommandStatus::Waiting { .. })
+            {
                 self.parts.submitter.writes.record(duration);
                 let has_failed = !matches!(status, CommandStatus::Done(Ok(_)));
                 self.parts.submitter.failed_writes.fetch_add(has_failed.into(), Ordering::Relaxed);
@@ -222,5 +221,25 @@ impl Commands {
                 && matches!(timeout_at(self.started + LEVEL_TIMEOUT, applied.changed()).await, Ok(Ok(())))
             {}
         }
+    }
+}
+
+fn relay(parts: &ClientServerParts, name: CommandKey, command: EncodedCommand) -> SubmittedCommand {
+    let relayed = parts.submitter.relay().submit(name, command);
+    relayed.map_or(SubmittedCommand::Settled(CommandStatus::NotTaken), SubmittedCommand::Relayed)
+}
+
+async fn relay_in_turn(parts: Rc<ClientServerParts>, name: CommandKey, command: EncodedCommand) -> SubmittedCommand {
+    wait_for_holders(&parts, command.as_bytes()).await;
+    relay(&parts, name, command)
+}
+
+/// A client does not apply the log, so its member waits for it.
+async fn wait_for_holders(parts: &ClientServerParts, command: &Bytes) {
+    let turns = &parts.submitter.turns;
+    if turns.has_holders()
+        && let Ok(Command::Execute { session, action, .. }) = Command::decode(command.clone())
+    {
+        turns.wait_to_write(Writer::Client(session), &action, &parts.catalog).await;
     }
 }

@@ -13,8 +13,8 @@ use super::parts::ClientServerParts;
 use super::transaction_run::{TransactionRun, Writes};
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
-use crate::cluster::client_message::{Page, ServerError, StepResult};
-use crate::command::{Refusal, Transaction, Write, entry_bytes_max};
+use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
+use crate::command::{RecordKey, Refusal, Transaction, Write, entry_bytes_max};
 use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::{Plan, RecordId};
 use crate::tasks::time::Instant;
@@ -96,14 +96,48 @@ impl Transactions {
         record: RecordId,
         key: Bytes,
     ) -> Result<StepResult<Option<Bytes>>, ServerError> {
-        let vtable = record_vtable(&self.parts.catalog, record)?;
+        self.step(client, writes, |run| self.get(client, run, record, &key)).await
+    }
+
+    /// Ends before a key that causes an error, since the keys may belong to different calls.
+    pub(super) async fn transact_get_all(
+        &self,
+        client: &Client,
+        writes: Writes,
+        keys: Vec<RecordKey>,
+    ) -> Result<StepResult<Vec<Option<Bytes>>>, ServerError> {
         self.step(client, writes, |run| {
-            run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(self.parts.record_bytes_max))?;
-            let mut value = run.open_transaction.get(record, vtable, &key)?;
-            convert_answer(run.open_transaction.versions(), client, (record, vtable), &mut value)?;
-            Ok(value)
+            let mut values = Vec::new();
+            let mut bytes = 0;
+            for (record, key) in &keys {
+                let value = match self.get(client, run, *record, key) {
+                    Ok(value) => value,
+                    Err(error) if values.is_empty() => return Err(error),
+                    Err(_) => break,
+                };
+                bytes += READ_BYTES + value.as_ref().map_or(0, Bytes::len);
+                values.push(value);
+                if bytes >= PAGE_BYTES {
+                    break;
+                }
+            }
+            Ok(values)
         })
         .await
+    }
+
+    fn get(
+        &self,
+        client: &Client,
+        run: &mut TransactionRun,
+        record: RecordId,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, ServerError> {
+        let vtable = record_vtable(&self.parts.catalog, record)?;
+        run.add_bytes(READ_BYTES + key.len(), entry_bytes_max(self.parts.record_bytes_max))?;
+        let mut value = run.open_transaction.get(record, vtable, key)?;
+        convert_answer(run.open_transaction.versions(), client, (record, vtable), &mut value)?;
+        Ok(value)
     }
 
     pub(super) async fn transact_page(

@@ -50,7 +50,9 @@ impl EventualWrites {
         self.check_write(&write, replaces.is_some())?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
-        self.once(client, id, self.make_write(&client.access, older_version, request, replaces, write)).await
+        let outcome =
+            self.once(client, id, self.make_write(&client.access, older_version, request, replaces, write)).await?;
+        Ok(outcome.map(|outcome| outcome.map_err(|refusal| refusal.for_level(client.level, &self.parts.catalog))))
     }
 
     /// Makes a step of a removal by query.

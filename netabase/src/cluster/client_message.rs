@@ -5,6 +5,8 @@
 
 mod server_error;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
@@ -14,7 +16,7 @@ use super::removal_message::Roots;
 use super::tool_message::ToolRequest;
 use crate::cluster::Round;
 use crate::collections::SortedMap;
-use crate::command::{MemberRole, Outcome, Refusal, RequestId, SessionId, Write};
+use crate::command::{Call, MemberRole, Outcome, Refusal, RequestId, SessionId, Write};
 use crate::event::Start;
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
@@ -38,6 +40,8 @@ pub(crate) const WRITES_MAX: usize = 64;
 pub(crate) const COMMANDS_IN_PROGRESS_MAX: usize = 4_096;
 /// The most unanswered requests of one client. The network has the same limit.
 pub(crate) const REQUESTS_MAX: usize = 512;
+/// After this time, a member reports the status of commands even if they have no outcome yet.
+pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reasons with which a member refuses every request of a client from now on. Clients recognise them by their text.
 pub(crate) const INVITE_EXPIRED: &str = "the shared invite has expired: ask for a new one";
@@ -219,6 +223,8 @@ pub(crate) enum Read {
     Explain { plan: Plan },
     /// The totals that a plan names: `(Round, EncodedGroups)`. From protocol level 4 on.
     Totals { plan: Plan },
+    /// Like `Recorded`, with a refusal as the outcome if the id was used for another call. From protocol level 5 on.
+    RecordedFor { id: RequestId, call: Call },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -232,6 +238,8 @@ pub(crate) enum Step {
     /// Makes each write to this record type a conflict. Later pages of it then have no limit: `StepResult<()>`. From protocol
     /// level 3 on.
     DependOnType { record: RecordId },
+    /// The values under the first of these keys, at least one: `StepResult<Vec<Option<Bytes>>>`. From protocol level 5 on.
+    GetAll { keys: Vec<(RecordId, Bytes)> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -349,6 +357,10 @@ pub(crate) enum CommandStatus {
         ticket: u64,
         patience_ms: u32,
     },
+    /// Like `InProgress`, while the command waits for a lock or for the turn of a transaction. From protocol level 5 on.
+    Waiting {
+        ticket: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -385,6 +397,16 @@ pub(crate) struct StepResult<T> {
     /// Whether any write so far was refused because of an expired record, which is removed soon.
     pub(crate) blocked_by_expired: bool,
     pub(crate) result: T,
+}
+
+impl<T> StepResult<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> StepResult<U> {
+        StepResult {
+            refusals: self.refusals,
+            blocked_by_expired: self.blocked_by_expired,
+            result: convert(self.result),
+        }
+    }
 }
 
 impl From<CommandAnswer> for CommandStatus {

@@ -31,6 +31,8 @@ mod invite;
 #[cfg(feature = "client")]
 mod join;
 #[cfg(feature = "client")]
+mod lock_watch;
+#[cfg(feature = "client")]
 pub(crate) mod message;
 #[cfg(feature = "client")]
 mod next_numbers;
@@ -52,8 +54,10 @@ pub(crate) mod tool_message;
 mod turns;
 
 pub(crate) use self::network_source::NetworkSource;
+#[cfg(feature = "paxos")]
+pub(crate) use self::turns::Writer;
 #[cfg(feature = "client")]
-pub(crate) use self::turns::long_turn;
+pub(crate) use self::turns::{TURN_TIME, TURN_TIME_MAX};
 pub(crate) use self::window::Window;
 pub use self::{
     event::Event,

@@ -18,13 +18,14 @@ const EXTENSION_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct Patience {
     timeout: Duration,
     extended_until: Mutex<Option<Instant>>,
+    paused_until: Mutex<Option<Instant>>,
     /// One round trip and one fsync. Zero on a client.
     step: Mutex<Duration>,
 }
 
 impl Patience {
     pub(super) fn new(timeout: Duration) -> Self {
-        Patience { timeout, extended_until: Mutex::default(), step: Mutex::default() }
+        Patience { timeout, extended_until: Mutex::default(), paused_until: Mutex::default(), step: Mutex::default() }
     }
 
     pub(crate) fn is_strict(&self) -> bool {
@@ -35,6 +36,11 @@ impl Patience {
     pub(crate) fn extend(&self, until: Instant) {
         let mut extended_until = lock(&self.extended_until);
         *extended_until = Some(until).max(*extended_until);
+    }
+
+    /// Lets each timeout, also a strict one, start again at `until`: the member of this client waits for a lock or a turn.
+    pub(crate) fn pause(&self, until: Instant) {
+        *lock(&self.paused_until) = Some(until);
     }
 
     /// Returns how long the last progress still counts.
@@ -55,8 +61,10 @@ impl Patience {
         }
 
         let due = time::now();
-        while time::now() < self.extended(due) {
-            if let Ok(outcome) = time::timeout_at(self.extended(due), &mut outcome).await {
+        let after_pause = || lock(&self.paused_until).map_or(due, |until| until + self.timeout);
+        let deadline = || self.extended(due.max(after_pause()));
+        while time::now() < deadline() {
+            if let Ok(outcome) = time::timeout_at(deadline(), &mut outcome).await {
                 return Some(outcome);
             }
         }

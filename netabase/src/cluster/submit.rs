@@ -17,14 +17,15 @@ use tokio::task::coop;
 use tracing::Instrument as _;
 
 use self::session::Session;
+use super::lock_watch::LockWatch;
 use super::next_numbers::NextNumbers;
 use super::outdated::convert_writes;
 use super::patience::{Patience, REQUEST_TIMEOUT};
 use super::relay::{Relay, RelayId};
-use super::turns::Turns;
+use super::turns::{Turns, Writer};
 use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, Refusal, SessionId};
 use crate::error::{Error, Result};
-use crate::machine::{CommandAnswer, Locks};
+use crate::machine::{Attempt, CommandAnswer};
 use crate::schema::Catalog;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -35,9 +36,8 @@ use crate::timing::Histogram;
 /// are farther above the floor.
 pub(crate) const OUTSTANDING_MAX: usize = 1_024;
 
-/// A locked command is sent again after this time in any case, so that it notices a lost majority.
-const LOCKED_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The pause before a client sends a command again while a large removal locks its records. It doubles up to the maximum.
+/// The pause before a client sends a locked command again, since a member below protocol level 5 does not wait for the lock. It
+/// doubles up to the maximum.
 const LOCKED_PAUSE: Duration = Duration::from_millis(10);
 const LOCKED_PAUSE_MAX: Duration = Duration::from_millis(320);
 /// A hold ends after a number of rounds, and in an idle cluster only these retries make rounds. So this pause does not grow.
@@ -53,8 +53,7 @@ pub(crate) struct Submitter {
     /// The commands of clients, which are sent together with those of this node.
     relay: Arc<Relay>,
     pub(crate) turns: Turns,
-    /// As of the last applied round. `None` on a client.
-    locks: tokio::sync::watch::Sender<Option<Locks>>,
+    pub(crate) locks: LockWatch,
     pub(crate) next_numbers: NextNumbers,
     /// When a call first waited for a new cluster to activate its protocol level.
     pub(crate) level_awaited_at: OnceLock<Instant>,
@@ -130,7 +129,7 @@ impl Submitter {
             relay: Arc::new(Relay::new(Arc::clone(&wake))),
             wake,
             turns: Turns::default(),
-            locks: Default::default(),
+            locks: LockWatch::default(),
             next_numbers: NextNumbers::default(),
             level_awaited_at: OnceLock::new(),
             writes: Histogram::default(),
@@ -174,11 +173,18 @@ impl Submitter {
     async fn wait_until_applied(&self, mut action: Action, record_bytes_max: Option<usize>) -> Result<Applied> {
         let mut pause = LOCKED_PAUSE;
         loop {
-            let locks = self.locks();
-            let refusal = match self.wait_for_outcome(action.clone()).await? {
+            if self.turns.has_holders() {
+                let session = lock(&self.state).session.id();
+                Box::pin(self.turns.wait_to_write(Writer::Local(session), &action, &self.catalog)).await;
+            }
+
+            let locks = self.locks.current();
+            let outcome = self.wait_for_outcome(action.clone()).await?;
+            self.follow_own_turn(&action, &outcome);
+            let refusal = match outcome {
                 Ok(applied) => return Ok(applied),
-                Err(Refusal::Locked) if self.locks().is_some() => {
-                    self.wait_for_other_locks(locks).await;
+                Err(Refusal::Locked) if self.locks.current().is_some() => {
+                    Box::pin(self.locks.wait_after(&Refusal::Locked, locks)).await;
                     continue;
                 }
                 Err(Refusal::Locked) => {
@@ -187,6 +193,7 @@ impl Submitter {
                     continue;
                 }
                 Err(Refusal::Held) => {
+                    Box::pin(self.locks.wait_after(&Refusal::Held, locks)).await;
                     time::sleep(HELD_PAUSE).await;
                     continue;
                 }
@@ -197,17 +204,20 @@ impl Submitter {
         }
     }
 
-    pub(crate) fn locks(&self) -> Option<Locks> {
-        *self.locks.borrow()
-    }
-
-    #[cfg(feature = "paxos")]
-    pub(crate) fn set_locks(&self, locks: Locks) {
-        self.locks.send_if_modified(|known| known.replace(locks) != Some(locks));
-    }
-
-    pub(crate) async fn wait_for_other_locks(&self, locks: Option<Locks>) {
-        let _ = time::timeout(LOCKED_WAIT_MAX, self.locks.subscribe().wait_for(|now| *now != locks)).await;
+    /// A client does not apply the log, so it knows only the turns of its own transactions.
+    fn follow_own_turn(&self, action: &Action, outcome: &Outcome) {
+        let Action::Transact(transaction) = action else { return };
+        if transaction.turn.is_none() || self.locks.current().is_some() {
+            return;
+        }
+        let Some(session) = lock(&self.state).session.id() else { return };
+        let had_conflict = *outcome == Err(Refusal::Conflict);
+        self.turns.on_attempts(&[Attempt {
+            session,
+            transaction: Arc::clone(transaction),
+            had_conflict,
+            lost: Vec::new(),
+        }]);
     }
 
     async fn wait_for_outcome(&self, action: Action) -> Result<Outcome> {
@@ -240,10 +250,10 @@ impl Submitter {
         }
     }
 
-    /// Waits while other sessions have had a conflict on one of these claims earlier than this one, and not committed since.
-    pub(crate) async fn wait_for_turn(&self, claims: &[RecordKey]) {
+    /// Waits while other queues have had a conflict on one of these claims earlier than this one, and not committed since.
+    pub(crate) async fn wait_for_turn(&self, queue: Option<u64>, claims: &[RecordKey]) {
         let session = lock(&self.state).session.id();
-        self.turns.wait(claims, session, 1).await;
+        self.turns.wait_to_run(session, queue, claims).await;
     }
 
     /// Returns the relay for the commands of clients.
@@ -404,6 +414,7 @@ impl Submitter {
     /// Refuses new commands because the node is stopping. Commands in progress continue.
     pub(crate) fn retire(&self) {
         lock(&self.state).retired = true;
+        self.turns.clear();
         self.permits.close();
     }
 
@@ -430,6 +441,7 @@ impl Submitter {
         let error: ErrorFactory = Arc::new(error);
         state.closed.get_or_insert_with(|| Arc::clone(&error));
         state.session.fail_all(&*error);
+        self.turns.clear();
     }
 }
 

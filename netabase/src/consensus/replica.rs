@@ -148,7 +148,7 @@ impl Replica {
             let answers = machine.apply(round, entry).map_err(|error| ReplicaFailed(Arc::new(error)))?;
             self.lock_checkpoints().on_applied(round, || machine.sum());
             self.submitter.turns.on_attempts(machine.attempts());
-            self.submitter.set_locks(machine.locks());
+            self.submitter.locks.on_applied(machine.locks());
             (answers, Arc::clone(machine.roster()))
         };
         self.log().chosen(round, entry.clone()).map_err(|_| ReplicaFailed(self.log_failure()))?;

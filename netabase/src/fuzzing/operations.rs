@@ -145,7 +145,7 @@ impl MachineTest {
         let (outcome, changes) =
             if holds { self.next.apply_all(&wanted, self.round()) } else { (Err(Refusal::Conflict), Vec::new()) };
         let writes = wanted.iter().map(SampleWrite::write).collect();
-        self.add(Action::Transact(Arc::new(Transaction { name: None, reads, writes })), outcome, changes);
+        self.add(Action::Transact(Arc::new(Transaction { reads, writes, ..Transaction::default() })), outcome, changes);
     }
 
     /// Sends a command again. It must get the same answer and have no effect.

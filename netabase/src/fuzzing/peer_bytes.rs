@@ -134,7 +134,7 @@ fn request(bytes: &[u8]) {
             let Some(vtable) = catalog().record(record) else { return };
             keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
         }
-        Request::Read { read: Read::Recorded { id }, .. } => {
+        Request::Read { read: Read::Recorded { id } | Read::RecordedFor { id, .. }, .. } => {
             drop(recorded(&view, id, crate::command::RequestOwner::Trusted).expect("reads cannot fail"))
         }
         Request::Read { read: Read::LastNumber { record } | Read::Version { record }, .. } => {
@@ -147,10 +147,8 @@ fn request(bytes: &[u8]) {
             let _ = transaction(writes);
             match step {
                 Step::Page { plan } => page(&view, plan),
-                Step::Get { record, key } => {
-                    let Some(vtable) = catalog().record(record) else { return };
-                    drop(OpenTransaction::new(view).get(record, vtable, &key).expect("reads cannot fail"));
-                }
+                Step::Get { record, key } => get_in_transaction(view, &[(record, key)]),
+                Step::GetAll { keys } => get_in_transaction(view, &keys),
                 Step::DependOnType { record } => {
                     OpenTransaction::new(view).depend_on_whole_type(record).expect("reads cannot fail");
                 }
@@ -233,5 +231,13 @@ fn answer(kind: u8, bytes: &[u8]) {
         8 => drop(check_round_trip::<Result<StepResult<Option<Bytes>>, ServerError>>(bytes)),
         9 => drop(check_round_trip::<Result<StepResult<Page>, ServerError>>(bytes)),
         _ => drop(check_round_trip::<Result<Option<Outcome>, ServerError>>(bytes)),
+    }
+}
+
+fn get_in_transaction(view: View, keys: &[crate::command::RecordKey]) {
+    let mut transaction = OpenTransaction::new(view);
+    for (record, key) in keys {
+        let Some(vtable) = catalog().record(*record) else { return };
+        drop(transaction.get(*record, vtable, key).expect("reads cannot fail"));
     }
 }

@@ -131,6 +131,7 @@ pub(super) fn rounds() -> Vec<Vec<Command>> {
         name: Some(RequestId([3; 16]).returning("value")),
         reads: Vec::new(),
         writes: vec![put(&note(2, "t", b"x")), put(&person("cc", None, None, -1))],
+        ..Transaction::default()
     };
     let vote_log = VoteLogId { incarnation: [5; 16], resets: 1 };
     let reforms = [

@@ -222,6 +222,7 @@ fn transaction() -> Transaction {
         name: Some(RequestId([4; 16]).returning("value")),
         reads: vec![Read::Record { record, key, round: 2 }, gone, Read::Range(range), Read::Range(late)],
         writes: vec![put(&person("ba", Some("a@x"), Some("Rome"), 1)), put(&note(1, "u", b"y"))],
+        ..Transaction::default()
     }
 }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::Receipt;
-use super::idempotent;
 use super::origin::Origin;
 use super::removal::{CONFLICTS_MAX, with_cascade};
-use super::transaction::{Run, TransactOptions, key_of, transact};
-use crate::command::{RequestId, Write};
+use super::request::Request;
+use super::transaction::{Run, TransactOptions, transact};
+use crate::command::{Action, CallKind, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::schema::RecordVtable;
@@ -16,13 +16,13 @@ use crate::schema::RecordVtable;
 pub(super) async fn submit(
     origin: &Origin,
     vtable: &RecordVtable,
-    request: Option<RequestId>,
+    request: Option<&Request>,
     write: Write,
 ) -> Result<Receipt> {
     // The rarer ways are in boxes, so that the future of a plain put stays small.
     let submit = |write| async move {
         match request {
-            Some(request) => Box::pin(idempotent::submit(origin.clone(), request, vtable, write)).await,
+            Some(request) => Box::pin(submit_named(origin, request, vtable, write)).await,
             None => submit_unnamed(origin, vtable, write).await,
         }
     };
@@ -55,8 +55,31 @@ async fn submit_unnamed(origin: &Origin, vtable: &RecordVtable, write: Write) ->
     }
 }
 
+async fn submit_named(origin: &Origin, request: &Request, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
+    if may_meet_expired(origin, vtable, &write)? {
+        match write_in_transaction(origin, Some(request), write.clone()).await {
+            // The first call may have succeeded, and its record now refuses this one. The log has its outcome.
+            Err(
+                Error::AlreadyExists { .. }
+                | Error::UniqueViolation { .. }
+                | Error::MissingReference { .. }
+                | Error::StillReferenced { .. },
+            ) => {}
+            outcome => return outcome,
+        }
+    }
+
+    let name = request.name(origin, CallKind::of(&write)).await?;
+    let transaction = Transaction { name: Some(name), writes: vec![write.clone()], ..Transaction::default() };
+    match origin.submit(Action::Transact(Arc::new(transaction))).await {
+        // The rules for clients have allowed it for a record that has changed meanwhile.
+        Err(Error::Conflict) => write_in_transaction(origin, Some(request), write).await,
+        outcome => outcome.map(Receipt::of),
+    }
+}
+
 /// Returns whether an expired record can prevent this write.
-pub(super) fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &Write) -> Result<bool> {
+fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &Write) -> Result<bool> {
     if write.value().is_some() {
         return Ok(vtable.expires());
     }
@@ -65,14 +88,15 @@ pub(super) fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &W
 
 /// Writes in a transaction, which runs again after a conflict, and for a limited time while an expired record prevents the
 /// write.
-pub(super) async fn write_in_transaction(origin: &Origin, request: Option<RequestId>, write: Write) -> Result<Receipt> {
+pub(super) async fn write_in_transaction(origin: &Origin, request: Option<&Request>, write: Write) -> Result<Receipt> {
     let can_mark = write.value().is_none() && origin.level()? >= Level::THIRD;
     let runs_max = can_mark.then_some(CONFLICTS_MAX);
     // The caller of a put has read nothing, so other writers must not make it fail.
     let updated = match &write {
-        Write::Put { .. } => key_of(&write, origin.catalog()?),
+        Write::Put { record, .. } => write.key(origin.catalog()?).map(|key| (*record, key)),
         _ => None,
     };
+    let request = request.map(|request| (request, CallKind::of(&write)));
     let write = &write;
     let closure = move |run: Arc<Run>| async move { run.write(write.clone()) };
     transact(

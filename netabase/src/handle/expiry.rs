@@ -201,7 +201,7 @@ fn clients_do_not_read_expired_records_without_a_leader() {
         for (id, again) in [(0, true), (1, false)] {
             let (value, predicted_refusals) = (login(id, None).__encode().unwrap().into(), Arc::default());
             let insert = Write::Insert { record: RecordId::named("login"), value };
-            let run = Run::begin(&client.origin, &predicted_refusals, Default::default(), None).await.unwrap();
+            let run = Run::begin(&client.origin, &predicted_refusals).await.unwrap();
             let tx = Tx::<Login>::of(Arc::clone(&run));
             run.write(insert).unwrap();
             assert!(matches!(tx.get_record::<Login>(id).await, Err(Error::Conflict)), "the closure must run again");

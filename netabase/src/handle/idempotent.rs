@@ -2,28 +2,26 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::agreed_write::{may_meet_expired, write_in_transaction};
+use super::agreed_write;
 use super::encode::{check_size, encode};
 use super::origin::Origin;
-use super::stored_result::{decode_result, encode_result};
-use super::transaction::{OwnError, Run, TransactOptions, transact};
+use super::request::{Request, transact_once};
+use super::transaction::OwnError;
 use super::{Answer, Netabase, Receipt, Tx};
-use crate::command::{Action, IdempotentRequest, Login, RecordKey, RequestId, RequestOwner, Transaction, Write};
+use crate::command::{CallKind, Fingerprint, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::machine::Recorded;
 use crate::schema::{Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, with_key};
 
 /// Writes with a request id: each one happens once, however often the call is repeated. Created by
 /// [`Netabase::request_id`].
 pub struct Idempotent<S: Schema> {
     origin: Origin,
-    request: RequestId,
+    request: Request,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -31,9 +29,12 @@ impl<S: Schema> Netabase<S> {
     /// Names the next write, so that you can repeat it after an error that leaves its outcome open. The write happens
     /// once, and every repetition returns the outcome of the first call. You can also repeat it from another program.
     ///
-    /// Use each id for one write only: a different write under a known id is ignored, and returns
-    /// the outcome of the first one. The cluster keeps the outcomes of the last 65,536 such writes. After that, a
-    /// repetition counts as a new write.
+    /// Use each id for one write only. Under a known id, another kind of call or another record type fails with
+    /// [`Error::InvalidCall`]. Keys and values are not compared, since a repetition may have a fresh time or UUID: add a
+    /// [`fingerprint`](Idempotent::fingerprint) for that. [`Receipt::is_repetition`] says whether an earlier call has made the write.
+    ///
+    /// The cluster keeps the outcomes of the last 65,536 such writes. After that, a repetition counts as a new write. Calls are
+    /// compared once all nodes run Netabase 0.1.5 or later.
     ///
     /// Each user of `ClientRules` has ids of its own. All other handles of the cluster share theirs.
     ///
@@ -57,11 +58,36 @@ impl<S: Schema> Netabase<S> {
     /// ```
     #[must_use]
     pub fn request_id(&self, id: [u8; 16]) -> Idempotent<S> {
-        Idempotent { origin: self.origin.clone(), request: RequestId(id), schema: PhantomData }
+        Idempotent { origin: self.origin.clone(), request: Request::new(RequestId(id)), schema: PhantomData }
     }
 }
 
 impl<S: Schema> Idempotent<S> {
+    /// Describes the request, for example by its body. If the first call under this id had another fingerprint, the write fails with
+    /// [`Error::InvalidCall`]. A call without a fingerprint matches each one. Only a hash is stored.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    /// # struct Order { #[netabase(key)] id: u64, cups: u32 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// # let directory = tempfile::tempdir().expect("a temporary directory");
+    /// # let db = Netabase::<Order>::start().data_dir(directory.path()).await?;
+    /// let order = |cups| db.request_id([7; 16]).fingerprint(format!("{cups} cups")).put_record(Order { id: 1, cups });
+    /// assert!(!order(2).await?.is_repetition());
+    /// assert!(order(2).await?.is_repetition());
+    /// assert!(matches!(order(3).await, Err(Error::InvalidCall { .. })));
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn fingerprint(&self, bytes: impl AsRef<[u8]>) -> Self {
+        let request = Request { fingerprint: Some(Fingerprint::of(bytes.as_ref())), ..self.request };
+        Idempotent { request, ..self.clone() }
+    }
+
     /// Stores a record, like [`Netabase::put_record`].
     ///
     /// # Errors
@@ -92,8 +118,9 @@ impl<S: Schema> Idempotent<S> {
         let named = self.clone();
         Answer::pending(async move {
             // Only the key is stored for repetitions, because a record can exceed 4 KiB.
-            let create = |tx: Tx<S>| tx.create_record(record.__clone()).map(|created| created.key().to_bytes());
-            let (receipt, key) = named.transaction(create).await?;
+            let create = |run| Tx::<S>::of(run).create_record(record.__clone()).map(|created| created.key().to_bytes());
+            let kind = CallKind::Create(RecordId::of_member::<S, R>());
+            let (receipt, key) = transact_once(&named.origin, named.request, kind, None, create).await?;
             Ok((receipt, with_key(record, &key)?))
         })
     }
@@ -124,7 +151,7 @@ impl<S: Schema> Idempotent<S> {
             let run =
                 |run| async move { Ok(Tx::<S>::of(run).update_record::<R>(key.clone(), change).await?.is_some()) };
             let updated = (RecordId::of_member::<S, R>(), key.to_bytes().into());
-            transact_once(&origin, request, None, Some(&updated), run)
+            transact_once(&origin, request, CallKind::Update(updated.0), Some(&updated), run)
                 .await
                 .map(|(receipt, found)| found.then_some(receipt))
         })
@@ -179,7 +206,8 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        transact_once(&self.origin, self.request, None, None, move |untyped| run(Tx::of(untyped))).await
+        transact_once(&self.origin, self.request, CallKind::Transaction, None, move |untyped| run(Tx::of(untyped)))
+            .await
     }
 
     /// Like [`transaction`](Self::transaction), for a closure with your own error type.
@@ -201,100 +229,14 @@ impl<S: Schema> Idempotent<S> {
     }
 
     fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
-        match write {
-            Ok(write) => super::write::submit(self.origin.clone(), &R::__VTABLE, Some(self.request), write),
-            Err(error) => Answer::ready(Err(error)),
-        }
+        let Idempotent { origin, request, .. } = self.clone();
+        let vtable = &R::__VTABLE;
+        Answer::ready(write).then(move |write| submit(origin, vtable, request, write))
     }
 }
 
-/// Submits a write with a request id.
-pub(super) async fn submit(origin: Origin, request: RequestId, vtable: &RecordVtable, write: Write) -> Result<Receipt> {
-    let name = IdempotentRequest { id: request, owner: origin.request_owner(None).await?, value: Bytes::new() };
-    if may_meet_expired(&origin, vtable, &write)? {
-        match write_in_transaction(&origin, Some(request), write.clone()).await {
-            // The first call may have succeeded, and its record now refuses this one. The log has its outcome.
-            Err(
-                Error::AlreadyExists { .. }
-                | Error::UniqueViolation { .. }
-                | Error::MissingReference { .. }
-                | Error::StillReferenced { .. },
-            ) => {}
-            outcome => return outcome,
-        }
-    }
-    let transaction = Transaction { name: Some(name), reads: Vec::new(), writes: vec![write.clone()] };
-    match origin.submit(Action::Transact(Arc::new(transaction))).await {
-        // The rules for clients have allowed it for a record that has changed meanwhile.
-        Err(Error::Conflict) => write_in_transaction(&origin, Some(request), write).await,
-        outcome => outcome.map(Receipt::of),
-    }
-}
-
-/// Runs the closure, unless the outcome of an earlier call under this id is known: then returns that.
-pub(super) async fn transact_once<T, F, Fut>(
-    origin: &Origin,
-    request: RequestId,
-    login: Option<Login>,
-    updated: Option<&RecordKey>,
-    closure: F,
-) -> Result<(Receipt, T)>
-where
-    F: Fn(Arc<Run>) -> Fut + Send,
-    Fut: Future<Output = Result<T>> + Send,
-    T: Serialize + DeserializeOwned + Send,
-{
-    if let Some(stored_outcome) = stored_outcome(origin, request, login).await? {
-        return stored_outcome;
-    }
-    // The first call may have been applied a moment ago elsewhere, but not here yet.
-    origin.confirm_reads().await?;
-    if let Some(stored_outcome) = stored_outcome(origin, request, login).await? {
-        return stored_outcome;
-    }
-
-    let storing = move |run: Arc<Run>| {
-        let returned = closure(Arc::clone(&run));
-        async move {
-            let value = returned.await?;
-            run.store_result(encode_result(origin, &value)?);
-            Ok(value)
-        }
-    };
-    match transact(
-        origin,
-        TransactOptions { request: Some(request), login, updated, is_confirmed: true, runs_max: None },
-        storing,
-    )
-    .await
-    {
-        Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
-        // Another call under this id may have been faster. Then this closure has read its writes, or its return value
-        // was not stored. In both cases the stored outcome is the right one.
-        done => match stored_outcome(origin, request, login).await {
-            // The error of a read would say that nothing was written.
-            Err(_) if done.is_ok() => Err(Error::ConnectionLost),
-            stored => stored?.unwrap_or(done),
-        },
-    }
-}
-
-/// Returns the outcome of the first call under this id. `None` if there is none here.
-async fn stored_outcome<T: Serialize + DeserializeOwned>(
-    origin: &Origin,
-    request: RequestId,
-    login: Option<Login>,
-) -> Result<Option<Result<(Receipt, T)>>> {
-    let Some(Recorded { outcome, value, .. }) =
-        origin.in_cluster("request_id")?.recorded(request, RequestOwner::of(login)).await?
-    else {
-        return Ok(None);
-    };
-    let receipt = match outcome {
-        Ok(applied) => Receipt::of(applied),
-        Err(refusal) => return Ok(Some(Err(refusal.into_error(origin.catalog()?)))),
-    };
-    Ok(Some(Ok((receipt, decode_result(origin.catalog()?, &value)?))))
+fn submit(origin: Origin, vtable: &'static RecordVtable, request: Request, write: Write) -> Answer<Receipt> {
+    Answer::pending(async move { agreed_write::submit(&origin, vtable, Some(&request), write).await })
 }
 
 impl<S: Schema> Clone for Idempotent<S> {
@@ -305,6 +247,6 @@ impl<S: Schema> Clone for Idempotent<S> {
 
 impl<S: Schema> fmt::Debug for Idempotent<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Idempotent").field("request", &self.request).finish_non_exhaustive()
+        f.debug_struct("Idempotent").field("request", &self.request.id).finish_non_exhaustive()
     }
 }

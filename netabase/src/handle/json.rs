@@ -179,7 +179,7 @@ impl JsonRecords {
 
     /// Names the next write, as [`Netabase::request_id`] does: a repetition under the same id returns the outcome of the first
     /// call. For records with `consistency = "eventual"`, each copy keeps the ids for a week. So a client without a copy must
-    /// repeat the call at the same member.
+    /// repeat the call at the same member. For those records, puts, inserts and updates count as one kind of call.
     ///
     /// ```
     /// # use netabase::prelude::*;

@@ -1,7 +1,20 @@
 //! Transactions: the typed calls over the untyped loop in `retry.rs`.
+//!
+//! ```text
+//! retry ─▶ call: wait in the queue ─▶ run the closure ─▶ commit alone, or in a group ─▶ the caller
+//!   ▲                                                         │ conflict: `losses` asks the cluster for a turn
+//!   └─────────────────────────────────────────────────────────┘
+//! ```
+//! Nodes, clients, HTTP and calls with request ids all take this path. Only their [`Snapshot`] differs.
 
+mod call;
+mod claims;
+mod commit;
+mod contender;
 mod generated_keys;
 mod group;
+mod late_snapshot;
+mod losses;
 mod one_record;
 mod own_error;
 mod queue;
@@ -11,10 +24,12 @@ mod run;
 
 use std::sync::{Arc, Mutex};
 
+use self::call::Closure;
+pub(super) use self::call::TransactOptions;
+use self::late_snapshot::Site;
 pub(super) use self::own_error::OwnError;
-pub(super) use self::queue::{Queues, key_of};
-pub(super) use self::retry::TransactOptions;
-use self::retry::{Closure, run_to_end};
+pub(super) use self::queue::Queues;
+use self::retry::run_to_end;
 #[cfg(feature = "paxos")]
 pub(super) use self::run::Sequel;
 pub(super) use self::run::{Run, Snapshot};
@@ -29,7 +44,10 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Transactions are serializable. If another write changes anything that the closure has read, including ranges of
     /// queries, nothing is written and the closure runs again, up to 64 times. So the closure must not have side
-    /// effects that may not be repeated.
+    /// effects that may not be repeated. A run that cannot commit may be dropped at an `await`.
+    ///
+    /// After two conflicts, a transaction gets a turn: all writes to what it has read wait for its next run, on every node. A query
+    /// of an index counts as its whole record type there.
     ///
     /// To abort, return an error: nothing is written, and the caller gets the error. [`Error::abort`] creates one with
     /// your own reason. To return your own error type, use [`try_transaction`](Self::try_transaction).
@@ -86,8 +104,8 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Nothing was written:
     /// - The error that the closure returned.
-    /// - [`Error::Conflict`] if each of the 64 runs had a conflict: read less in the transaction, or change the same
-    ///   records from fewer callers at a time.
+    /// - [`Error::Conflict`] if each of the 64 runs had a conflict: check that the closure does not change what it has
+    ///   read through `db` instead of `tx`.
     /// - [`Error::TransactionTooLarge`] or [`Error::TransactionTooSlow`] if the transaction exceeds one of the limits
     ///   above.
     /// - [`Error::Overloaded`] if the member of a client runs too many transactions for 3 seconds.
@@ -171,7 +189,7 @@ where
         })
     });
 
-    let receipt = run_to_end(origin, options, untyped).await?;
+    let receipt = run_to_end(origin, options, Site::of::<Fut>(), untyped).await?;
     let value = lock(last_value).take().expect("a transaction succeeds only after its closure did");
     Ok((receipt, value))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::encode::encode_update;
 use super::transaction::{Run, TransactOptions, transact};
 use super::{Netabase, Receipt};
-use crate::command::{Applied, RecordKey, Write};
+use crate::command::{RecordKey, Write};
 use crate::error::Result;
 use crate::read::StoredType;
 use crate::read::typed::decode_found;
@@ -32,7 +32,6 @@ impl<S: Schema> Netabase<S> {
 
         let options = TransactOptions { updated: Some(updated), ..TransactOptions::default() };
         let (receipt, record) = transact(&self.origin, options, closure).await?;
-        let receipt = Receipt::of(Applied::new(receipt.round().unwrap_or_default(), true));
-        Ok(record.map(|record| (receipt, record)))
+        Ok(record.map(|record| (receipt.of_update(), record)))
     }
 }

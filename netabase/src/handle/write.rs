@@ -178,8 +178,7 @@ impl<S: Schema> Netabase<S> {
     /// several times, each time on a new copy.
     ///
     /// An update never fails because of other writers. The clones of a handle commit their updates of one record together, and
-    /// nodes take turns. A stream of [`put_record`](Self::put_record) calls for the same key can delay an update for as long as
-    /// it lasts.
+    /// nodes take turns. After two conflicts, plain puts wait for it, too.
     ///
     /// `None` takes all nodes into account: the call first waits until this node has every write that was acknowledged
     /// before. This does not hold for a record with `consistency = "eventual"`: its update is based on what this node
@@ -254,7 +253,8 @@ async fn run_write(
 ) -> Result<Receipt> {
     #[cfg(feature = "client")]
     if !vtable.eventual {
-        return super::agreed_write::submit(&origin, vtable, request, write).await;
+        return super::agreed_write::submit(&origin, vtable, request.map(super::request::Request::new).as_ref(), write)
+            .await;
     }
     // Only a member that breaks the protocol returns `None` here.
     origin.write_eventual(request, None, write).await?.map(Receipt::local).ok_or(Error::ConnectionLost)

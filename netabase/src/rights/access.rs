@@ -144,6 +144,11 @@ impl Access {
         self.0.as_ref().is_none_or(|limited| limited.rules.writes.contains_key(&record))
     }
 
+    /// Returns whether the rules give users any access to an agreed type.
+    pub(crate) fn may_use(&self, record: RecordId) -> bool {
+        self.may_write_any(record) || self.0.as_ref().is_some_and(|limited| limited.rules.reads.contains_key(&record))
+    }
+
     /// Returns whether the write rule of a record type reads agreed records.
     pub(crate) fn write_rule_reads(&self, record: RecordId) -> bool {
         self.0.as_ref().is_some_and(|limited| matches!(limited.rules.writes.get(&record), Some(WriteRule::Reading(_))))

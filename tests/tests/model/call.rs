@@ -173,6 +173,25 @@ pub(crate) struct Transaction {
     pub(crate) uses_try: bool,
 }
 
+impl Transaction {
+    /// Returns the calls of one run. Like a closure that stores the present time, each run writes other values.
+    pub(crate) fn in_run(&self, run: usize) -> Transaction {
+        let mut varied = self.clone();
+        for call in &mut varied.calls {
+            let (Op::Put(row) | Op::Insert(row) | Op::Create(row)) = &mut call.op else { continue };
+            if let Some(Value::String(title)) = row.get_mut("title") {
+                title.push_str(&"!".repeat(run));
+            }
+            // Its unique index ignores the case.
+            if let Some(Value::String(name)) = row.get_mut("name") {
+                let letters = run % name.len();
+                name[..letters].make_ascii_uppercase();
+            }
+        }
+        varied
+    }
+}
+
 #[derive(Clone, Debug, Serialize)]
 pub(crate) enum Edit {
     Set(String, Value),
@@ -291,8 +310,12 @@ pub(crate) enum Outcome {
     /// A write has succeeded on a handle that returns no details.
     Done,
     Refused(Refusal),
-    /// The outcomes in the last run of the closure, and the error of the transaction.
-    Transaction(Vec<Outcome>, Option<Refusal>),
+    /// The outcomes in the last run of the closure, the number of that run, and the error of the transaction.
+    Transaction {
+        outcomes: Vec<Outcome>,
+        run: usize,
+        refusal: Option<Refusal>,
+    },
 }
 
 impl Outcome {
@@ -301,7 +324,7 @@ impl Outcome {
     }
 
     pub(crate) fn is_refused(&self) -> bool {
-        matches!(self, Outcome::Refused(_) | Outcome::Transaction(_, Some(_)))
+        matches!(self, Outcome::Refused(_) | Outcome::Transaction { refusal: Some(_), .. })
     }
 }
 

@@ -84,8 +84,7 @@ pub(crate) struct Generator<'g> {
     caller: Caller,
     /// The record that the calls of one step prefer, so that they affect each other.
     focus: Option<RowId>,
-    /// Whether an explicit key may be the next generated one. Not in races: JSON takes a number in a call of its own, and a
-    /// request id stores the refusal of its commit.
+    /// Whether an explicit key may be the next generated one. Not in races: JSON takes a number in a call of its own.
     may_name_next_number: bool,
 }
 

@@ -37,8 +37,6 @@ pub(crate) struct Caller {
     pub(crate) uses_json: bool,
     /// The nodes decide about each note of a device alone.
     pub(crate) is_device: bool,
-    /// The commit of a transaction is then final: the closure does not run again after a refusal.
-    pub(crate) has_request_id: bool,
     /// How many records the cascades of a transaction may take. `None` for a `Store`.
     pub(crate) cascade_max: Option<usize>,
     pub(crate) new_field: NewField,

@@ -98,6 +98,14 @@ impl Way {
             // A repeated transaction must not run its closure.
             let expected = if matches!(call.op, Op::Transaction(_)) { &Outcome::Done } else { &outcome };
             assert_eq!(&self.run_once(call).await, expected, "a repetition must return the first outcome");
+            if let Interface::Typed(_) = self.interface {
+                let other = Call { table: Table::Member, op: Op::Remove(vec![0, 0]) };
+                assert_eq!(
+                    self.run_once(&other).await,
+                    Outcome::Refused(Refusal::InvalidRequest),
+                    "another call under the id"
+                );
+            }
         }
         outcome
     }

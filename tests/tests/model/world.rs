@@ -230,7 +230,6 @@ impl World {
             way.caller.user = pick(random, &[None, Some(1), Some(2)]);
         }
         way.request_id = random.happens(250).then(|| u128::from(random.next_number()).to_le_bytes());
-        way.caller.has_request_id = way.request_id.is_some();
         way
     }
 
@@ -240,7 +239,6 @@ impl World {
             user,
             uses_json: matches!(interface, Interface::Json(_) | Interface::Http(_)),
             is_device: place == Place::Device,
-            has_request_id: false,
             cascade_max: (place != Place::Store).then_some(self.batch_size),
             new_field: match self.rollout {
                 _ if release == Release::FIRST => NewField::Lacking,

@@ -1,6 +1,7 @@
 //! Random calls and faults from a seed, and exhaustive models, in this process.
 
 mod combined_fields;
+mod contention;
 mod corrected_functions;
 mod corrections;
 mod damage;

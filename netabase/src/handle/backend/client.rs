@@ -14,7 +14,7 @@ use super::cluster::InCluster;
 use super::{Backend, RecordSource, Running, refused_on_client, remove_from_copy, write_to_copy};
 use crate::client::{Client, MemberReader, PredictedRefusals, Run};
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
-use crate::command::{Applied, RequestId, RequestOwner, Write};
+use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::ExchangedRecords;
@@ -174,8 +174,8 @@ impl InCluster for ClientBackend {
         false
     }
 
-    fn recorded(&self, id: RequestId, _: RequestOwner) -> BoxFuture<'_, Result<Option<Recorded>>> {
-        Box::pin(self.client.shared.recorded(id))
+    fn recorded(&self, id: RequestId, _: RequestOwner, call: Option<Call>) -> BoxFuture<'_, Result<Option<Recorded>>> {
+        Box::pin(self.client.shared.recorded(id, call))
     }
 
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>> {

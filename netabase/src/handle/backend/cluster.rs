@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::client::PredictedRefusals;
 use crate::cluster::{MarkedRemoval, Roots, Submitter};
-use crate::command::{Action, Applied, Login, RequestId, RequestOwner};
+use crate::command::{Action, Applied, Call, RequestId, RequestOwner};
 use crate::error::{Error, Result};
 use crate::handle::Origin;
 use crate::handle::create::NumberPool;
@@ -39,7 +39,12 @@ pub(crate) trait InCluster: Send + Sync {
     fn number_pool(&self) -> &Arc<NumberPool>;
 
     /// Returns the stored outcome of a call with a request id. `None` if there is none where this backend reads.
-    fn recorded(&self, id: RequestId, owner: RequestOwner) -> BoxFuture<'_, Result<Option<Recorded>>>;
+    fn recorded(
+        &self,
+        id: RequestId,
+        owner: RequestOwner,
+        call: Option<Call>,
+    ) -> BoxFuture<'_, Result<Option<Recorded>>>;
 
     /// Waits for a read index: later reads include every write that was acknowledged before the call.
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>>;
@@ -88,12 +93,6 @@ impl Origin {
             time::sleep(LEVEL_POLL_INTERVAL).await;
         }
         self.level()
-    }
-
-    /// Returns the owner of the request ids of this handle, or of a user over HTTP. A member decides that for a client.
-    pub(in crate::handle) async fn request_owner(&self, login: Option<Login>) -> Result<RequestOwner> {
-        let has_owners = self.in_cluster("request_id")?.is_member() && self.settled_level().await? >= Level::FOURTH;
-        Ok(if has_owners { RequestOwner::of(login) } else { RequestOwner::Unknown })
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<&Catalog> {

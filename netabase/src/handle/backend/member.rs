@@ -12,7 +12,7 @@ use super::local::LocalRecords;
 use super::{Backend, RecordSource, Running, refused_on_client};
 use crate::client::PredictedRefusals;
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
-use crate::command::{RequestId, RequestOwner};
+use crate::command::{Call, RequestId, RequestOwner};
 use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::ExchangedRecords;
@@ -145,8 +145,13 @@ impl InCluster for MemberBackend {
         true
     }
 
-    fn recorded(&self, id: RequestId, owner: RequestOwner) -> BoxFuture<'_, Result<Option<Recorded>>> {
-        Box::pin(async move { recorded(&self.node.view()?, id, owner) })
+    fn recorded(
+        &self,
+        id: RequestId,
+        owner: RequestOwner,
+        call: Option<Call>,
+    ) -> BoxFuture<'_, Result<Option<Recorded>>> {
+        Box::pin(async move { Ok(recorded(&self.node.view()?, id, owner)?.map(|recorded| recorded.for_call(call))) })
     }
 
     fn confirm_reads(&self) -> BoxFuture<'_, Result<()>> {

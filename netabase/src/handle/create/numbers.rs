@@ -67,7 +67,8 @@ pub(super) async fn insert_predicted(
     let number = prediction.number;
 
     let writes = vec![insert(&number.to_be_bytes())?];
-    let transaction = Transaction { name: None, reads: vec![Read::NextNumber { record, number }], writes };
+    let transaction =
+        Transaction { reads: vec![Read::NextNumber { record, number }], writes, ..Transaction::default() };
     match origin.submit(Action::Transact(Arc::new(transaction))).await {
         Ok(applied @ Applied { number: other, .. }) => {
             numbers.on_taken(record, other.unwrap_or(number));

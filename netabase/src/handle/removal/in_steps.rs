@@ -152,7 +152,7 @@ async fn remove_step(origin: &Origin, plan: &Plan, step: &Step) -> Result<()> {
         return Err(Error::Conflict);
     }
     if let [only] = &transaction.reads[..] {
-        origin.submitter()?.wait_for_turn(&Vec::from_iter(only.claims())).await;
+        origin.submitter()?.wait_for_turn(None, &Vec::from_iter(only.claims())).await;
     }
     origin.submit(Action::Transact(Arc::new(transaction))).await.map(drop)
 }

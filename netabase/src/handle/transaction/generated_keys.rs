@@ -1,6 +1,6 @@
 //! The keys that the runs of one closure generate.
 //!
-//! A client predicts a refusal only for the same write, so each run uses the same keys again. Numbers come in growing blocks of
+//! Each run uses the same keys again, so that a conflict uses none up. Numbers come in growing blocks of
 //! 1, 16, 256 and so on, and the commit gives the rest back.
 
 use std::collections::VecDeque;

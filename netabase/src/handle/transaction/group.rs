@@ -19,13 +19,13 @@ use crate::command::{Action, RANGE_ROWS_MAX, Read, Transaction};
 use crate::error::Error;
 use crate::handle::Origin;
 use crate::sync::lock;
-use crate::tasks::time;
+use crate::tasks::time::{self, Instant};
 
-/// How long a group takes further runs.
+/// How long further runs begin on a group. The last one has as much time again to join it.
 pub(super) const OPEN_TIME: Duration = Duration::from_millis(5);
 /// Each run copies the rows of the earlier ones, and the group must fit into a log entry.
-const WRITES_MAX: usize = 256;
-const READS_MAX: usize = 512;
+const WRITES_MAX: usize = 1_024;
+const READS_MAX: usize = 2_048;
 const BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone)]
@@ -37,6 +37,7 @@ pub(super) struct Group {
 struct Unsent {
     /// With the records after these writes, while the group is open.
     transaction: Mutex<(Transaction, Option<Sequel>)>,
+    opened_at: Instant,
     closed: Notify,
 }
 
@@ -53,19 +54,26 @@ pub(super) enum Outcome {
 
 /// The state of a group on which a run has begun.
 pub(super) struct Basis {
-    pub(super) group: Group,
+    group: Group,
     writes: usize,
 }
 
 impl Group {
     pub(super) fn open(origin: &Origin, first: Transaction, sequel: Sequel) -> Group {
-        let unsent = Arc::new(Unsent { transaction: Mutex::new((first, Some(sequel))), closed: Notify::new() });
+        let unsent = Arc::new(Unsent {
+            transaction: Mutex::new((first, Some(sequel))),
+            opened_at: time::now(),
+            closed: Notify::new(),
+        });
         Group { outcome: commit(origin.clone(), Arc::clone(&unsent)).boxed().shared(), unsent }
     }
 
-    /// Returns `None` if the group is closed.
+    /// Returns `None` if the group is closed, or if another run would hardly fit.
     pub(super) fn basis(&self) -> Option<(Basis, Sequel)> {
         let (transaction, sequel) = &*lock(&self.unsent.transaction);
+        if self.unsent.opened_at.elapsed() > OPEN_TIME || transaction.writes.len() > WRITES_MAX / 2 {
+            return None;
+        }
         Some((Basis { group: self.clone(), writes: transaction.writes.len() }, sequel.clone()?))
     }
 
@@ -84,20 +92,22 @@ impl Group {
 }
 
 impl Basis {
-    /// Adds a run, and the records after it if it has written. Returns `false` if the group has changed or is full.
-    pub(super) fn join(&self, mut run: Transaction, sequel: Option<Sequel>) -> bool {
-        let (transaction, Some(newest)) = &mut *lock(&self.group.unsent.transaction) else { return false };
+    /// Adds a run, and the records after it if it has written. Returns `None` if the group has changed or is full.
+    pub(super) fn join(&self, mut run: Transaction, sequel: Option<Sequel>) -> Option<Group> {
+        let (transaction, Some(newest)) = &mut *lock(&self.group.unsent.transaction) else { return None };
         if transaction.writes.len() != self.writes || !fit_together(&[transaction, &run]) {
-            return false;
+            return None;
         }
 
         run.reads.retain(|read| !transaction.reads.contains(read));
         transaction.reads.append(&mut run.reads);
+        transaction.turn = transaction.turn.into_iter().chain(run.turn).max_by_key(|turn| turn.hold_ms);
         if let Some(sequel) = sequel {
+            transaction.grouped.append(&mut run.grouped);
             transaction.writes.append(&mut run.writes);
             *newest = sequel;
         }
-        true
+        Some(self.group.clone())
     }
 }
 
@@ -112,7 +122,7 @@ pub(super) fn fit_together(runs: &[&Transaction]) -> bool {
 }
 
 async fn commit(origin: Origin, unsent: Arc<Unsent>) -> Outcome {
-    let _ = time::timeout(OPEN_TIME, unsent.closed.notified()).await;
+    let _ = time::timeout(2 * OPEN_TIME, unsent.closed.notified()).await;
     let (transaction, _) = std::mem::take(&mut *lock(&unsent.transaction));
     match origin.submit(Action::Transact(Arc::new(transaction))).await {
         Ok(applied) => Outcome::Committed { round: applied.round },

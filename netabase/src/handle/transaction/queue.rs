@@ -1,75 +1,84 @@
 //! Lets the transactions of one handle queue up if they contend for the same records.
 //!
 //! ```text
-//! claims ─▶ the queue that has one of them ─▶ turn: run on the open group, and join it ─▶ the last waiter sends the group
+//! claims ─▶ the oldest queue that has one of them ─▶ turn: run on the open group, and join it ─▶ the last waiter sends the group
 //! ```
-//! A *claim* is a record that a transaction reads and changes, or an end of a range that it reads in a type that it changes.
+//! A queue prevents conflicts, but it is in the memory of its handle, and has only closures. Against other handles and plain writes,
+//! it gets its turn from `cluster/turns.rs`, which can act only after a conflict.
 //!
 //! Invariants:
 //! - A turn only delays transactions. No outcome depends on it: `group` and the log check each run.
 //! - A transaction is in one queue at a time, so no two wait for each other.
+//! - Transactions that only read the same record share a group or a turn, so they do not take a round each.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+mod turn;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
+use self::turn::{SharedTurn, Turn, Turnstile};
 use super::group::Group;
+use super::late_snapshot::Opening;
 use crate::client::nesting::is_nested;
 use crate::collections::HashMap;
-use crate::command::{Read, RecordKey, Transaction, Write};
-use crate::schema::Catalog;
+use crate::command::RecordKey;
 use crate::sync::lock;
-use crate::tasks::time;
 
-/// A transaction with more writes has no claims. Finding their keys would cost more than it is likely to save.
-const WRITES_MAX: usize = 16;
-/// After this long without a new turn, the waiters no longer wait for the current one.
-const TURN_TIME_MAX: Duration = Duration::from_secs(1);
+/// A changed record is busy until this many runs in a row have only read it. Otherwise one change would queue its readers forever.
+const READS_UNTIL_CALM: u8 = 16;
 
 /// A transaction inside another one has other queues, because it must not wait for the end of that one.
-#[derive(Default)]
 pub(crate) struct Queues {
-    by_nesting: [Mutex<Claims>; 2],
-    created: AtomicU64,
+    outer: Line,
+    nested: Line,
 }
 
-/// The queue of each claim, and how many transactions have it.
-type Claims = HashMap<RecordKey, (Arc<Queue>, usize)>;
+/// The queues of one level of nesting.
+#[derive(Clone)]
+pub(super) struct Line(Arc<Mutex<Registry>>);
+
+struct Registry {
+    claims: HashMap<RecordKey, Claim>,
+    next_number: u64,
+}
+
+struct Claim {
+    queue: Arc<Queue>,
+    holders: usize,
+    reads_until_calm: u8,
+}
 
 struct Queue {
     number: u64,
-    /// It has one permit. One that stands still is closed and replaced.
-    turn: Mutex<Arc<Semaphore>>,
-    turns_taken: AtomicU64,
-    /// Added to [`TURN_TIME_MAX`] for the current turn.
-    long_turn: Mutex<Duration>,
-    waiters: AtomicUsize,
+    turnstile: Turnstile,
     newest_group: Mutex<Option<Group>>,
+    /// Of the closures that have written in this queue.
+    openings: Mutex<Vec<Opening>>,
+    has_lost: AtomicBool,
 }
 
 /// A transaction in its queue.
-pub(super) struct Place<'q> {
-    all: &'q Mutex<Claims>,
-    pub(super) claims: Vec<RecordKey>,
+pub(super) struct Place {
+    line: Line,
+    claims: BTreeSet<RecordKey>,
     queue: Arc<Queue>,
-    turn: Option<OwnedSemaphorePermit>,
+    turn: Option<Turn>,
+    shared_turn: Option<SharedTurn>,
 }
 
 impl Queues {
-    /// If the claims have several queues, they move to the oldest one. So transfers among a few accounts soon share one queue.
-    pub(super) fn enter(&self, claims: Vec<RecordKey>) -> Place<'_> {
-        let all = &self.by_nesting[usize::from(is_nested())];
-        let mut queues = lock(all);
-        let oldest = claims.iter().filter_map(|claim| Some(&queues.get(claim)?.0)).min_by_key(|queue| queue.number);
-        let queue = oldest.cloned().unwrap_or_else(|| Queue::new(self.created.fetch_add(1, Ordering::Relaxed)));
+    pub(super) fn of_caller(&self) -> Line {
+        if is_nested() { self.nested.clone() } else { self.outer.clone() }
+    }
+}
 
-        for claim in &claims {
-            let holders = queues.get(claim).map_or(0, |(_, holders)| *holders);
-            queues.insert(claim.clone(), (Arc::clone(&queue), holders + 1));
-        }
-        Place { all, claims, queue, turn: None }
+impl Default for Queues {
+    fn default() -> Queues {
+        let line = |next_number| Line(Arc::new(Mutex::new(Registry { claims: HashMap::default(), next_number })));
+        // The cluster tells all queues of a session apart by their numbers.
+        Queues { outer: line(0), nested: line(1 << 63) }
     }
 }
 
@@ -79,82 +88,159 @@ impl std::fmt::Debug for Queues {
     }
 }
 
-impl Queue {
-    fn new(number: u64) -> Arc<Queue> {
-        let turn = Mutex::new(Arc::new(Semaphore::new(1)));
+impl Line {
+    /// Returns a place in the oldest queue that changes any of these records, or has one of the changed ones. Otherwise in a new one.
+    pub(super) fn enter(&self, changed: &[RecordKey], read: &[RecordKey]) -> Place {
+        let mut registry = lock(&self.0);
+        let queue = registry.oldest_queue(changed, read).unwrap_or_else(|| registry.new_queue());
+        let mut place = Place { line: self.clone(), claims: BTreeSet::new(), queue, turn: None, shared_turn: None };
+        place.register(&mut registry, changed, read);
+        place
+    }
+
+    /// Whether a run that begins like this, with this record, would have to run again in a queue.
+    pub(super) fn expects(&self, opening: Opening, key: &RecordKey) -> bool {
+        lock(&self.0).busy(key).is_some_and(|claim| lock(&claim.queue.openings).contains(&opening))
+    }
+}
+
+impl Registry {
+    fn busy(&self, key: &RecordKey) -> Option<&Claim> {
+        self.claims.get(key).filter(|claim| claim.reads_until_calm > 0)
+    }
+
+    fn oldest_queue(&self, changed: &[RecordKey], read: &[RecordKey]) -> Option<Arc<Queue>> {
+        let of_changed = changed.iter().filter_map(|key| self.claims.get(key));
+        let of_read = read.iter().filter_map(|key| self.busy(key));
+        of_changed.chain(of_read).map(|claim| &claim.queue).min_by_key(|queue| queue.number).cloned()
+    }
+
+    fn new_queue(&mut self) -> Arc<Queue> {
+        self.next_number += 1;
         Arc::new(Queue {
-            number,
-            turn,
-            turns_taken: 0.into(),
-            long_turn: Mutex::default(),
-            waiters: 0.into(),
+            number: self.next_number,
+            turnstile: Turnstile::new(),
             newest_group: Mutex::default(),
+            openings: Mutex::default(),
+            has_lost: AtomicBool::new(false),
         })
     }
+}
 
-    /// The queue may stand still: a closure is slow, or the application has stopped polling a call without dropping it. Then the
-    /// waiters line up again. If they all ran at once instead, they would keep conflicting with each other.
-    async fn wait_for_turn(&self) -> OwnedSemaphorePermit {
-        self.waiters.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting(&self.waiters);
-        loop {
-            let turn = Arc::clone(&lock(&self.turn));
-            if let Some(permit) = self.wait_while_moving(&turn).await {
-                self.turns_taken.fetch_add(1, Ordering::Relaxed);
-                return permit;
-            }
+impl Place {
+    pub(super) fn queue_number(&self) -> u64 {
+        self.queue.number
+    }
 
-            let mut current = lock(&self.turn);
-            if Arc::ptr_eq(&current, &turn) {
-                *current = Arc::new(Semaphore::new(1));
-                turn.close();
+    /// Moves to an older queue that contends for these claims. So transfers among a few accounts soon share one queue. Returns whether
+    /// there is one.
+    pub(super) fn move_to_rivals(&mut self, changed: &[RecordKey], read: &[RecordKey]) -> bool {
+        let oldest = lock(&self.line.0).oldest_queue(changed, read);
+        let Some(older) = oldest.filter(|queue| queue.number < self.queue.number) else { return false };
+        self.queue = older;
+        self.shared_turn = None;
+        self.turn = None;
+        true
+    }
+
+    /// Adds the claims of another run.
+    pub(super) fn claim(&mut self, changed: &[RecordKey], read: &[RecordKey]) {
+        let line = self.line.clone();
+        let mut registry = lock(&line.0);
+        self.register(&mut registry, changed, read);
+        for key in read {
+            if let Some(claim) = registry.claims.get_mut(key) {
+                claim.reads_until_calm = claim.reads_until_calm.saturating_sub(1);
             }
         }
     }
 
-    async fn wait_while_moving(&self, turn: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
-        let mut permit = std::pin::pin!(Arc::clone(turn).acquire_owned());
-        let mut waited = Duration::ZERO;
-        loop {
-            let taken = self.turns_taken.load(Ordering::Relaxed);
-            if let Ok(permit) = time::timeout(TURN_TIME_MAX, &mut permit).await {
-                return permit.ok();
-            }
-            waited =
-                if self.turns_taken.load(Ordering::Relaxed) == taken { waited + TURN_TIME_MAX } else { Duration::ZERO };
-            if waited > *lock(&self.long_turn) {
-                return None;
+    /// Lets the writers of all that a lost run has read queue up behind this place.
+    pub(super) fn on_conflict(&mut self, read: &[RecordKey]) {
+        self.queue.has_lost.store(true, Ordering::Relaxed);
+        let line = self.line.clone();
+        let mut registry = lock(&line.0);
+        for key in read {
+            self.hold(&mut registry, key);
+        }
+    }
+
+    /// Whether the cluster may hold other writes for this queue.
+    pub(super) fn queue_has_lost(&self) -> bool {
+        self.queue.has_lost.load(Ordering::Relaxed)
+    }
+
+    fn register(&mut self, registry: &mut Registry, changed: &[RecordKey], read: &[RecordKey]) {
+        for key in changed {
+            self.hold(registry, key).reads_until_calm = READS_UNTIL_CALM;
+        }
+        for key in read {
+            if registry.busy(key).is_some() {
+                self.hold(registry, key);
             }
         }
     }
-}
 
-struct Waiting<'w>(&'w AtomicUsize);
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+    fn hold<'r>(&mut self, registry: &'r mut Registry, key: &RecordKey) -> &'r mut Claim {
+        let unclaimed = || Claim { queue: Arc::clone(&self.queue), holders: 0, reads_until_calm: 0 };
+        let claim = registry.claims.entry(key.clone()).or_insert_with(unclaimed);
+        if self.queue.number < claim.queue.number {
+            claim.queue = Arc::clone(&self.queue);
+        }
+        claim.holders += usize::from(self.claims.insert(key.clone()));
+        claim
     }
-}
 
-impl Place<'_> {
+    pub(super) fn add_opening(&self, opening: Opening) {
+        let mut openings = lock(&self.queue.openings);
+        if !openings.contains(&opening) {
+            openings.push(opening);
+        }
+    }
+
     /// Takes the turn if no other transaction has it, or is about to commit.
     pub(super) fn try_take_turn(&mut self) -> bool {
         if self.turn.is_none() {
-            self.turn = Arc::clone(&lock(&self.queue.turn)).try_acquire_owned().ok();
+            self.turn = self.queue.turnstile.try_take();
         }
-        self.turn.is_some() && self.newest_group().is_none()
+        self.turn.is_some() && !self.queue.turnstile.has_readers() && self.newest_group().is_none()
     }
 
-    pub(super) async fn take_turn(&mut self, long_turn: Duration) {
-        if self.turn.as_ref().is_none_or(|turn| turn.semaphore().is_closed()) {
-            self.turn = Some(self.queue.wait_for_turn().await);
+    pub(super) async fn take_turn(&mut self) {
+        self.shared_turn = None;
+        if self.turn.as_ref().is_none_or(Turn::was_overtaken) {
+            self.turn = Some(self.queue.turnstile.take().await);
         }
-        *lock(&self.queue.long_turn) = long_turn;
+    }
+
+    /// Lets further readers run at the same time. Returns `false` instead if another transaction has one of the changed claims.
+    pub(super) fn share_turn(&mut self, changed: &[RecordKey]) -> bool {
+        let registry = lock(&self.line.0);
+        if changed.iter().any(|key| registry.claims.get(key).is_some_and(|claim| claim.holders > 1)) {
+            return false;
+        }
+        self.shared_turn = self.queue.turnstile.share();
+        self.turn = None;
+        true
+    }
+
+    pub(super) async fn wait_for_shared_turn(&self) {
+        self.queue.turnstile.wait_for_readers().await;
+    }
+
+    pub(super) fn stands_still_for(&self, time: Duration) -> impl Future<Output = ()> + use<> {
+        let queue = Arc::clone(&self.queue);
+        async move { queue.turnstile.stands_still_for(time).await }
+    }
+
+    /// Returns a future that never ends. While it is polled, no waiter overtakes this turn.
+    pub(super) fn keep_turn(&self) -> impl Future<Output = ()> + use<> {
+        let queue = Arc::clone(&self.queue);
+        async move { queue.turnstile.keep_moving().await }
     }
 
     pub(super) fn has_waiters(&self) -> bool {
-        self.queue.waiters.load(Ordering::Relaxed) > 0
+        self.turn.is_some() && self.queue.turnstile.has_waiters()
     }
 
     /// Returns the last group of this queue, unless it has ended.
@@ -172,37 +258,14 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Place {
     fn drop(&mut self) {
-        let mut queues = lock(self.all);
-        for claim in &self.claims {
-            match queues.get_mut(claim) {
-                Some((_, holders)) if *holders > 1 => *holders -= 1,
-                _ => _ = queues.remove(claim),
+        let claims = &mut lock(&self.line.0).claims;
+        for key in &self.claims {
+            match claims.get_mut(key) {
+                Some(claim) if claim.holders > 1 => claim.holders -= 1,
+                _ => _ = claims.remove(key),
             }
         }
-    }
-}
-
-pub(super) fn claims_of(transaction: &Transaction, catalog: &Catalog) -> Vec<RecordKey> {
-    let Transaction { reads, writes, .. } = transaction;
-    if reads.is_empty() || writes.len() > WRITES_MAX {
-        return Vec::new();
-    }
-
-    let changed = Vec::from_iter(writes.iter().filter_map(|write| key_of(write, catalog)));
-    let is_claimed = |read: &&Read| match read {
-        Read::Range(range) => writes.iter().any(|write| write.record() == range.record),
-        other => other.claims().any(|key| changed.contains(&key)),
-    };
-    reads.iter().filter(is_claimed).take(WRITES_MAX).flat_map(Read::claims).collect()
-}
-
-/// Returns the record that a write replaces or removes.
-pub(in crate::handle) fn key_of(write: &Write, catalog: &Catalog) -> Option<RecordKey> {
-    match write {
-        Write::Put { record, value } => Some((*record, catalog.record(*record)?.stored_rows(value).ok()?.1.key.into())),
-        Write::Remove { record, key } => Some((*record, key.clone())),
-        _ => None,
     }
 }

@@ -59,8 +59,9 @@ impl<S: Schema> Tx<S> {
 }
 
 impl RenewableReads {
-    pub(super) fn is_empty(&self) -> bool {
-        self.reads.is_empty()
+    /// Returns their record type, which is that of locks.
+    pub(super) fn record(&self) -> Option<RecordId> {
+        self.reads.first().map(|read| read.record.id)
     }
 
     pub(super) fn exclude(&mut self, record: RecordId, key: &[u8]) {
@@ -92,7 +93,7 @@ impl RenewableReads {
 
     /// Returns the new reads, or none if a record does not meet its condition.
     async fn read_again(&self, origin: &Origin) -> Result<Vec<Read>> {
-        let run = Run::begin(origin, &Arc::default(), Default::default(), None).await?;
+        let run = Run::begin(origin, &Arc::default()).await?;
         let mut are_met = true;
         for RenewableRead { record, key, condition } in &self.reads {
             are_met &= run.snapshot.get(*record, key.clone()).await?.is_some_and(|value| condition(&value));

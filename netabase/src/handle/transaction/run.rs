@@ -82,17 +82,17 @@ pub(in crate::handle) struct Run {
 }
 
 impl Run {
+    /// Begins a run on the newest records, outside of any queue.
     pub(in crate::handle) async fn begin(
         origin: &Origin,
         predicted_refusals: &Arc<Mutex<PredictedRefusals>>,
-        generated_keys: GeneratedKeys,
-        sequel: Option<Sequel>,
     ) -> Result<Arc<Run>> {
-        let snapshot = match sequel {
-            Some(sequel) => (sequel.begin)(Arc::clone(predicted_refusals)),
-            None => origin.in_cluster("transaction")?.snapshot(Arc::clone(predicted_refusals)).await?,
-        };
-        Ok(Arc::new(Run {
+        let snapshot = origin.in_cluster("transaction")?.snapshot(Arc::clone(predicted_refusals)).await?;
+        Ok(Run::on(origin, snapshot, GeneratedKeys::default()))
+    }
+
+    pub(super) fn on(origin: &Origin, snapshot: Box<dyn Snapshot>, generated_keys: GeneratedKeys) -> Arc<Run> {
+        Arc::new(Run {
             origin: origin.clone(),
             snapshot,
             has_called_write: AtomicBool::new(false),
@@ -101,7 +101,7 @@ impl Run {
             generated_keys,
             stored_keys: Mutex::default(),
             stored_result: Mutex::default(),
-        }))
+        })
     }
 
     pub(in crate::handle) async fn new_key(

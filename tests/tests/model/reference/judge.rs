@@ -26,8 +26,8 @@ impl<'m> Judge<'m> {
 
     pub(crate) fn check(&mut self, caller: Caller, call: &Call, outcome: &Outcome) -> Checked {
         match (&call.op, outcome) {
-            (Op::Transaction(transaction), Outcome::Transaction(outcomes, refusal)) => {
-                self.transaction(caller, transaction, outcomes, refusal.as_ref())
+            (Op::Transaction(transaction), Outcome::Transaction { outcomes, run, refusal }) => {
+                self.transaction(caller, &transaction.in_run(*run), outcomes, refusal.as_ref())
             }
             (Op::Transaction(_), _) => Err("the transaction must return the outcomes of its calls".into()),
             (Op::Operations(calls), _) => self.operations(caller, calls, outcome),
@@ -120,7 +120,7 @@ impl<'m> Judge<'m> {
             charge_cascade(&mut caller, &mut effect);
 
             // The other call of a race can make a write invalid after the closure has made it.
-            let final_refusal = refusal.filter(|refusal| caller.has_request_id || **refusal == Refusal::NotAllowed);
+            let final_refusal = refusal.filter(|refusal| **refusal == Refusal::NotAllowed);
             if !outcome.is_refused() && final_refusal.is_some_and(|refusal| effect.refusals.contains(refusal)) {
                 self.model = rolled_back;
                 return compare(&Effect { refusals: Vec::new(), ..effect }, outcome);
@@ -149,7 +149,7 @@ impl<'m> Judge<'m> {
         let rolled_back = self.model.clone();
         for (position, call) in calls.iter().enumerate() {
             let own_outcome = match outcome {
-                Outcome::Transaction(outcomes, _) => &outcomes[position],
+                Outcome::Transaction { outcomes, .. } => &outcomes[position],
                 _ => &Outcome::Done,
             };
             let mut effect = self.effect(caller, call, own_outcome)?;

@@ -81,7 +81,8 @@ impl<'c> Client<'c> {
                 let body = json!({"operations": calls.iter().map(operation).collect::<Value>()});
                 let answer = self.send(post("/transaction"), Some(&body)).await?;
                 let results = calls.iter().zip(elements(&answer.body["results"]));
-                Ok(Outcome::Transaction(results.map(|(call, result)| written(call, result)).collect(), None))
+                let outcomes = results.map(|(call, result)| written(call, result)).collect();
+                Ok(Outcome::Transaction { outcomes, run: 0, refusal: None })
             }
             op => unreachable!("HTTP has no {op:?}"),
         }

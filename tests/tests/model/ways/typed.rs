@@ -184,6 +184,7 @@ pub(super) async fn linearizable(place: Place, handle: &Handle, call: &Call) -> 
 pub(super) async fn with_request_id(place: Place, handle: &Handle, id: [u8; 16], call: &Call) -> Result<Outcome> {
     with_release!(handle, db, {
         let db = db.request_id(id);
+        let db = covered!(place, db.fingerprint(call.to_string()));
         Ok(match &call.op {
             Op::Transaction(transaction) => {
                 let closure = Closure::new(place, transaction);
@@ -259,7 +260,8 @@ impl<'c> Closure<'c> {
 
     async fn run(&self, tx: OfRelease<Tx<first::App>, Tx<next::App>>) -> Result<usize> {
         let mut outcomes = Vec::new();
-        for call in &self.transaction.calls {
+        let run = self.runs.lock().expect("no run has panicked").len();
+        for call in &self.transaction.in_run(run).calls {
             let result =
                 with_release!(&tx, tx, Box::pin(async { Ok(in_transaction!(self.place, tx, call, await)) }).await);
             outcomes.push(outcome(result));
@@ -288,6 +290,7 @@ impl<'c> Closure<'c> {
             Ok(run) => assert_eq!(run, runs.len(), "a transaction must return the value of its last run"),
             Err(_) => {}
         }
-        Outcome::Transaction(runs.pop().unwrap_or_default(), result.err().map(refusal))
+        let outcomes = runs.pop().unwrap_or_default();
+        Outcome::Transaction { outcomes, run: runs.len(), refusal: result.err().map(refusal) }
     }
 }

@@ -4,6 +4,7 @@
 mod bank;
 mod clients;
 mod cluster;
+mod contention;
 mod converting;
 mod crash;
 mod directories;
@@ -15,6 +16,7 @@ mod modelling;
 mod monitoring;
 mod private_network;
 mod recovering;
+mod request_ids;
 mod transactions;
 mod watches;
 mod websocket;

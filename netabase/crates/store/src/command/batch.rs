@@ -29,9 +29,9 @@ pub const fn entry_bytes_max(record_bytes_max: usize) -> usize {
     if alone > BATCH_BYTES { alone } else { BATCH_BYTES }
 }
 
-/// Like [`entry_bytes_max`], after a member has added the owner of a request id. It does that from protocol level 4 on.
+/// Like [`entry_bytes_max`], with the owner of a request id (from protocol level 4 on) and the notes of level 5.
 pub const fn owned_entry_bytes_max(record_bytes_max: usize) -> usize {
-    entry_bytes_max(record_bytes_max) + size_of::<super::Login>()
+    entry_bytes_max(record_bytes_max) + size_of::<super::Login>() + super::Transaction::NOTES_BYTES_MAX
 }
 
 /// Returns the size of a body with a single command of this size.

@@ -44,8 +44,7 @@ impl Command {
     /// Returns the writes to records.
     pub fn writes(&self) -> &[Write] {
         match self {
-            Command::Execute { action: Action::Write(write), .. } => std::slice::from_ref(write),
-            Command::Execute { action: Action::Transact(transaction), .. } => &transaction.writes,
+            Command::Execute { action, .. } => action.writes(),
             _ => &[],
         }
     }
@@ -92,6 +91,15 @@ pub enum ErasureStep {
 }
 
 impl Action {
+    /// Returns the writes to records.
+    pub fn writes(&self) -> &[Write] {
+        match self {
+            Action::Write(write) => std::slice::from_ref(write),
+            Action::Transact(transaction) => &transaction.writes,
+            _ => &[],
+        }
+    }
+
     /// Whether it makes the records grow. A nearly full disk refuses only such actions.
     pub fn stores_records(&self) -> bool {
         let stores = |write: &Write| matches!(write, Write::Put { .. } | Write::Insert { .. });
@@ -135,7 +143,7 @@ impl SessionId {
         SessionId { round: SessionId::SECRET | bits, position: user.map_or(0, UserTag::get) }
     }
 
-    pub(crate) fn user(self) -> Option<UserTag> {
+    pub fn user(self) -> Option<UserTag> {
         UserTag::new(self.position).filter(|_| self.round >= SessionId::SECRET)
     }
 }

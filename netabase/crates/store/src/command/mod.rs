@@ -11,6 +11,7 @@ mod prepare;
 mod write;
 
 mod batch;
+mod call;
 #[expect(clippy::module_inception, reason = "the module of the command type itself")]
 mod command;
 mod conversion;
@@ -22,11 +23,13 @@ mod owner;
 mod removal;
 mod request;
 mod transaction;
+mod turn;
 mod wire;
 
 pub use self::batch::{
     BATCH_BYTES, Batch, BatchBuilder, COMMANDS_MAX, entry_bytes_max, owned_entry_bytes_max, single_command_body_bytes,
 };
+pub use self::call::{Call, CallKind, Fingerprint};
 pub use self::command::{Action, Command, ErasureStep, NODE_NUMBER_MIN, SessionId};
 pub use self::conversion::{Conversion, ConvertedValue};
 pub use self::encoded::EncodedCommand;
@@ -40,8 +43,9 @@ pub use self::outcome::{Applied, MembershipRefusal, Outcome, Refusal, truncate_r
 pub use self::owner::{Login, OwnerId, RequestOwner, UserTag};
 pub use self::prepare::{PrepareCommand, PrepareStep};
 pub use self::removal::{RemovalCommand, RemovalStep};
-pub use self::request::{IdempotentRequest, VALUE_BYTES_MAX};
+pub use self::request::{GroupedRequest, IdempotentRequest, VALUE_BYTES_MAX};
 pub use self::transaction::{Digest, RangeRead, Read, Transaction};
+pub use self::turn::TurnRequest;
 pub use self::write::{RECORD_BYTES_CEILING, RequestId, Write};
 
 pub(crate) use self::prepare::{CheckedRecord, Claim};

@@ -19,11 +19,13 @@ pub struct Applied {
     pub existed: bool,
     /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), or how many eventual records a step has removed.
     pub number: Option<u64>,
+    /// Whether this is the recorded outcome of an earlier command. Set only for a request id with a [`Call`](super::Call).
+    pub is_repetition: bool,
 }
 
 impl Applied {
     pub fn new(round: u64, existed: bool) -> Applied {
-        Applied { round, existed, number: None }
+        Applied { round, existed, number: None, is_repetition: false }
     }
 }
 
@@ -33,18 +35,26 @@ enum Found {
     Nothing,
     Record,
     Number(u64),
+    Repetition { existed: bool },
 }
 
 impl From<Applied> for (u64, Found) {
-    fn from(Applied { round, existed, number }: Applied) -> Self {
+    fn from(Applied { round, existed, number, is_repetition }: Applied) -> Self {
+        if is_repetition {
+            return (round, Found::Repetition { existed });
+        }
         (round, number.map_or(if existed { Found::Record } else { Found::Nothing }, Found::Number))
     }
 }
 
 impl From<(u64, Found)> for Applied {
     fn from((round, found): (u64, Found)) -> Self {
-        let number = if let Found::Number(number) = found { Some(number) } else { None };
-        Applied { round, existed: matches!(found, Found::Record), number }
+        match found {
+            Found::Nothing => Applied::new(round, false),
+            Found::Record => Applied::new(round, true),
+            Found::Number(number) => Applied { number: Some(number), ..Applied::new(round, false) },
+            Found::Repetition { existed } => Applied { is_repetition: true, ..Applied::new(round, existed) },
+        }
     }
 }
 
@@ -83,6 +93,8 @@ pub enum Refusal {
     TooLarge { record: RecordId, bytes_max: u64 },
     /// The request id was used with another token, and the rules cannot tell whether by this user. From protocol level 4 on.
     OtherToken,
+    /// The request id was used for another call. From protocol level 5 on.
+    OtherCall,
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -163,6 +175,11 @@ impl Refusal {
                 reason: "this id was used with another token: read whether your write has happened, and else take a new id. \
                          To recognise a new token, nodes need `ClientRules::name_users`".to_owned(),
             },
+            Refusal::OtherCall => Error::InvalidCall {
+                call: "request_id",
+                reason: "this id was used for another kind of call, another record type or another fingerprint, so nothing was \
+                         written: take a new id for each write".to_owned(),
+            },
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
@@ -184,6 +201,9 @@ impl Refusal {
                 Refusal::undecodable(record, self.into_error(catalog).to_string())
             }
             Refusal::OtherToken if level < Level::FOURTH => {
+                Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
+            }
+            Refusal::OtherCall if level < Level::FIFTH => {
                 Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
             }
             Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,

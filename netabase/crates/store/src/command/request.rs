@@ -2,12 +2,15 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::call::{Call, CallKind};
 use super::owner::{Login, OwnerId, RequestOwner};
 use super::wire::{Undecodable, put_bytes, take, take_bytes};
 use super::write::RequestId;
 
 /// The most bytes of a recorded return value.
 pub const VALUE_BYTES_MAX: usize = 4 << 10;
+/// The bit of the tag that announces a [`Call`].
+const HAS_CALL: u8 = 8;
 
 /// A request id, with the return value that is recorded for repetitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,18 +18,35 @@ pub struct IdempotentRequest {
     pub id: RequestId,
     pub owner: RequestOwner,
     pub value: Bytes,
+    /// `None` below protocol level 5.
+    pub call: Option<Call>,
+}
+
+/// The request id of one among several closures that commit as one transaction. From protocol level 5 on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupedRequest {
+    pub name: IdempotentRequest,
+    /// For the outcome that this closure would have had alone.
+    pub existed: bool,
 }
 
 impl RequestId {
     pub fn returning(self, value: impl Into<Bytes>) -> IdempotentRequest {
-        IdempotentRequest { id: self, owner: RequestOwner::Unknown, value: value.into() }
+        IdempotentRequest { id: self, owner: RequestOwner::Unknown, value: value.into(), call: None }
     }
 }
 
 impl IdempotentRequest {
-    /// Returns the size of the login and the value.
+    /// Whether a write that the log refuses is the outcome of the request. A closure runs again instead, and may handle the refusal.
+    pub fn keeps_refusal(&self) -> bool {
+        self.call.is_none_or(|call| matches!(call.kind, CallKind::Put(_) | CallKind::Insert(_) | CallKind::Remove(_)))
+    }
+
+    /// Returns the size of the login, the value and the call.
     pub(super) fn variable_bytes(&self) -> usize {
-        self.owner.login().map_or(0, |_| size_of::<Login>()) + self.value.len()
+        self.owner.login().map_or(0, |_| size_of::<Login>())
+            + self.value.len()
+            + self.call.map_or(0, |_| Call::BYTES_MAX)
     }
 
     pub(super) fn encode_into(&self, out: &mut BytesMut) {
@@ -35,7 +55,7 @@ impl IdempotentRequest {
             RequestOwner::Trusted => 3,
             RequestOwner::User(_) => 5,
         };
-        out.put_u8(tag + u8::from(!self.value.is_empty()));
+        out.put_u8(tag + u8::from(!self.value.is_empty()) + self.call.map_or(0, |_| HAS_CALL));
         if let Some(Login { user, token, client }) = self.owner.login() {
             out.put_slice([user.0, token.0, client.0].as_flattened());
         }
@@ -44,9 +64,14 @@ impl IdempotentRequest {
         if !self.value.is_empty() {
             put_bytes(out, &self.value);
         }
+        if let Some(call) = self.call {
+            call.encode_into(out);
+        }
     }
 
     pub(super) fn decode(tag: u8, bytes: &mut Bytes) -> Result<Self, Undecodable> {
+        let has_call = tag & HAS_CALL != 0;
+        let tag = tag & !HAS_CALL;
         let mut next_id = || take(bytes).map(OwnerId);
         let owner = match tag {
             1 | 2 => RequestOwner::Unknown,
@@ -61,6 +86,7 @@ impl IdempotentRequest {
         if has_value && !(1..=VALUE_BYTES_MAX).contains(&value.len()) {
             return Err(Undecodable("a return value with an invalid length"));
         }
-        Ok(IdempotentRequest { id, owner, value })
+        let call = if has_call { Some(Call::decode(bytes)?) } else { None };
+        Ok(IdempotentRequest { id, owner, value, call })
     }
 }

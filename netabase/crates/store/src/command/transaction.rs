@@ -11,7 +11,9 @@ use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::request::IdempotentRequest;
+use super::call::Call;
+use super::request::{GroupedRequest, IdempotentRequest};
+use super::turn::TurnRequest;
 use super::wire::{Undecodable, put_bytes, take, take_bytes, write_from_tag, write_tag};
 use super::write::Write;
 use crate::schema::{IndexId, RecordId};
@@ -28,6 +30,9 @@ pub struct Transaction {
     pub reads: Vec<Read>,
     /// In the order in which they are applied. Later writes see earlier ones.
     pub writes: Vec<Write>,
+    pub turn: Option<TurnRequest>,
+    /// In place of `name`. Recorded if the transaction commits. It is refused if one of them is known.
+    pub grouped: Vec<GroupedRequest>,
 }
 
 /// A read that must still be valid when the transaction is applied.
@@ -91,10 +96,24 @@ const READ_RANGE_AT: u8 = 4;
 const READ_NEXT_NUMBER: u8 = 5;
 const READ_WHOLE_TYPE: u8 = 6;
 
+const TURN: u8 = 1;
+const GROUPED: u8 = 2;
+const GROUPED_EXISTED: u8 = 3;
+
 /// The most bytes of a transaction in a command, in addition to keys and values: the header, one read and one write.
 pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 4 + (1 + 4 + 4);
 
 impl Read {
+    pub fn record(&self) -> RecordId {
+        match self {
+            Read::Record { record, .. }
+            | Read::Hidden { record, .. }
+            | Read::Range(RangeRead { record, .. })
+            | Read::NextNumber { record, .. }
+            | Read::WholeType { record, .. } => *record,
+        }
+    }
+
     /// Returns the names under which transactions with this read take turns: its record, or the two ends of its range. The workers
     /// of a queue find different jobs, but their ranges begin at the same key.
     pub fn claims(&self) -> impl Iterator<Item = super::RecordKey> {
@@ -111,6 +130,23 @@ impl Read {
 }
 
 impl Transaction {
+    /// By how much its call and its request for a turn may take a transaction over the limit of an entry.
+    pub const NOTES_BYTES_MAX: usize = Call::BYTES_MAX + TurnRequest::BYTES_MAX;
+
+    /// Returns its own request id, and those of its group.
+    pub fn names(&self) -> impl Iterator<Item = &IdempotentRequest> {
+        self.name.iter().chain(self.grouped.iter().map(|grouped| &grouped.name))
+    }
+
+    pub fn names_mut(&mut self) -> impl Iterator<Item = &mut IdempotentRequest> {
+        self.name.iter_mut().chain(self.grouped.iter_mut().map(|grouped| &mut grouped.name))
+    }
+
+    /// Whether a program below protocol level 5 cannot decode it.
+    pub fn needs_fifth_level(&self) -> bool {
+        self.turn.is_some() || !self.grouped.is_empty() || self.names().any(|name| name.call.is_some())
+    }
+
     /// Sets the `hold_rounds` of each [`Read::WholeType`].
     pub fn set_hold_rounds(&mut self, rounds: u8) {
         for read in &mut self.reads {
@@ -135,7 +171,9 @@ impl Transaction {
         let reads: usize = self.reads.iter().map(read).sum();
         let writes: usize = self.writes.iter().map(|write| 1 + 4 + 4 + write.payload_bytes()).sum();
         let name = 21 + self.name.as_ref().map_or(0, IdempotentRequest::variable_bytes);
-        name + 4 + reads + 4 + writes
+        let turn = self.turn.map_or(0, |_| TurnRequest::BYTES_MAX);
+        let grouped: usize = self.grouped.iter().map(|grouped| 1 + 21 + grouped.name.variable_bytes()).sum();
+        name + 4 + reads + 4 + writes + turn + grouped
     }
 
     pub(super) fn encode_into(&self, out: &mut BytesMut) {
@@ -189,6 +227,15 @@ impl Transaction {
             out.put_u8(write_tag(write));
             out.put_u32(write.record().0);
             put_bytes(out, write.payload());
+        }
+
+        if let Some(turn) = self.turn {
+            out.put_u8(TURN);
+            turn.encode_into(out);
+        }
+        for GroupedRequest { name, existed } in &self.grouped {
+            out.put_u8(if *existed { GROUPED_EXISTED } else { GROUPED });
+            name.encode_into(out);
         }
     }
 
@@ -249,11 +296,21 @@ impl Transaction {
             let payload = take_bytes(bytes)?;
             writes.push(write_from_tag(tag, record, payload).ok_or(Undecodable("an unknown kind of write"))?);
         }
-        if bytes.is_empty() {
-            Ok(Transaction { name, reads, writes })
-        } else {
-            Err(Undecodable("unexpected trailing bytes"))
+
+        let mut turn = None;
+        let mut grouped = Vec::new();
+        while !bytes.is_empty() {
+            match take(bytes)? {
+                [TURN] if turn.is_none() && grouped.is_empty() => turn = Some(TurnRequest::decode(bytes)?),
+                [kind @ (GROUPED | GROUPED_EXISTED)] if name.is_none() => {
+                    let [tag] = take(bytes)?;
+                    let name = IdempotentRequest::decode(tag, bytes)?;
+                    grouped.push(GroupedRequest { name, existed: kind == GROUPED_EXISTED });
+                }
+                _ => return Err(Undecodable("unexpected trailing bytes")),
+            }
         }
+        Ok(Transaction { name, reads, writes, turn, grouped })
     }
 }
 

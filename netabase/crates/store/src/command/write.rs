@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
-use crate::schema::RecordId;
+use crate::schema::{Catalog, RecordId};
 
 /// The upper limit of `record_bytes_max`: a promise may carry every open round, and must fit into one frame.
 pub const RECORD_BYTES_CEILING: usize = 16 << 20;
@@ -66,6 +66,14 @@ impl Write {
             | Write::RemoveAll { record, .. }
             | Write::RemoveMarked { record, .. }
             | Write::Clear { record, .. } => *record,
+        }
+    }
+
+    /// Returns the key of its record. `None` if it has several, or if this program cannot decode it.
+    pub fn key(&self, catalog: &Catalog) -> Option<Bytes> {
+        match self {
+            Write::Remove { key, .. } => Some(key.clone()),
+            _ => Some(catalog.record(self.record())?.stored_rows(self.value()?).ok()?.1.key.into()),
         }
     }
 

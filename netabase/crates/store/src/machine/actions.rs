@@ -2,6 +2,7 @@
 //!
 //! Invariant: a refused action is an outcome. An error means that this node cannot continue.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::expire::{RemovalLimits, expire, overdue_removal};
@@ -15,8 +16,8 @@ use super::write_rules::{CascadeBudget, WriteRules};
 use super::{erasure, level, numbers, prepare, quiet, read_set, removal};
 use crate::Error;
 use crate::command::{
-    Action, Applied, MembershipChange, NumbersCommand, Outcome, RANGE_ROWS_MAX, Read, RecordKey, Refusal, RequestOwner,
-    Transaction, Write,
+    Action, Applied, GroupedRequest, MembershipChange, NumbersCommand, Outcome, RANGE_ROWS_MAX, Read, RecordKey,
+    Refusal, RequestOwner, Transaction, Write,
 };
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId};
@@ -171,10 +172,13 @@ impl MutableState<'_, '_> {
         if let Some(name) = &transaction.name
             && let Some(known) = recorded(self.draft, name.id, name.owner)?
         {
-            return Ok(known.outcome);
+            return Ok(known.for_call(name.call).outcome);
+        }
+        if self.has_repetition(&transaction.grouped)? {
+            return Ok(Err(Refusal::OtherCall));
         }
         // Its member had not applied the activation of the level yet. It names the owner in the next run.
-        let lacks_owner = transaction.name.as_ref().is_some_and(|name| name.owner == RequestOwner::Unknown);
+        let lacks_owner = transaction.names().any(|name| name.owner == RequestOwner::Unknown);
         if lacks_owner && self.versions.level() >= Level::FOURTH {
             return Ok(Err(Refusal::Conflict));
         }
@@ -184,6 +188,7 @@ impl MutableState<'_, '_> {
                 return Ok(taken);
             }
         }
+        self.load_changed(transaction)?;
         if !quiet::check(self.versions, self.draft, transaction, log_position.round)
             || !read_set::are_unchanged(self.draft, &transaction.reads, |record| self.write_rules.vtable(record))?
         {
@@ -210,7 +215,41 @@ impl MutableState<'_, '_> {
         } else {
             self.draft.roll_back()
         }
-        // Not recorded either: the same request succeeds once its record type or version is active, its cascade is smaller,
+        self.record_requests(transaction, log_position, &outcome)?;
+        Ok(outcome)
+    }
+
+    /// Loads the records that the check of the reads, and probably also a write, will need.
+    fn load_changed(&mut self, transaction: &Transaction) -> Result<(), Error> {
+        let changed_types = BTreeSet::from_iter(transaction.writes.iter().map(Write::record));
+        for read in &transaction.reads {
+            if let Read::Record { record, key, .. } = read
+                && changed_types.contains(record)
+            {
+                self.draft.load(*record, key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The writes of a group cannot be told apart, so its closures must then run alone.
+    fn has_repetition(&self, grouped: &[GroupedRequest]) -> Result<bool, Error> {
+        let mut ids = BTreeSet::new();
+        for GroupedRequest { name, .. } in grouped {
+            if !ids.insert(name.id) || recorded(self.draft, name.id, name.owner)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn record_requests(
+        &mut self,
+        transaction: &Transaction,
+        log_position: LogPosition,
+        outcome: &Outcome,
+    ) -> Result<(), Error> {
+        // Not recorded: the same request succeeds once its record type or version is active, its cascade is smaller,
         // its records are unlocked, or its sender has cleared the references.
         let is_early = matches!(
             outcome,
@@ -219,9 +258,18 @@ impl MutableState<'_, '_> {
         );
         // Or once its sender has converted the values.
         let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !self.versions.converts_locally();
-        if let Some(name) = transaction.name.as_ref().filter(|_| !is_early && !is_late) {
+        if let Some(name) = &transaction.name
+            && (outcome.is_ok() || (name.keeps_refusal() && !is_early && !is_late))
+        {
             self.draft.write(self.requests.record(name, log_position, outcome.clone())?);
         }
-        Ok(outcome)
+
+        if outcome.is_ok() {
+            for GroupedRequest { name, existed } in &transaction.grouped {
+                let applied = Applied::new(log_position.round, *existed);
+                self.draft.write(self.requests.record(name, log_position, Ok(applied))?);
+            }
+        }
+        Ok(())
     }
 }

@@ -45,7 +45,8 @@ pub enum CommandAnswer {
 pub struct Attempt {
     pub session: SessionId,
     pub transaction: Arc<Transaction>,
-    /// The claims of the reads that have caused a conflict.
+    pub had_conflict: bool,
+    /// The claims of the first reads that have caused it.
     pub lost: Vec<RecordKey>,
 }
 
@@ -53,6 +54,8 @@ pub struct Attempt {
 pub struct Locks {
     removal: Option<(storage::Ticket, storage::RemovalPhase)>,
     frozen: usize,
+    /// The last round in which a quiet period holds writes.
+    held_until_round: u64,
 }
 
 /// The next step of an upgrade of a record type.
@@ -206,7 +209,9 @@ impl Machine {
     pub fn locks(&self) -> Locks {
         let removal = self.store.views().has_removal().then(|| self.pending_removal().ok()?).flatten();
         let frozen = self.catalog.records().filter(|(record, _)| self.versions.is_frozen(*record)).count();
-        Locks { removal: removal.map(|pending| (pending.ticket, pending.phase)), frozen }
+        let held_until_round =
+            self.versions.quiet_periods().map(|(_, period)| period.holds_until_round).max().unwrap_or(0);
+        Locks { removal: removal.map(|pending| (pending.ticket, pending.phase)), frozen, held_until_round }
     }
 
     /// Returns the work that prepares the leader's next step of this removal, to be run on another thread.
@@ -311,7 +316,7 @@ impl Machine {
                             if let Action::Transact(transaction) = action {
                                 let had_conflict = outcome == Err(Refusal::Conflict);
                                 let lost = if had_conflict { state.changed_claims(&transaction) } else { Vec::new() };
-                                self.attempts.push(Attempt { session, transaction, lost });
+                                self.attempts.push(Attempt { session, transaction, had_conflict, lost });
                             }
                             self.sessions.record(session, number, outcome.clone());
                             WriteReply::Done(outcome)

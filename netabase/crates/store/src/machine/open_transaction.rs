@@ -92,6 +92,7 @@ impl OpenTransaction {
 
     /// Returns the stored value under `key`.
     pub fn get(&mut self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.branch.load(record, key)?;
         self.read_set.get(&self.branch, record, vtable, key)
     }
 

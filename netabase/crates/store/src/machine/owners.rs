@@ -141,3 +141,36 @@ fn the_formats_with_owners_stay_valid() {
     draft.write(crate::storage::WriteSet::of_row(&draft, layout::roster_key(), Some(row.into())).unwrap());
     assert_eq!(Roster::load(&draft).unwrap().unwrap().recall_secret(&MemberId::new(vec![8])), Some([9; 32]));
 }
+
+/// The fixture of protocol level 5.
+#[test]
+fn the_formats_with_calls_stay_valid() {
+    use crate::command::{Call, CallKind, Fingerprint, GroupedRequest, TurnRequest};
+    use crate::schema::RecordId;
+
+    let call = Call { kind: CallKind::Update(RecordId(9)), fingerprint: Some(Fingerprint::of(b"body")) };
+    let hash = &blake3::derive_key("netabase fingerprint v1", b"body")[..16];
+    let name = IdempotentRequest { call: Some(call), ..request(0, RequestOwner::Trusted) };
+    let transaction = Transaction {
+        turn: Some(TurnRequest { queue: 3, hold_ms: 256, renewable: Some(RecordId(8)) }),
+        grouped: vec![GroupedRequest { name: name.clone(), existed: true }],
+        ..Transaction::default()
+    };
+    let turn = [1, 0, 0, 0, 0, 0, 0, 0, 3, 1, 0, 1, 0, 0, 0, 8];
+    let encoded = [&[0; 9][..], &turn, &[3, 12], &[0; 16], b"\0\0\0\x06result", &[4, 0, 0, 0, 9, 1], hash].concat();
+    assert_eq!(transaction.to_bytes(), encoded);
+    assert_eq!(Transaction::decode(encoded.into()), Ok(transaction));
+
+    let (_, row) = store_with([name]).view().scan_prefix(&[layout::SPACE_REQUEST]).unwrap().next().unwrap().unwrap();
+    assert_eq!(row, [&[0, 0, 0, 1, 0, 6][..], b"result", &[0], &[4, 9, 1], hash].concat());
+}
+
+#[test]
+fn an_outcome_without_a_call_answers_each_call() {
+    use crate::command::{Call, CallKind};
+
+    let old = request(0, RequestOwner::Trusted);
+    let found = recorded(&store_with([old.clone()]).view(), old.id, old.owner).unwrap().unwrap();
+    let call = Call { kind: CallKind::Transaction, fingerprint: None };
+    assert!(found.for_call(Some(call)).outcome.unwrap().is_repetition);
+}

@@ -249,7 +249,7 @@ impl ReadSet {
         vtable: Option<&RecordVtable>,
         key: &[u8],
     ) -> Result<(), Error> {
-        let stored = branch.below().undoomed(record, key)?;
+        let stored = branch.undoomed_below(record, key)?;
         let mut seen = SeenRecord { round: stored.as_ref().map_or(0, |(round, _)| *round), hidden: false };
         if let Some(((_, value), now_ms)) = stored.zip(branch.read_at_ms())
             && let Some(vtable) = vtable.filter(|vtable| vtable.expires())

@@ -143,8 +143,9 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
     });
     let reads = prop::collection::vec(prop_oneof![3 => read, 1 => range], 0..3);
     let name = prop::option::of((1..6_u8).prop_map(|id| RequestId([id; 16]).returning(vec![id])));
-    let transaction = (name, reads, prop::collection::vec(write.clone(), 0..4))
-        .prop_map(|(name, reads, writes)| Action::Transact(Arc::new(Transaction { name, reads, writes })));
+    let transaction = (name, reads, prop::collection::vec(write.clone(), 0..4)).prop_map(|(name, reads, writes)| {
+        Action::Transact(Arc::new(Transaction { name, reads, writes, ..Transaction::default() }))
+    });
     let action = prop_oneof![2 => write.prop_map(Action::Write), 1 => transaction];
     let command = prop_oneof![
         2 => any::<[u8; 16]>().prop_map(|nonce| Command::Open { nonce }),

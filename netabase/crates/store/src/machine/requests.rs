@@ -8,6 +8,7 @@
 //! - Each named user has ids of its own, and so have all trusted handles together.
 //! - If the rules cannot name their users, a known id with another token and another client is refused. Executing it could repeat the
 //!   write of a user whose token was renewed, and answering it could reveal the result to a stranger.
+//! - A known id with another [`Call`] is refused. An outcome or a request from below protocol level 5 has none, and matches each.
 //! - An outcome is a row of the round that executed the request, so a reader that sees the writes also sees the
 //!   outcome.
 //!
@@ -19,7 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::fair_queue::FairQueue;
 use super::sessions::LogPosition;
 use crate::Error;
-use crate::command::{IdempotentRequest, Login, Outcome, OwnerId, Refusal, RequestId, RequestOwner, UserTag};
+use crate::command::{
+    Applied, Call, IdempotentRequest, Login, Outcome, OwnerId, Refusal, RequestId, RequestOwner, UserTag,
+};
 use crate::schema::codec;
 use crate::storage::{Rows, StoreError, WriteSet, layout};
 
@@ -38,9 +41,25 @@ pub struct Recorded {
     /// No client gets it.
     #[serde(skip)]
     owner: RequestOwner,
+    #[serde(skip)]
+    call: Option<Call>,
 }
 
 impl Recorded {
+    /// Returns what a later call under the same id gets.
+    #[must_use]
+    pub fn for_call(self, call: Option<Call>) -> Recorded {
+        let Some(call) = call else { return self };
+        if self.call.is_some_and(|first| !call.repeats(first)) {
+            return self.refused(Refusal::OtherCall);
+        }
+        Recorded { outcome: self.outcome.map(|applied| Applied { is_repetition: true, ..applied }), ..self }
+    }
+
+    fn refused(self, refusal: Refusal) -> Recorded {
+        Recorded { outcome: Err(refusal), value: Bytes::new(), call: None, ..self }
+    }
+
     fn user(&self) -> Option<UserTag> {
         self.owner.login().map(|login| login.user.tag())
     }
@@ -62,7 +81,7 @@ pub fn recorded(rows: &dyn Rows, id: RequestId, owner: RequestOwner) -> Result<O
         if recorded.owner.login().zip(owner.login()).is_none_or(is_same) {
             return Ok(Some(recorded));
         }
-        return Ok(Some(Recorded { outcome: Err(Refusal::OtherToken), value: Bytes::new(), ..recorded }));
+        return Ok(Some(recorded.refused(Refusal::OtherToken)));
     }
     Ok(None)
 }
@@ -79,27 +98,31 @@ fn stored_ids(id: RequestId, owner: RequestOwner) -> Vec<RequestId> {
     }
 }
 
-/// Without a return value, the row has the format of the time before there were return values. The same holds for the owner.
-fn encode(Recorded { log_position, outcome, value, owner }: &Recorded) -> Result<Vec<u8>, Error> {
-    let row = match owner {
-        RequestOwner::Unknown if value.is_empty() => codec::encode(&(log_position, outcome)),
-        RequestOwner::Unknown => codec::encode(&(log_position, outcome, value)),
+/// Without a return value, the row has the format of the time before there were return values. The same holds for the owner and the call.
+fn encode(Recorded { log_position, outcome, value, owner, call }: &Recorded) -> Result<Vec<u8>, Error> {
+    let row = match (owner, call) {
+        (_, Some(call)) => codec::encode(&(log_position, outcome, value, owner.login(), call)),
+        (RequestOwner::Unknown, None) if value.is_empty() => codec::encode(&(log_position, outcome)),
+        (RequestOwner::Unknown, None) => codec::encode(&(log_position, outcome, value)),
         _ => codec::encode(&(log_position, outcome, value, owner.login())),
     };
     row.map_err(|error| StoreError::Failed(format!("a request's outcome cannot be encoded: {error}")).into_error())
 }
 
 fn decode(row: &[u8]) -> Result<Recorded, Error> {
+    if let Ok((log_position, outcome, value, login, call)) = codec::decode(row) {
+        return Ok(Recorded { log_position, outcome, value, owner: RequestOwner::of(login), call: Some(call) });
+    }
     if let Ok((log_position, outcome, value, login)) = codec::decode(row) {
-        return Ok(Recorded { log_position, outcome, value, owner: RequestOwner::of(login) });
+        return Ok(Recorded { log_position, outcome, value, owner: RequestOwner::of(login), call: None });
     }
     let owner = RequestOwner::Unknown;
     if let Ok((log_position, outcome)) = codec::decode(row) {
-        return Ok(Recorded { log_position, outcome, value: Bytes::new(), owner });
+        return Ok(Recorded { log_position, outcome, value: Bytes::new(), owner, call: None });
     }
     let damaged = |error| StoreError::Damaged(format!("a request's row does not decode: {error}"));
     let (log_position, outcome, value) = codec::decode(row).map_err(damaged).map_err(StoreError::into_error)?;
-    Ok(Recorded { log_position, outcome, value, owner })
+    Ok(Recorded { log_position, outcome, value, owner, call: None })
 }
 
 /// Returns the row of a request without the reason of its outcome, whose text may differ between programs.
@@ -130,7 +153,8 @@ pub(super) fn without_values(rows: &dyn Rows) -> Result<WriteSet, Error> {
 
 /// The ids of the kept outcomes in log order, in which they are discarded.
 pub(super) struct Requests {
-    by_place: FairQueue<LogPosition, RequestId>,
+    /// The requests of a group have the same position.
+    by_place: FairQueue<(LogPosition, RequestId), RequestId>,
     max: usize,
 }
 
@@ -143,9 +167,7 @@ impl Requests {
             let damaged = |what: &str| StoreError::Damaged(format!("a request's row {what}")).into_error();
             let id = layout::split_request_key(&key).ok_or_else(|| damaged("has an invalid key"))?;
             let recorded = decode(&value)?;
-            if !by_place.insert(recorded.log_position, RequestId(id), recorded.user()) {
-                return Err(damaged("has the same log position as another request"));
-            }
+            by_place.insert((recorded.log_position, RequestId(id)), RequestId(id), recorded.user());
         }
         Ok(Requests { by_place, max })
     }
@@ -158,10 +180,11 @@ impl Requests {
         outcome: Outcome,
     ) -> Result<WriteSet, Error> {
         let mut rows = WriteSet::default();
-        let recorded = Recorded { log_position, outcome, value: named.value.clone(), owner: named.owner };
+        let recorded =
+            Recorded { log_position, outcome, value: named.value.clone(), owner: named.owner, call: named.call };
         let id = stored_ids(named.id, named.owner)[0];
         rows.put(layout::request_key(id.0), encode(&recorded)?.into());
-        self.by_place.insert(log_position, id, recorded.user());
+        self.by_place.insert((log_position, id), id, recorded.user());
         while self.by_place.len() > self.max {
             let Some(oldest) = self.by_place.pop(REQUESTS_SHARE) else { break };
             rows.remove(layout::request_key(oldest.0));

@@ -10,6 +10,7 @@ use super::changes::{ChangeTable, Mark, RoundChanges};
 use super::corrections::written_keys;
 use super::counts::CountChanges;
 use super::inline_key::InlineKey;
+use super::kept_rows::KeptRows;
 use super::layout;
 use super::numbers::{RemovedNumbers, raise_counter};
 use super::scan::Scan;
@@ -102,6 +103,7 @@ pub struct Draft<'s> {
     /// The installed rows. The read lock is held for the life of the draft: only `install` takes the write lock.
     below: RwLockReadGuard<'s, View>,
     pending: Pending,
+    kept: KeptRows,
     changes: RoundChanges,
     sum: Sum,
     counts: CountChanges,
@@ -134,6 +136,7 @@ impl<'s> Draft<'s> {
         Draft {
             views,
             pending: Pending::new(),
+            kept: KeptRows::default(),
             changes: RoundChanges::new(table),
             sum: below.sum,
             counts: CountChanges::default(),
@@ -158,6 +161,11 @@ impl<'s> Draft<'s> {
     /// From now on, reads hide the records that have expired by `now_ms`.
     pub fn read_as_of(&mut self, now_ms: u64) {
         self.read_at_ms = Some(now_ms);
+    }
+
+    /// Searches for a record once, for the reads that follow in this round.
+    pub(crate) fn load(&mut self, record: RecordId, key: &[u8]) -> Result<(), Error> {
+        self.kept.load(&self.below.layers, layout::record_key(record, key))
     }
 
     /// Adds the rows to the round.
@@ -268,7 +276,7 @@ impl Rows for Draft<'_> {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.below.layers.get_below(&self.pending, key)
+        self.kept.get(&self.below.layers, &self.pending, key)
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {

@@ -36,6 +36,7 @@ mod inline_key;
 pub mod journal;
 #[cfg(feature = "native")]
 mod journaled;
+mod kept_rows;
 mod kind;
 pub mod layout;
 mod lifetimes;

@@ -8,25 +8,41 @@ use bytes::Bytes;
 
 use super::draft::WriteSet;
 use super::inline_key::InlineKey;
+use super::kept_rows::KeptRows;
 use super::scan::Scan;
 use super::view::{Pending, Rows, View};
+use super::{RowsExt, layout};
 use crate::Error;
+use crate::schema::RecordId;
 
 /// A view with private rows on top.
 #[derive(Clone)]
 pub(crate) struct TransactionView {
     below: View,
     pending: Arc<Pending>,
+    last_read: KeptRows,
 }
 
 impl TransactionView {
     pub(crate) fn new(below: View) -> Self {
-        TransactionView { below, pending: Arc::default() }
+        TransactionView { below, pending: Arc::default(), last_read: KeptRows::default() }
     }
 
     /// The view below the private rows.
     pub(crate) fn below(&self) -> &View {
         &self.below
+    }
+
+    /// Searches for a record once, for the reads and the write that follow.
+    pub(crate) fn load(&mut self, record: RecordId, key: &[u8]) -> Result<(), Error> {
+        self.last_read = KeptRows::default();
+        self.last_read.load(&self.below.layers, layout::record_key(record, key))
+    }
+
+    /// Returns [`RowsExt::undoomed`] of the view below.
+    pub(crate) fn undoomed_below(&self, record: RecordId, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
+        let may_differ = self.below.has_removal || self.pending.contains_key(&layout::record_key(record, key)[..]);
+        if may_differ { self.below.undoomed(record, key) } else { self.stored(record, key) }
     }
 
     /// Adds private rows.
@@ -53,7 +69,7 @@ impl Rows for TransactionView {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.below.layers.get_below(&self.pending, key)
+        self.last_read.get(&self.below.layers, &self.pending, key)
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
+use super::layout::WriteKind;
 use super::local_copy::{
     Batch, FormCheck, LocalCopy, PartialView, PushOutcome, READ_EARLIER, Received, Rights, load_unread,
 };
@@ -159,6 +160,7 @@ impl EventualRecords {
             {
                 return Ok(Err(error));
             }
+            let write_kind = WriteKind::of(&write);
             let apply = |batch: &mut Batch<'_>| {
                 let write = prepare(batch, write)?;
                 match view {
@@ -166,7 +168,7 @@ impl EventualRecords {
                     None => batch.write_or_replace(replaced.as_ref(), &write),
                 }
             };
-            if let Some(request) = request { batch.once(request, apply) } else { apply(batch) }.map(Ok)
+            if let Some(request) = request { batch.once(request, write_kind, apply) } else { apply(batch) }.map(Ok)
         };
         self.result(self.queue(kind, |batch| batch.with_rights(author.rights, make)).await?).await?
     }

@@ -42,7 +42,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::message::{KeyRange, RowKey};
 use super::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp, WritePosition, WriterId};
 use super::scopes::ScopeId;
-use crate::command::{Applied, RequestId};
+use crate::command::{Applied, RequestId, Write};
 use crate::schema::{Catalog, RecordId};
 use crate::storage::layout::{SPACE_LATER_WRITE, SPACE_RECORD, SPACE_TIMESTAMP};
 pub(super) use crate::storage::layout::{later_write_key, timestamp_key};
@@ -219,20 +219,49 @@ pub(super) fn request_key(request: RequestId) -> Bytes {
     [&[SPACE_REQUEST][..], &request.0].concat().into()
 }
 
-pub(super) fn request_value(now_ms: u64, applied: Applied) -> Bytes {
-    let mut row = BytesMut::with_capacity(17);
+/// What a request id was used for. An update is a put here, and a repeated put can become an insert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct WriteKind {
+    record: RecordId,
+    is_removal: bool,
+}
+
+impl WriteKind {
+    pub(super) fn of(write: &Write) -> WriteKind {
+        WriteKind { record: write.record(), is_removal: write.value().is_none() }
+    }
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct RequestRow {
+    pub(super) made_ms: u64,
+    pub(super) applied: Applied,
+    /// `None` in the rows of 0.1.4 and earlier.
+    pub(super) kind: Option<WriteKind>,
+}
+
+pub(super) fn request_value(now_ms: u64, applied: Applied, kind: WriteKind) -> Bytes {
+    let mut row = BytesMut::with_capacity(22);
     row.put_u64(now_ms);
     row.put_u64(applied.round);
     row.put_u8(applied.existed.into());
+    row.put_u32(kind.record.0);
+    row.put_u8(kind.is_removal.into());
     row.freeze()
 }
 
-/// Returns when the request was made, and its outcome.
-pub(super) fn split_request_value(row: &[u8]) -> Option<(u64, Applied)> {
+pub(super) fn split_request_value(row: &[u8]) -> Option<RequestRow> {
     let (made_ms, rest) = split_number(row)?;
     let (round, rest) = split_number(rest)?;
-    let [existed] = rest else { return None };
-    Some((made_ms, Applied::new(round, *existed != 0)))
+    let (existed, rest) = rest.split_first()?;
+    let kind = match rest.split_last() {
+        Some((is_removal, record)) => {
+            let record = RecordId(u32::from_be_bytes(record.try_into().ok()?));
+            Some(WriteKind { record, is_removal: *is_removal != 0 })
+        }
+        None => None,
+    };
+    Some(RequestRow { made_ms, applied: Applied::new(round, *existed != 0), kind })
 }
 
 pub(super) fn revived_prefix() -> [u8; 1] {

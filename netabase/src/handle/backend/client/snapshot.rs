@@ -19,18 +19,13 @@ pub(super) struct RemoteSnapshot(pub(super) Arc<Run>);
 impl Reads for RemoteSnapshot {
     fn get(&self, record: StoredType, key: Vec<u8>) -> Answer<Option<Bytes>> {
         let run = Arc::clone(&self.0);
-        Answer::pending(async move { run.get(record.id, key).await })
+        Answer::pending(async move { Ok(run.get_all(record.id, vec![key.into()]).await?.pop().flatten()) })
     }
 
     fn get_all(&self, record: StoredType, keys: Vec<Vec<u8>>) -> Answer<Vec<Option<Bytes>>> {
         let run = Arc::clone(&self.0);
-        Answer::pending(async move {
-            let mut values = Vec::with_capacity(keys.len());
-            for key in keys {
-                values.push(run.get(record.id, key).await?);
-            }
-            Ok(values)
-        })
+        let keys = keys.into_iter().map(Bytes::from).collect();
+        Answer::pending(async move { run.get_all(record.id, keys).await })
     }
 
     fn query(&self, plan: Plan, _: &'static RecordVtable) -> Answer<Vec<Bytes>> {

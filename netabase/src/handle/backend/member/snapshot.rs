@@ -92,7 +92,8 @@ impl Snapshot for LocalSnapshot {
 
         let reads = std::mem::take(&mut state.reads);
         let writes = std::mem::take(&mut state.writes);
-        let result = RunResult { transaction: Transaction { name: None, reads, writes }, again: state.again };
+        let result =
+            RunResult { transaction: Transaction { reads, writes, ..Transaction::default() }, again: state.again };
         Box::pin(async { Ok(result) })
     }
 

@@ -14,12 +14,12 @@ use serde_json::Value;
 
 use super::{Caller, Condition, Tag};
 use crate::client_server::CATCH_UP_TIMEOUT;
-use crate::command::{Applied, Refusal, RequestId, Write};
+use crate::command::{Applied, CallKind, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::handle::encode::check_size;
-use crate::handle::idempotent::transact_once;
 use crate::handle::json::{RecordType, invalid};
 use crate::handle::removal::with_cascade;
+use crate::handle::request::{Request, transact_once};
 use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::schema::{RecordId, unreadable_value};
 use crate::tasks::time;
@@ -296,7 +296,10 @@ impl Caller {
         };
         let updated = patched.as_ref().filter(|_| all[0].operation.condition.is_empty());
         let (_, outcome) = match idempotency_key {
-            Some(key) => transact_once(origin, request_id(key), self.access.login(), updated, closure).await?,
+            Some(key) => {
+                let request = Request { login: self.access.login(), ..Request::new(request_id(key)) };
+                transact_once(origin, request, CallKind::Transaction, updated, closure).await?
+            }
             None => {
                 // Otherwise a node that lags could refuse the current tag.
                 origin.confirm_reads().await?;

@@ -59,7 +59,8 @@ impl JsonRecords {
 
     #[cfg(feature = "client")]
     async fn update_agreed(&self, record_type: RecordType<'_>, key: Vec<u8>, patch: &Value) -> Result<Option<Receipt>> {
-        use crate::handle::idempotent::transact_once;
+        use crate::command::CallKind;
+        use crate::handle::request::{Request, transact_once};
         use crate::handle::transaction::{Run, TransactOptions, transact};
 
         let key = &key;
@@ -75,10 +76,12 @@ impl JsonRecords {
         let origin = self.origin()?;
         let updated = Some(&(record_type.id, Bytes::from(key.clone())));
         let (receipt, has_existed) = match self.request {
-            Some(request) => transact_once(&origin, request, None, updated, update).await?,
+            Some(id) => {
+                transact_once(&origin, Request::new(id), CallKind::Update(record_type.id), updated, update).await?
+            }
             None => transact(&origin, TransactOptions { updated, ..TransactOptions::default() }, update).await?,
         };
-        Ok(has_existed.then(|| Receipt::of(Applied::new(receipt.round().unwrap_or_default(), true))))
+        Ok(has_existed.then(|| receipt.of_update()))
     }
 
     /// `commit` gets the value that the write replaces, and returns `None` if that has changed meanwhile.

@@ -198,8 +198,12 @@ fn a_request_id_is_applied_once_across_sessions() {
     let taken = reply(&apply(&mut machine, &[transact(first, 2, refused(2))]));
     assert_eq!(reply(&apply(&mut machine, &[transact(first, 3, refused(1))])), taken);
     let read = Read::Record { record: person_id(), key: Bytes::from_static(&[1]), round: 99 };
-    let conflicting =
-        Transaction { name: Some(RequestId([7; 16]).returning("7")), reads: vec![read], writes: vec![put_note(1)] };
+    let conflicting = Transaction {
+        name: Some(RequestId([7; 16]).returning("7")),
+        reads: vec![read],
+        writes: vec![put_note(1)],
+        ..Transaction::default()
+    };
     assert_eq!(reply(&apply(&mut machine, &[transact(first, 4, conflicting.clone())])), conflict());
     let again = Transaction { reads: Vec::new(), ..conflicting };
     assert_eq!(reply(&apply(&mut machine, &[transact(first, 5, again)])), done(9, false));
@@ -297,7 +301,7 @@ fn run(write_rules: &WriteRules, view: View, steps: &[Step]) -> (Vec<String>, Tr
             }
         }
     }
-    (seen, Transaction { name: None, reads: read_set.into_reads(), writes })
+    (seen, Transaction { reads: read_set.into_reads(), writes, ..Transaction::default() })
 }
 
 proptest! {

@@ -32,6 +32,7 @@ use super::writes::Writes;
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::layout;
+use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
 use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
@@ -78,15 +79,16 @@ impl<'c> Batch<'c> {
     pub(in crate::eventual) fn once(
         &mut self,
         request: RequestId,
+        kind: WriteKind,
         write: impl FnOnce(&mut Self) -> Result<Option<Outcome>>,
     ) -> Result<Option<Outcome>> {
-        if let Some(applied) = earlier_result(&self.parts.draft, request)? {
-            return Ok(Some(Ok(applied)));
+        if let Some(outcome) = earlier_result(&self.parts.draft, request, kind)? {
+            return Ok(Some(outcome));
         }
 
         let outcome = write(self)?;
         if let Some(Ok(applied)) = outcome {
-            store_request(&mut self.parts.draft, request, applied);
+            store_request(&mut self.parts.draft, request, kind, applied);
         }
         Ok(outcome)
     }

@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 use super::draft::CopyDraft;
 use super::stored::{damaged, next_rows};
-use crate::command::{Applied, RequestId};
+use crate::command::{Applied, Outcome, Refusal, RequestId};
 use crate::error::Result;
-use crate::eventual::layout;
+use crate::eventual::layout::{self, WriteKind};
 use crate::storage::WriteSet;
 
 /// How many requests with consecutive ids are kept. More than a tab can have without an answer, since the committer answers after each
@@ -26,18 +26,19 @@ const KEPT_MAX: u128 = 4_096;
 /// How long a request is kept. A computer may sleep for days before a tab repeats it.
 const KEPT_TIME: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Returns the result of a request, if it was made before.
-pub(super) fn earlier_result(draft: &CopyDraft<'_>, request: RequestId) -> Result<Option<Applied>> {
+/// Returns the result of a request, if it was made before. That is a refusal if it was of another kind.
+pub(super) fn earlier_result(draft: &CopyDraft<'_>, request: RequestId, kind: WriteKind) -> Result<Option<Outcome>> {
     let Some(row) = draft.rows().get(&layout::request_key(request))? else { return Ok(None) };
-    let (_, applied) = layout::split_request_value(&row).ok_or_else(damaged)?;
-    Ok(Some(applied))
+    let first = layout::split_request_value(&row).ok_or_else(damaged)?;
+    let is_same = first.kind.is_none_or(|first| first == kind);
+    Ok(Some(if is_same { Ok(first.applied) } else { Err(Refusal::OtherCall) }))
 }
 
-pub(super) fn store_request(draft: &mut CopyDraft<'_>, request: RequestId, applied: Applied) {
+pub(super) fn store_request(draft: &mut CopyDraft<'_>, request: RequestId, kind: WriteKind, applied: Applied) {
     let answered = u128::from_be_bytes(request.0).wrapping_sub(KEPT_MAX);
 
     let mut changes = WriteSet::default();
-    changes.put(layout::request_key(request), layout::request_value(draft.now_ms(), applied));
+    changes.put(layout::request_key(request), layout::request_value(draft.now_ms(), applied, kind));
     changes.remove(layout::request_key(RequestId(answered.to_be_bytes())));
     draft.write(changes);
 }
@@ -49,7 +50,7 @@ pub(super) fn drop_requests(draft: &mut CopyDraft<'_>, start: &Bytes) -> Result<
 
     let mut changes = WriteSet::default();
     for (row_key, row) in rows {
-        let (made_ms, _) = layout::split_request_value(&row).ok_or_else(damaged)?;
+        let made_ms = layout::split_request_value(&row).ok_or_else(damaged)?.made_ms;
         if made_ms.saturating_add(kept_ms) < draft.now_ms() {
             changes.remove(row_key);
         }

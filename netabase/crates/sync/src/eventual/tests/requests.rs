@@ -9,6 +9,7 @@ use crate::clock;
 use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::Result;
 use crate::eventual::layout;
+use crate::eventual::layout::{RequestRow, WriteKind, request_value, split_request_value};
 use crate::schema::Record as _;
 use crate::storage::Rows as _;
 
@@ -26,7 +27,8 @@ fn insert(id: u64, text: &str) -> Write {
 
 impl Node {
     fn write_once(&mut self, request: RequestId, write: &Write) -> Result<Outcome> {
-        let (outcome, _) = self.apply(|batch| batch.once(request, |batch| batch.write(write).map(Some)))?;
+        let (outcome, _) =
+            self.apply(|batch| batch.once(request, WriteKind::of(write), |batch| batch.write(write).map(Some)))?;
         Ok(outcome.expect("no value was to be replaced"))
     }
 
@@ -70,7 +72,7 @@ fn a_write_counts_once_after_a_crash_before_its_answer() -> Result<()> {
     let mut node = Node::new(0);
     let first = node.write_once(request(7, 1), &insert(1, "durable"))?;
     let mut batch = node.copy.begin();
-    batch.once(request(7, 2), |batch| batch.write(&insert(2, "lost")).map(Some))?;
+    batch.once(request(7, 2), WriteKind::of(&insert(2, "lost")), |batch| batch.write(&insert(2, "lost")).map(Some))?;
     batch.install()?;
     node.restart();
     assert_eq!(node.notes().len(), 1);
@@ -114,7 +116,9 @@ fn requests_are_dropped_after_a_week_and_after_many_later_ones() -> Result<()> {
 
     node.apply(|batch| {
         for number in 0..5_000 {
-            let outcome = batch.once(request(7, number), |batch| batch.write(&put(1, "text")).map(Some))?;
+            let outcome = batch.once(request(7, number), WriteKind::of(&put(1, "text")), |batch| {
+                batch.write(&put(1, "text")).map(Some)
+            })?;
             assert!(outcome.is_some_and(|outcome| outcome.is_ok()));
         }
         Ok(())
@@ -133,4 +137,26 @@ fn requests_are_not_part_of_the_content() -> Result<()> {
     assert_eq!((tab.requests()?, node.requests()?), (1, 0));
     assert_eq!(tab.content_hash(), node.content_hash());
     Ok(())
+}
+
+#[test]
+fn a_removal_under_the_id_of_a_put_is_refused() -> Result<()> {
+    let mut node = Node::new(0);
+    node.write_once(request(7, 1), &put(1, "text"))?.expect("it is valid");
+    assert_eq!(node.write_once(request(7, 1), &remove(1))?, Err(Refusal::OtherCall));
+    assert_eq!(node.notes().len(), 1);
+    Ok(())
+}
+
+/// The fixture of a request, without its kind and with it.
+#[test]
+fn the_rows_of_requests_stay_valid() {
+    let applied = crate::command::Applied::new(2, true);
+    let old = [0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 2, 1];
+    assert_eq!(split_request_value(&old), Some(RequestRow { made_ms: 9, applied, kind: None }));
+
+    let kind = WriteKind::of(&remove(1));
+    let new = [&old[..], &record().0.to_be_bytes(), &[1]].concat();
+    assert_eq!(request_value(9, applied, kind), new);
+    assert_eq!(split_request_value(&new), Some(RequestRow { made_ms: 9, applied, kind: Some(kind) }));
 }

@@ -19,7 +19,7 @@ fn transactions_hide_expired_records_but_only_the_log_removes_them() {
         for write in writes {
             open_transaction.write(&write_rules, &catalog, write).expect("in-memory read")?;
         }
-        Ok(Transaction { name: None, reads: open_transaction.into_reads(), writes: writes.to_vec() })
+        Ok(Transaction { reads: open_transaction.into_reads(), writes: writes.to_vec(), ..Transaction::default() })
     };
     let exists = |blocked_by_expired| {
         Err(RefusedWrite { refusal: Refusal::AlreadyExists { record: record() }, blocked_by_expired })
@@ -167,7 +167,7 @@ fn refreshing_a_record_that_was_removed_meanwhile_is_a_conflict() {
     node.expire(until);
     let reads = open_transaction.into_reads();
     let writes = vec![Write::Put { record: record(), value: value(&login(1, until + HOUR_MS)) }];
-    let refresh = Transaction { name: None, reads, writes };
+    let refresh = Transaction { reads, writes, ..Transaction::default() };
     assert_eq!(node.act(Action::Transact(Arc::new(refresh))), Err(Refusal::Conflict));
     assert!(!node.stores(1));
 }
@@ -191,7 +191,8 @@ fn nodes_with_different_versions_decide_a_transaction_alike() {
         1
     );
     let write = Write::Put { record: record(), value: value(&Second { id: 2, until: later }) };
-    let transaction = Arc::new(Transaction { name: None, reads: open_transaction.into_reads(), writes: vec![write] });
+    let transaction =
+        Arc::new(Transaction { reads: open_transaction.into_reads(), writes: vec![write], ..Transaction::default() });
     for node in &mut nodes {
         node.act(Action::Transact(Arc::clone(&transaction))).expect("its reads are unchanged");
         assert!(node.stores(1) && node.stores(2));

@@ -175,6 +175,7 @@ fn a_request_refused_too_early_succeeds_after_the_upgrade() {
         name: Some(crate::command::RequestId([7; 16]).returning("")),
         reads: Vec::new(),
         writes: vec![Write::Put { record: record(), value }],
+        ..Transaction::default()
     };
     let call = |node: &mut Node| node.act(Action::Transact(Arc::new(transaction.clone()))).expect("it applies");
     assert_eq!(call(&mut node), Err(Refusal::NotActive { record: record(), active: 1 }));

@@ -126,7 +126,12 @@ fn an_outdated_request_succeeds_with_converted_values() {
     node.convert_all();
     let mut request = |value: Vec<u8>| {
         let writes = vec![Write::Put { record: record(), value: value.into() }];
-        let transaction = Transaction { name: Some(RequestId([7; 16]).returning("")), reads: Vec::new(), writes };
+        let transaction = Transaction {
+            name: Some(RequestId([7; 16]).returning("")),
+            reads: Vec::new(),
+            writes,
+            ..Transaction::default()
+        };
         node.act(Action::Transact(Arc::new(transaction))).unwrap()
     };
     assert!(matches!(request(account(5, "late").__encode().unwrap()), Err(Refusal::Outdated { .. })));
