@@ -18,6 +18,7 @@ mod report;
 mod running;
 mod shop;
 mod systems;
+mod tpcc;
 mod tracker;
 mod turns;
 mod usage;
@@ -82,6 +83,9 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
     }
     if plan.shop > 0 {
         return shop::run(&plan).await;
+    }
+    if plan.tpcc.warehouses > 0 {
+        return tpcc::run(&plan).await;
     }
     let mut report = Report::new(&plan);
     let mut systems = plan.systems.clone();

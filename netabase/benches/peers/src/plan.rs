@@ -7,6 +7,7 @@ use crate::Result;
 use crate::growth::Growth;
 use crate::load::Operation;
 use crate::systems::System;
+use crate::tpcc::Workload;
 
 /// Explains all arguments.
 pub(crate) const HELP: &str = "\
@@ -32,14 +33,21 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
 
   --lists N        instead: the queries of a list page in Netabase and SQLite, with N articles and a tenth of that
   --shop N         instead: the writes of a shop with N orders in Netabase and SQLite, for 3 seconds in each turn
-  --rows NAME;…    only the rows with these names";
+  --rows NAME;…    only the rows with these names
+
+  --tpcc N         instead: a workload modelled on TPC-C with N warehouses in Netabase and SQLite (no official result);
+                   also takes --callers (16), --seconds (15), --turns, and --rows with node or client
+  --items N        with this number of items (100000)
+  --customers N    with this number of customers per district (3000)
+  --calls N        with this number of transactions in each turn of the single caller (2000)
+  --seed N         with this seed for the data and the calls (1)";
 
 /// The parts of the benchmark to run, and where its output goes.
 pub(crate) struct Plan {
     pub(crate) systems: Vec<System>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) idle: bool,
-    callers: Vec<usize>,
+    callers: Option<Vec<usize>>,
     seconds: Option<usize>,
     pub(crate) turns: usize,
     pub(crate) dir: PathBuf,
@@ -49,6 +57,7 @@ pub(crate) struct Plan {
     pub(crate) tracker: u64,
     pub(crate) lists: u64,
     pub(crate) shop: u64,
+    pub(crate) tpcc: Workload,
     rows: Vec<String>,
 }
 
@@ -61,7 +70,7 @@ impl Plan {
             systems: System::ALL.to_vec(),
             operations: Vec::new(),
             idle: false,
-            callers: vec![1, 16, 64, 256],
+            callers: None,
             seconds: None,
             turns: 0,
             dir: "target".into(),
@@ -71,6 +80,7 @@ impl Plan {
             tracker: 0,
             lists: 0,
             shop: 0,
+            tpcc: Workload::default(),
             rows: Vec::new(),
         };
         while let Some(argument) = arguments.next() {
@@ -84,7 +94,7 @@ impl Plan {
                 "--loads" => plan.operations.extend(Operation::LOADS),
                 "--idle" => plan.idle = true,
                 "--only" => plan.systems = value()?.split(',').map(System::parse).collect::<Result<_>>()?,
-                "--callers" => plan.callers = value()?.split(',').map(positive).collect::<Result<_>>()?,
+                "--callers" => plan.callers = Some(value()?.split(',').map(positive).collect::<Result<_>>()?),
                 "--seconds" => seconds = Some(positive(&value()?)?),
                 "--turns" => turns = Some(positive(&value()?)?),
                 "--dir" => plan.dir = value()?.into(),
@@ -94,6 +104,11 @@ impl Plan {
                 "--tracker" => plan.tracker = positive(&value()?)? as u64,
                 "--lists" => plan.lists = positive(&value()?)? as u64,
                 "--shop" => plan.shop = positive(&value()?)? as u64,
+                "--tpcc" => plan.tpcc.warehouses = positive_u32(&value()?)?,
+                "--items" => plan.tpcc.items = positive_u32(&value()?)?,
+                "--customers" => plan.tpcc.customers_per_district = positive_u32(&value()?)?,
+                "--calls" => plan.tpcc.calls_per_turn = positive_u32(&value()?)?,
+                "--seed" => plan.tpcc.seed = positive_u32(&value()?)?,
                 "--rows" => plan.rows = value()?.split(';').map(str::to_owned).collect(),
                 "--random" => plan.growth.random = true,
                 "--fjall" => plan.growth.fjall = true,
@@ -110,7 +125,7 @@ impl Plan {
 
     /// Returns the numbers of callers for an operation. A load has one.
     pub(crate) fn callers(&self, operation: Operation) -> &[usize] {
-        if Operation::LOADS.contains(&operation) { &[1] } else { &self.callers }
+        if Operation::LOADS.contains(&operation) { &[1] } else { self.callers.as_deref().unwrap_or(&[1, 16, 64, 256]) }
     }
 
     /// Returns the time of one measurement. It must be far longer than a flush of the store.
@@ -124,6 +139,16 @@ impl Plan {
         Duration::from_secs(self.seconds.unwrap_or(3) as u64)
     }
 
+    /// Returns the numbers of concurrent callers for `--tpcc`.
+    pub(crate) fn tpcc_callers(&self) -> &[usize] {
+        self.callers.as_deref().unwrap_or(&[16])
+    }
+
+    /// Returns how long the concurrent callers of `--tpcc` run.
+    pub(crate) fn tpcc_time(&self) -> Duration {
+        Duration::from_secs(self.seconds.unwrap_or(15) as u64)
+    }
+
     pub(crate) fn has_row(&self, name: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|row| row == name)
     }
@@ -132,6 +157,10 @@ impl Plan {
     pub(crate) fn new_directory(&self) -> Result<tempfile::TempDir> {
         Ok(tempfile::Builder::new().prefix("netabase-peers-").tempdir_in(&self.dir)?)
     }
+}
+
+fn positive_u32(text: &str) -> Result<u32> {
+    u32::try_from(positive(text)?).map_err(|_| format!("`{text}` is too large: use at most {}", u32::MAX).into())
 }
 
 fn positive(text: &str) -> Result<usize> {

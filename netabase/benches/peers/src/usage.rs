@@ -1,4 +1,4 @@
-//! The CPU time and the memory of other processes, from `/proc`. Other systems than Linux do not have it.
+//! The CPU time and the memory of processes, from `/proc`. Other systems than Linux do not have it.
 
 use std::time::Duration;
 
@@ -13,6 +13,18 @@ pub(crate) fn cpu_time(process: u32) -> Option<Duration> {
     let mut times = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut ticks = || times.next()?.parse::<u32>().ok();
     Some(TICK * (ticks()? + ticks()?))
+}
+
+/// Returns the CPU time of this process.
+pub(crate) fn own_cpu_time() -> crate::Result<Duration> {
+    Ok(cpu_time(std::process::id()).ok_or("`/proc` has no CPU time of this process: use Linux")?)
+}
+
+/// Returns the CPU time of this thread. Do not await between two readings: a task can move to another thread.
+pub(crate) fn thread_cpu_time() -> crate::Result<Duration> {
+    let counters = std::fs::read_to_string("/proc/thread-self/schedstat")?;
+    let nanos = counters.split_whitespace().next().ok_or("the kernel counts no CPU time of threads")?;
+    Ok(Duration::from_nanos(nanos.parse()?))
 }
 
 /// Returns the most memory that a process has used since its start or since the last `reset_memory_peak`, in bytes. That
