@@ -214,7 +214,7 @@ mod tests {
     #[tokio::test]
     async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
         let receipt = |round, existed| Receipt::of(crate::command::Applied::new(round, existed));
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX);
+        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new());
         pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
         pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });
         assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
@@ -222,7 +222,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX);
+        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new());
         pipeline.push(0, Vec::new(), 1, async { panic!("a bug after the write was sent") });
         let error = pipeline.finish().await.unwrap_err();
         assert!(error.may_have_happened(), "{error}");
@@ -230,7 +230,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unknown_outcome_after_the_first_failure_is_reported() {
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX);
+        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new());
         pipeline.push(0, vec![0], 1, async { Err(Error::NoQuorum) });
         pipeline.push(1, vec![1], 1, async { Err(Error::Timeout) });
         let error = pipeline.finish().await.unwrap_err();
