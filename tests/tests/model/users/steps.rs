@@ -127,7 +127,9 @@ impl Run {
         } else {
             let order = &first::Order { id: 0, owner: OWNERS[user].into(), text: text.clone() };
             let db = pick(&mut self.random, &[&self.clients[user], &self.devices[user]]);
-            format!("{:?}", db.request_id([request; 16]).create_record(order.clone()).await?)
+            let (receipt, created) = db.request_id([request; 16]).create_record(order.clone()).await?;
+            assert_eq!(receipt.is_repetition(), self.accepted.contains_key(&text), "{text}");
+            format!("{:?} {} {created:?}", receipt.round(), receipt.existed())
         };
         self.accept(user, text, answer)
     }
