@@ -69,6 +69,11 @@ impl CommitDelay {
         }
     }
 
+    /// Returns the voter that has forwarded the last request.
+    pub(super) fn last_hurried(&self) -> Option<PeerId> {
+        lock(&self.state).hurried_until.iter().max_by_key(|(voter, until)| (**until, **voter)).map(|(voter, _)| *voter)
+    }
+
     /// Sends the waiting commits, and delays none to this voter for some time.
     pub(super) fn hurry(&self, now: Instant, voter: PeerId) {
         let before = lock(&self.state).hurried_until.insert(voter, now + HURRY_TIME);

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 test_in_simulation!(
     a_leader_that_shuts_down_hands_over_without_losing_writes,
+    the_voter_with_callers_succeeds_the_leader,
     writes_at_a_leader_that_shuts_down_have_a_known_outcome
 );
 
@@ -32,6 +33,25 @@ async fn count_up(db: Netabase<Note>, id: u64, stop: Arc<AtomicBool>, done: Arc<
         done.fetch_add(1, Ordering::Relaxed);
     }
     (id, counted, longest)
+}
+
+async fn the_voter_with_callers_succeeds_the_leader() -> netabase::Result<()> {
+    for choose in [Ord::min, Ord::max] {
+        let mut cluster = Cluster::<Note>::start(3).await?;
+        let leader = cluster.leader().await?;
+        let follower = |offset: usize| (cluster.node((leader + offset) % 3).peer_id(), (leader + offset) % 3);
+        let (_, writer) = choose(follower(1), follower(2));
+
+        // Each node first announces itself, and the next heartbeat shows that both followers have the put.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        cluster.node(writer).put_record(Note::of(1)).await?;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+
+        cluster.stop(leader).await?;
+        assert_eq!(cluster.leader().await?, writer);
+        cluster.shutdown().await?;
+    }
+    Ok(())
 }
 
 async fn a_leader_that_shuts_down_hands_over_without_losing_writes() -> netabase::Result<()> {

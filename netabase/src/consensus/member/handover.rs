@@ -42,6 +42,8 @@ enum Purpose {
     /// Dropping the request notifies its caller that the node has stopped.
     Stop {
         _request: Option<Control>,
+        /// Among equally advanced voters, this one has callers. As the leader, it need not forward their writes.
+        preferred: Option<PeerId>,
     },
     MoveTo(PeerId),
 }
@@ -109,9 +111,15 @@ impl HandoverAction {
 
 impl Handover {
     /// `seeks_successor`: this node leads, a majority still follows it, and there are other voters.
-    pub(super) fn for_stop(now: Instant, pace: Pace, request: Option<Control>, seeks_successor: bool) -> Self {
+    pub(super) fn for_stop(
+        now: Instant,
+        pace: Pace,
+        request: Option<Control>,
+        seeks_successor: bool,
+        preferred: Option<PeerId>,
+    ) -> Self {
         Handover {
-            purpose: Purpose::Stop { _request: request },
+            purpose: Purpose::Stop { _request: request, preferred },
             deadline: now + STOP_TIMEOUT.max(HANDOVER_STEPS * pace.step).min(STOP_TIMEOUT_MAX),
             asked_voters: Vec::new(),
             step: if seeks_successor { HandoverStep::Draining } else { HandoverStep::NoSuccessor },
@@ -171,7 +179,9 @@ impl Handover {
         }
         let eligible = voters.filter(|(peer, _)| self.target().is_none_or(|to| to == *peer));
         let unasked = eligible.filter(|(peer, _)| !self.asked_voters.contains(peer));
-        let Some((peer, applied)) = unasked.min_by_key(|(_, applied)| Reverse(*applied)) else {
+        let is_preferred = |peer| matches!(self.purpose, Purpose::Stop { preferred, .. } if preferred == Some(peer));
+        let Some((peer, applied)) = unasked.min_by_key(|(peer, applied)| Reverse((*applied, is_preferred(*peer))))
+        else {
             self.step = HandoverStep::NoSuccessor;
             return None;
         };

@@ -480,11 +480,12 @@ impl PaxosDriver {
     /// Begins to stop this node.
     pub(super) fn begin_handover(&mut self, now: Instant, context: &EpochContext, stop_request: Option<Control>) {
         self.submitter.retire();
+        let preferred = context.commit_delay.last_hurried();
         context.config.voters.iter().for_each(|voter| context.commit_delay.hurry(now, *voter));
         let seeks_successor = self.leads() && self.leadership.has_quorum(now) && context.config.voters.len() > 1;
         // Drops the queued commands: their senders resend them to the next leader.
         self.proposer.step_down();
-        self.handover = Some(Handover::for_stop(now, self.pace, stop_request, seeks_successor));
+        self.handover = Some(Handover::for_stop(now, self.pace, stop_request, seeks_successor, preferred));
     }
 
     pub(super) fn is_stopping(&self) -> bool {
