@@ -62,6 +62,10 @@ pub(crate) async fn ask_list<T: DeserializeOwned>(
     level: Level,
     request: ToolRequest,
 ) -> Vec<T> {
+    // The node may have opened another connection since its last answer. Only a request shows the level on that one.
+    if network.level_with(node) == Some(Level::FIRST) {
+        let _ = ask_health(network, node, time::now()).await;
+    }
     if network.level_with(node) < Some(level) {
         return Vec::new();
     }
