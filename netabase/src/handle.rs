@@ -28,8 +28,6 @@ mod origin;
 mod pipeline;
 mod read;
 mod removal;
-#[cfg(feature = "client")]
-mod request;
 mod save;
 mod status;
 mod stream;
@@ -47,6 +45,8 @@ mod copy;
 mod idempotent;
 #[cfg(feature = "client")]
 mod linearizable;
+#[cfg(feature = "client")]
+mod request;
 #[cfg(feature = "client")]
 mod scopes;
 #[cfg(feature = "client")]

@@ -12,6 +12,7 @@
 //! - No result that depends on a wrong prediction is returned or committed: the closure runs again with the right one.
 //! - What the member keeps for a run is used by that run only, and only until the client leaves the member.
 
+mod known_values;
 mod predicted_refusals;
 mod waiting_reads;
 
@@ -24,9 +25,10 @@ use futures::future::{join, join_all};
 use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
+use self::known_values::KnownValues;
 pub(crate) use self::predicted_refusals::PredictedRefusals;
-use self::predicted_refusals::{WriteName, WriteNames};
-use self::waiting_reads::{Bundle, Found, WaitingReads, Wanted};
+use self::predicted_refusals::WriteNames;
+use self::waiting_reads::{Bundle, Found, WaitingRead, WaitingReads, Wanted};
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::nesting::is_nested;
@@ -39,7 +41,7 @@ use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::machine::explain_changed_index;
-use crate::schema::{Plan, RecordId};
+use crate::schema::{Catalog, Plan, RecordId};
 use crate::sync::lock;
 use crate::tasks::time;
 
@@ -72,6 +74,7 @@ pub(crate) struct Run {
 struct State {
     writes: Vec<KeptWrite>,
     write_names: WriteNames,
+    known_values: KnownValues,
     over: bool,
     released: bool,
     /// Whether the closure must run again.
@@ -83,7 +86,7 @@ struct State {
 #[derive(Clone, Debug)]
 struct KeptWrite {
     write: Write,
-    name: WriteName,
+    key: Option<Bytes>,
     predicted: Option<Refusal>,
 }
 
@@ -154,10 +157,13 @@ impl Run {
     pub(crate) fn write(&self, write: Write) -> Result<()> {
         let mut state = lock(&self.state);
         state.check_running()?;
-        let name = state.write_names.name(&write, write.key(&self.shared.catalog));
-        let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &name);
-        state.writes.push(KeptWrite { write, name, predicted: refusal.clone() });
-        refusal.map_or(Ok(()), |refusal| Err(refusal.into_error(&self.shared.catalog)))
+        let catalog = &self.shared.catalog;
+        let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &write, &mut state.write_names, catalog);
+
+        let kept = KeptWrite { key: write.key(catalog), write, predicted: refusal.clone() };
+        state.known_values.on_write(&kept);
+        state.writes.push(kept);
+        refusal.map_or(Ok(()), |refusal| Err(refusal.into_error(catalog)))
     }
 
     pub(crate) async fn get_all(&self, record: RecordId, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>> {
@@ -241,7 +247,7 @@ impl Run {
         let read = self.waiting_reads.add(wanted);
         let mut sent_writes = self.sent_writes.lock().await;
         lock(&self.state).check_running()?;
-        if let Some(found) = read.take_answer(&lock(&self.state).writes) {
+        if let Some(found) = lock(&self.state).answer_to(&read, &self.shared.catalog) {
             return Ok(found);
         }
 
@@ -251,12 +257,7 @@ impl Run {
         let has_company = unsent.encoded.len() <= REPEATED_BYTES_MAX;
         let others = if has_company { self.waiting_reads.accompany(&mut own) } else { Vec::new() };
 
-        // Only one request may create the lease. A second lease would lack the notes of the first.
-        let fetch_early = |bundle| async move {
-            let _turn = self.shared.asks.try_acquire().ok()?;
-            Some((self.fetch(unsent, false, &bundle).await.ok()?, bundle))
-        };
-        let early = join_all(others.into_iter().map(fetch_early));
+        let early = join_all(others.into_iter().map(|bundle| self.fetch_early(unsent, bundle)));
         let (answer, early) = join(self.fetch(unsent, !sent_writes.has_lease, &own), early).await;
 
         let found = self.check(&mut sent_writes, unsent, answer)?;
@@ -264,7 +265,26 @@ impl Run {
         for (answer, bundle) in early.into_iter().flatten() {
             bundle.distribute(answer.result, sent_writes.sent, &self.waiting_reads);
         }
-        read.take_answer(&[]).ok_or_else(|| self.run_again())
+
+        let found = read.take_answer(&[]).ok_or_else(|| self.run_again())?;
+        let mut state = lock(&self.state);
+        if state.writes.len() == sent_writes.sent {
+            state.known_values.on_answer(&read.wanted, &found);
+        }
+        Ok(found)
+    }
+
+    /// After a failure, each read of the bundle asks again in its turn, and gets its own error.
+    async fn fetch_early(&self, unsent: &UnsentWrites, bundle: Bundle) -> Option<(StepResult<Found>, Bundle)> {
+        if let Ok(_turn) = self.shared.asks.try_acquire() {
+            // Only one request may create the lease. A second lease would lack the notes of the first.
+            let answer = self.fetch(unsent, false, &bundle).await;
+            if !matches!(answer, Err(RequestFailure::ServerError(ServerError::NoLease))) {
+                return Some((answer.ok()?, bundle));
+            }
+        }
+        bundle.postpone(&self.waiting_reads);
+        None
     }
 
     async fn fetch(&self, unsent: &UnsentWrites, is_new: bool, bundle: &Bundle) -> Answered<Found> {
@@ -315,16 +335,14 @@ impl Run {
                 Err(self.run_again())
             }
             Ok(StepResult { refusals, result, .. }) if refusals.len() == writes.len() => {
-                let mut as_predicted = true;
-                for ((number, kept), refusal) in (first..).zip(writes).zip(refusals) {
-                    if kept.predicted != refusal {
-                        as_predicted = false;
-                        lock(&self.predicted_refusals).learn(number, &kept.name, refusal);
-                    }
-                }
                 sent_writes.sent += writes.len();
                 sent_writes.has_lease = true;
-                if as_predicted { Ok(result) } else { Err(self.run_again()) }
+                if writes.iter().map(|kept| &kept.predicted).eq(&refusals) {
+                    return Ok(result);
+                }
+                let all = lock(&self.state).writes.clone();
+                lock(&self.predicted_refusals).learn(&all, first, refusals, &self.shared.catalog);
+                Err(self.run_again())
             }
             Ok(_) => Err(self.run_again()),
             Err(RequestFailure::ServerError(ServerError::NoLease)) => Err(self.run_again()),
@@ -372,13 +390,23 @@ async fn let_siblings_begin() {
     .await;
 }
 
+pub(crate) fn used_after_return() -> Error {
+    Error::InvalidCall {
+        call: "transaction",
+        reason: "its `tx` was used after the closure had returned: await everything inside the closure".into(),
+    }
+}
+
 impl State {
+    /// Returns an answer that needs no further request.
+    fn answer_to(&mut self, read: &WaitingRead, catalog: &Catalog) -> Option<Found> {
+        let early = read.take_answer(&self.writes).inspect(|found| self.known_values.on_answer(&read.wanted, found));
+        early.or_else(|| self.known_values.find(&read.wanted, catalog))
+    }
+
     fn check_running(&mut self) -> Result<()> {
         if self.over {
-            return Err(Error::InvalidCall {
-                call: "transaction",
-                reason: "its `tx` was used after the closure had returned: await everything inside the closure".into(),
-            });
+            return Err(used_after_return());
         }
         self.again |= self.released;
         // The caller never gets this error: the closure runs again, whatever it returns.

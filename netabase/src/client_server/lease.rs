@@ -56,7 +56,7 @@ impl Leases {
         make: impl FnOnce() -> Lease,
     ) -> Result<&mut Lease, ServerError> {
         self.expire(now);
-        let known = self.clients.get(&client).is_some_and(|leases| leases.contains_key(&lease_ref.id));
+        let known = self.contains(client, lease_ref.id);
         if !known && !lease_ref.new {
             return Err(ServerError::NoLease);
         }
@@ -82,6 +82,10 @@ impl Leases {
         });
         entry.expires_at = (now + SNAPSHOT_IDLE_TIMEOUT).min(entry.expires_at_latest);
         Ok(&mut entry.lease)
+    }
+
+    pub(super) fn contains(&self, client: PeerId, id: u64) -> bool {
+        self.clients.get(&client).is_some_and(|leases| leases.contains_key(&id))
     }
 
     /// A user gets no more leases than remain for the others.

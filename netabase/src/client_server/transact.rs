@@ -3,8 +3,10 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::Notify;
 
 use super::client::Client;
 use super::lease::{Lease, Leases};
@@ -17,19 +19,30 @@ use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
 use crate::command::{RecordKey, Refusal, Transaction, Write, entry_bytes_max};
 use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::{Plan, RecordId};
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// How much a read takes in an entry, in addition to its key.
 const READ_BYTES: usize = 24;
+/// How long a step waits for the one that creates its lease.
+const LEASE_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct Transactions {
     parts: Rc<ClientServerParts>,
     leases: Rc<RefCell<Leases>>,
+    lease_created: Notify,
 }
 
 impl Transactions {
     pub(super) fn new(parts: &Rc<ClientServerParts>, leases: &Rc<RefCell<Leases>>) -> Self {
-        Transactions { parts: Rc::clone(parts), leases: Rc::clone(leases) }
+        Transactions { parts: Rc::clone(parts), leases: Rc::clone(leases), lease_created: Notify::new() }
+    }
+
+    /// A client sends its first reads together, and any of them can overtake the one that creates the lease.
+    async fn wait_for_lease(&self, client: &Client, id: u64) {
+        let deadline = time::now() + LEASE_WAIT;
+        while !self.leases.borrow().contains(client.peer, id) && time::now() < deadline {
+            let _ = time::timeout_at(deadline, self.lease_created.notified()).await;
+        }
     }
 
     /// Applies the writes to the transaction, then takes the step.
@@ -41,9 +54,13 @@ impl Transactions {
     ) -> Result<StepResult<T>, ServerError> {
         let Writes { seen, lease, first, bytes } = writes;
         let transaction = Transaction::decode(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
+        if !lease.new && first == 0 {
+            self.wait_for_lease(client, lease.id).await;
+        }
         let newest = if lease.new { Some(self.parts.reader_since(&client.access, seen).await?) } else { None };
         let mut leases = self.leases.borrow_mut();
         let make = || {
+            self.lease_created.notify_waiters();
             let view = newest.unwrap_or_else(|| self.parts.gate.agreed(&client.access));
             Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view))))
         };

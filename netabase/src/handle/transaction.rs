@@ -16,6 +16,7 @@ mod group;
 mod late_snapshot;
 mod losses;
 mod one_record;
+mod open_turn;
 mod own_error;
 mod queue;
 mod renewable;

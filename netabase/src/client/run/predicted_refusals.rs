@@ -1,46 +1,71 @@
 //! Predicts the result of a write from the earlier runs of its closure. The member checks each prediction.
 //!
-//! Values are not compared, since each run may write the present time or a new UUID.
+//! Whole values are not compared, since each run may write the present time or a new UUID.
 
 use std::mem::{Discriminant, discriminant};
 
-use bytes::Bytes;
-
+use super::KeptWrite;
 use crate::collections::HashMap;
 use crate::command::{Refusal, Write};
 use crate::machine::EXPIRY_REMOVAL_TIMEOUT;
-use crate::schema::RecordId;
+use crate::schema::{Catalog, RecordId};
 use crate::tasks::time::{self, Instant};
 
 type WriteKind = (RecordId, Discriminant<Write>);
 
-/// Identifies a write across runs, such as "the second put of user 7".
+/// The parts of a write on which its refusal depends.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct WriteName {
+struct Subject {
     kind: WriteKind,
-    key: Option<Bytes>,
+    key: Option<Vec<u8>>,
+    /// Its keys in the unique indexes and in the references.
+    constrained: Vec<Vec<u8>>,
+}
+
+/// Identifies a write across runs, such as "the second put of user 7", or "the first insert with this email".
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct WriteName {
+    subject: Subject,
     occurrence: usize,
 }
 
 /// Names the writes of one run.
 #[derive(Debug, Default)]
 pub(super) struct WriteNames {
-    occurrences: HashMap<(WriteKind, Option<Bytes>), usize>,
+    occurrences: HashMap<Subject, usize>,
 }
 
 impl WriteNames {
-    pub(super) fn name(&mut self, write: &Write, key: Option<Bytes>) -> WriteName {
-        let kind = (write.record(), discriminant(write));
-        let occurrence = self.occurrences.entry((kind, key.clone())).or_default();
+    /// Returns the most specific name first. The others are for a write whose key or unique value is new in each run.
+    fn next(&mut self, write: &Write, catalog: &Catalog) -> Vec<WriteName> {
+        let whole = Subject {
+            kind: kind_of(write),
+            key: write.key(catalog).map(Vec::from),
+            constrained: constrained_keys(write, catalog).unwrap_or_default(),
+        };
+        let mut subjects = vec![whole.clone()];
+        if !whole.constrained.is_empty() {
+            subjects.push(Subject { key: None, ..whole.clone() });
+            subjects.push(Subject { constrained: Vec::new(), ..whole });
+        }
+        subjects.into_iter().map(|subject| self.count(subject)).collect()
+    }
+
+    fn count(&mut self, subject: Subject) -> WriteName {
+        let occurrence = self.occurrences.entry(subject.clone()).or_default();
         *occurrence += 1;
-        WriteName { kind, key, occurrence: *occurrence }
+        WriteName { subject, occurrence: *occurrence }
     }
 }
 
-impl WriteName {
-    pub(super) fn key(&self) -> Option<&Bytes> {
-        self.key.as_ref()
-    }
+fn kind_of(write: &Write) -> WriteKind {
+    (write.record(), discriminant(write))
+}
+
+fn constrained_keys(write: &Write, catalog: &Catalog) -> Option<Vec<Vec<u8>>> {
+    let (vtable, rows) = catalog.record(write.record())?.stored_rows(write.value()?).ok()?;
+    let indexes = vtable.indexes.iter().zip(rows.index_keys);
+    Some(indexes.filter(|(index, _)| index.unique || index.reference.is_some()).flat_map(|(_, keys)| keys).collect())
 }
 
 /// Results of earlier runs of a closure: which of its writes are refused, and whether one of them is
@@ -48,7 +73,7 @@ impl WriteName {
 #[derive(Debug, Default)]
 pub(crate) struct PredictedRefusals {
     by_name: HashMap<WriteName, Option<Refusal>>,
-    /// For a write whose key is new in each run.
+    /// For a write whose names are all new in each run.
     by_number: HashMap<(usize, WriteKind), Option<Refusal>>,
     /// The number of the first wrong prediction in this run, and the highest such number so far.
     first_wrong: Option<usize>,
@@ -59,16 +84,38 @@ pub(crate) struct PredictedRefusals {
 }
 
 impl PredictedRefusals {
-    pub(super) fn of(&self, number: usize, name: &WriteName) -> Option<Refusal> {
-        self.by_name.get(name).or_else(|| self.by_number.get(&(number, name.kind)))?.clone()
+    /// Must be called for each write of a run, in their order.
+    pub(super) fn of(
+        &self,
+        number: usize,
+        write: &Write,
+        names: &mut WriteNames,
+        catalog: &Catalog,
+    ) -> Option<Refusal> {
+        if self.by_name.is_empty() {
+            return None;
+        }
+        let named = names.next(write, catalog).iter().find_map(|name| self.by_name.get(name));
+        named.or_else(|| self.by_number.get(&(number, kind_of(write))))?.clone()
     }
 
-    pub(super) fn learn(&mut self, number: usize, name: &WriteName, refusal: Option<Refusal>) {
-        // A closure that handles this refusal with another write shifts the numbers of all later ones.
-        if *self.first_wrong.get_or_insert(number) == number {
-            self.by_number.insert((number, name.kind), refusal.clone());
+    /// Takes the real results of the writes from the number `first` on. The earlier predictions were right.
+    pub(super) fn learn(
+        &mut self,
+        writes: &[KeptWrite],
+        first: usize,
+        results: Vec<Option<Refusal>>,
+        catalog: &Catalog,
+    ) {
+        let results = writes[..first].iter().map(|kept| kept.predicted.clone()).chain(results);
+        let mut names = WriteNames::default();
+        for (number, (kept, refusal)) in writes.iter().zip(results).enumerate() {
+            // A closure that handles this refusal with another write shifts the numbers of all later ones.
+            if kept.predicted != refusal && *self.first_wrong.get_or_insert(number) == number {
+                self.by_number.insert((number, kind_of(&kept.write)), refusal.clone());
+            }
+            self.by_name.extend(names.next(&kept.write, catalog).into_iter().map(|name| (name, refusal.clone())));
         }
-        self.by_name.insert(name.clone(), refusal);
     }
 
     /// Returns whether the last run has met an unknown refusal, and has come further than all before it.

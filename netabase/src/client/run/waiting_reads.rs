@@ -90,14 +90,14 @@ impl WaitingRead {
         (!is_outdated).then_some(answer.found)
     }
 
-    fn may_depend_on(&self, KeptWrite { write, name, .. }: &KeptWrite) -> bool {
+    fn may_depend_on(&self, KeptWrite { write, key, .. }: &KeptWrite) -> bool {
         // A removal may cascade to any type.
         if write.value().is_none() {
             return true;
         }
         match &self.wanted {
             Wanted::Values { record, keys } => {
-                *record == write.record() && name.key().is_none_or(|key| keys.contains(key))
+                *record == write.record() && key.as_ref().is_none_or(|key| keys.contains(key))
             }
             // A condition or an order may follow a reference.
             Wanted::Page(plan) => {
@@ -128,6 +128,11 @@ impl Bundle {
             }
         }
         all
+    }
+
+    /// Lets its reads accompany a later one.
+    pub(super) fn postpone(self, waiting: &WaitingReads) {
+        lock(&waiting.0).extend(self.0.iter().map(Arc::downgrade));
     }
 
     /// Gives each read its part of an answer that has seen this many writes. Those that it does not reach wait again.

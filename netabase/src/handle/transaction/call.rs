@@ -13,17 +13,19 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 
 use super::claims::Claims;
-use super::commit::{Again, Attempt, Commit};
+use super::commit::{Again, Commit, RunEnd};
 use super::contender::{Contender, Grouping};
 use super::generated_keys::GeneratedKeys;
 use super::group::{Basis, Group, fit_together};
 use super::late_snapshot::{LateSnapshot, Site};
 use super::one_record;
+use super::open_turn::OpenTurn;
+use super::renewable::RenewableReads;
 use super::run::{Run, Sequel, Snapshot, VIEW_LIFETIME, check_size};
 use crate::client::nesting::with_nesting;
 use crate::client::{PredictedRefusals, RunResult};
 use crate::cluster::TURN_TIME_MAX;
-use crate::command::{Action, CallKind, GroupedRequest, IdempotentRequest, RecordKey, Transaction, TurnRequest};
+use crate::command::{CallKind, GroupedRequest, IdempotentRequest, RecordKey, Transaction, TurnRequest};
 use crate::error::{Error, Result};
 use crate::handle::backend::cluster::InCluster;
 use crate::handle::request::Request;
@@ -52,7 +54,7 @@ pub(in crate::handle) struct TransactOptions<'o> {
 }
 
 /// What a transaction keeps from run to run.
-pub(super) struct Call<'c> {
+pub(super) struct TransactionCall<'c> {
     origin: &'c Origin,
     cluster: &'c dyn InCluster,
     options: TransactOptions<'c>,
@@ -60,6 +62,7 @@ pub(super) struct Call<'c> {
     /// Until the first run of a call that does not know its queue.
     site: Option<Site>,
     contender: Contender<'c>,
+    open_turn: OpenTurn<'c>,
     predicted_refusals: Arc<Mutex<PredictedRefusals>>,
     generated_keys: GeneratedKeys,
     hold_rounds: u8,
@@ -87,7 +90,7 @@ enum Route {
     CommitsAlone,
 }
 
-impl<'c> Call<'c> {
+impl<'c> TransactionCall<'c> {
     pub(super) fn new(
         origin: &'c Origin,
         options: TransactOptions<'c>,
@@ -95,16 +98,24 @@ impl<'c> Call<'c> {
         closure: Closure<'c>,
     ) -> Result<Self> {
         let cluster = origin.in_cluster("transaction")?;
-        let has_sequels = cluster.is_member() || options.updated.is_some();
-        let can_store_name = options.request.is_none() || origin.level()? >= Level::FIFTH;
-        let grouping = if has_sequels && can_store_name { Grouping::Joins } else { Grouping::Never };
-        Ok(Call {
+        let grouping = if options.request.is_some() && origin.level()? < Level::FIFTH {
+            Grouping::Never
+        } else if cluster.is_member() || options.updated.is_some() {
+            Grouping::Joins
+        } else if cluster.catalog().records().next().is_some() {
+            Grouping::OnOneRecord
+        } else {
+            // Without record types, a tool cannot tell which record a write replaces.
+            Grouping::Never
+        };
+        Ok(TransactionCall {
             origin,
             cluster,
             options,
             closure,
             site: options.updated.is_none().then_some(site),
             contender: Contender::new(cluster.submitter(), cluster.queues().of_caller(), grouping, options.updated),
+            open_turn: OpenTurn::new(cluster.submitter()),
             predicted_refusals: Arc::default(),
             generated_keys: GeneratedKeys::default(),
             hold_rounds: HOLD_ROUNDS,
@@ -112,10 +123,10 @@ impl<'c> Call<'c> {
     }
 
     pub(super) fn leave_groups(&mut self) {
-        self.contender.set_grouping(Grouping::Never);
+        self.contender.leave_groups();
     }
 
-    pub(super) async fn attempt(&mut self) -> Result<Attempt> {
+    pub(super) async fn attempt(&mut self) -> Result<RunEnd> {
         let keep_turn = self.contender.take_turn().await;
         let mut attempt = pin!(self.run_and_commit());
         if let Some(keep_turn) = keep_turn {
@@ -128,7 +139,7 @@ impl<'c> Call<'c> {
         attempt.await
     }
 
-    async fn run_and_commit(&mut self) -> Result<Attempt> {
+    async fn run_and_commit(&mut self) -> Result<RunEnd> {
         let origin = self.origin;
         let (mut snapshot, basis) = self.snapshot_in_turn().await?;
         let mut late = None;
@@ -144,7 +155,7 @@ impl<'c> Call<'c> {
             None => Some(run_closure(&run, &mut closure, basis).await?),
         };
         self.generated_keys = run.generated_keys.for_next_run();
-        let Some(returned) = returned else { return Ok(Attempt::Again(Again::Queued)) };
+        let Some(returned) = returned else { return Ok(RunEnd::Again(Again::Queued)) };
 
         if let Some(late) = late {
             self.contender.set_opening(late.opening());
@@ -203,14 +214,14 @@ impl<'c> Call<'c> {
         }
     }
 
-    async fn finish(&mut self, run: &Run, Returned { result, time, basis }: Returned) -> Result<Attempt> {
+    async fn finish(&mut self, run: &Run, Returned { result, time, basis }: Returned) -> Result<RunEnd> {
         let has_company = basis.is_some() || self.contender.has_followers();
         let mut sequel = if has_company { run.snapshot.sequel() } else { None };
         let ending = time::now();
         let mut transaction = match run.snapshot.end(result.is_ok(), self.options.request.is_some()).await {
             Ok(RunResult { again: false, transaction }) => transaction,
-            Ok(_) if basis.is_some() => return Ok(Attempt::Again(Again::Alone)),
-            Ok(_) => return Ok(Attempt::Again(self.why_unfinished(time + ending.elapsed()))),
+            Ok(_) if basis.is_some() => return Ok(RunEnd::Again(Again::Alone)),
+            Ok(_) => return Ok(RunEnd::Again(self.why_unfinished(time + ending.elapsed()))),
             Err(error) => return Err(result.err().unwrap_or(error)),
         };
 
@@ -220,11 +231,8 @@ impl<'c> Call<'c> {
             add_name(run, self.options.request, &mut transaction).await?;
         }
 
-        if has_company
-            && !self.cluster.is_member()
-            && let Some(key) = self.options.updated
-        {
-            sequel = one_record::sequel_of(&transaction, key, basis.is_none());
+        if has_company && !self.cluster.is_member() && basis.is_none() {
+            sequel = one_record::sequel_of(&transaction, self.options.updated, self.origin);
         }
         let renewable = take(&mut *lock(&run.renewable_reads));
         if renewable.record().is_some() || !fit_together(&[&transaction]) {
@@ -236,11 +244,23 @@ impl<'c> Call<'c> {
         } else {
             basis.map_or(Route::WritesNothing, Route::ChecksInGroup)
         };
-        transaction.turn = self.turn_request(renewable.record())?;
+        self.follow(route, run, transaction, renewable, result).await
+    }
+
+    async fn follow(
+        &mut self,
+        route: Route,
+        run: &Run,
+        mut transaction: Transaction,
+        renewable: RenewableReads,
+        result: Result<()>,
+    ) -> Result<RunEnd> {
+        let turn = self.turn_request(renewable.record())?;
+        transaction.turn = turn;
         let commit = match route {
             Route::WritesNothing => return self.end_without_writes(run, result).await,
-            Route::Waits => return Ok(Attempt::Again(Again::Queued)),
-            Route::LeavesGroup => return Ok(Attempt::Again(Again::Alone)),
+            Route::Waits => return Ok(RunEnd::Again(Again::Queued)),
+            Route::LeavesGroup => return Ok(RunEnd::Again(Again::Alone)),
             Route::ChecksInGroup(basis) => {
                 basis.join(transaction, None).map(|group| Commit::ReadsInGroup { group, result })
             }
@@ -259,9 +279,10 @@ impl<'c> Call<'c> {
         };
 
         let Some(commit) = commit else {
-            self.contender.set_grouping(Grouping::Opens);
-            return Ok(Attempt::Again(Again::Queued));
+            self.contender.on_missed_group();
+            return Ok(RunEnd::Again(Again::Queued));
         };
+        self.open_turn.on_sent(turn);
         self.commit(commit).await
     }
 
@@ -286,7 +307,7 @@ impl<'c> Call<'c> {
         Ok((self.origin.level()? >= Level::FIFTH).then_some(TurnRequest { hold_ms, ..turn }))
     }
 
-    async fn commit(&mut self, commit: Commit) -> Result<Attempt> {
+    async fn commit(&mut self, commit: Commit) -> Result<RunEnd> {
         if let Some(group) = commit.group() {
             self.contender.pass_on(group);
         }
@@ -294,8 +315,10 @@ impl<'c> Call<'c> {
         let began = time::now();
         let (attempt, ()) =
             join(commit.outcome(self.origin), self.generated_keys.give_back(self.cluster.submitter())).await;
-        if matches!(attempt, Ok(Attempt::Again(Again::Lost))) {
-            self.contender.on_conflict(began.elapsed());
+        match attempt {
+            Ok(RunEnd::Done(_)) => self.open_turn.on_committed(),
+            Ok(RunEnd::Again(Again::Lost)) => self.contender.on_conflict(began.elapsed()),
+            _ => {}
         }
         attempt
     }
@@ -314,18 +337,12 @@ impl<'c> Call<'c> {
     }
 
     /// On a follower that lags, an update may have missed its record.
-    async fn end_without_writes(&mut self, run: &Run, result: Result<()>) -> Result<Attempt> {
+    async fn end_without_writes(&mut self, run: &Run, result: Result<()>) -> Result<RunEnd> {
         // After `NoQuorum`, a second wait is of no use.
         if matches!(result, Err(Error::NoQuorum)) {
             return Err(Error::NoQuorum);
         }
-        if self.contender.is_holding()
-            && let Some(turn) = self.turn_request(None)?
-        {
-            // An empty commit ends the turn. If it fails, the turn ends by itself.
-            let empty = Transaction { turn: Some(turn), ..Transaction::default() };
-            let _ = self.origin.submit(Action::Transact(Arc::new(empty))).await;
-        }
+        self.open_turn.end();
 
         if run.has_called_write() && !self.options.is_confirmed {
             self.contender.leave_queue();
@@ -333,10 +350,10 @@ impl<'c> Call<'c> {
             // Every later run has the writes that were acknowledged before the call, so this repeats only once.
             self.options.is_confirmed = true;
             if run.snapshot.may_be_stale()? {
-                return Ok(Attempt::Again(Again::Stale));
+                return Ok(RunEnd::Again(Again::Stale));
             }
         }
-        result.map(|()| Attempt::Done(Receipt::nothing()))
+        result.map(|()| RunEnd::Done(Receipt::nothing()))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::handle::{Origin, Receipt};
 const RENEWALS_MAX: u32 = 8;
 
 /// The end of one run.
-pub(super) enum Attempt {
+pub(super) enum RunEnd {
     Done(Receipt),
     Again(Again),
 }
@@ -64,38 +64,38 @@ impl Commit {
         }
     }
 
-    pub(super) async fn outcome(self, origin: &Origin) -> Result<Attempt> {
+    pub(super) async fn outcome(self, origin: &Origin) -> Result<RunEnd> {
         match self {
             Commit::Alone { transaction, renewable } => commit_alone(origin, transaction.into(), &renewable).await,
             Commit::InGroup { group, existed } => match group.outcome().await {
-                Outcome::Committed { round } => Ok(Attempt::Done(Receipt::of(Applied::new(round, existed)))),
-                Outcome::Conflict => Ok(Attempt::Again(Again::Lost)),
-                Outcome::Refused => Ok(Attempt::Again(Again::Alone)),
+                Outcome::Committed { round } => Ok(RunEnd::Done(Receipt::of(Applied::new(round, existed)))),
+                Outcome::Conflict => Ok(RunEnd::Again(Again::Lost)),
+                Outcome::Refused => Ok(RunEnd::Again(Again::Alone)),
                 Outcome::Failed(error) => Err(error()),
             },
             Commit::ReadsInGroup { group, result } => match group.outcome().await {
-                Outcome::Committed { .. } => result.map(|()| Attempt::Done(Receipt::nothing())),
-                Outcome::Conflict => Ok(Attempt::Again(Again::Lost)),
-                Outcome::Refused | Outcome::Failed(_) => Ok(Attempt::Again(Again::Alone)),
+                Outcome::Committed { .. } => result.map(|()| RunEnd::Done(Receipt::nothing())),
+                Outcome::Conflict => Ok(RunEnd::Again(Again::Lost)),
+                Outcome::Refused | Outcome::Failed(_) => Ok(RunEnd::Again(Again::Alone)),
             },
         }
     }
 }
 
-async fn commit_alone(origin: &Origin, transaction: Arc<Transaction>, renewable: &RenewableReads) -> Result<Attempt> {
+async fn commit_alone(origin: &Origin, transaction: Arc<Transaction>, renewable: &RenewableReads) -> Result<RunEnd> {
     let reads_whole_type = transaction.reads.iter().any(|read| matches!(read, Read::WholeType { .. }));
     let keeps_refusal = transaction.name.as_ref().is_some_and(IdempotentRequest::keeps_refusal);
     match submit(origin, transaction, renewable).await {
-        Ok(applied) => Ok(Attempt::Done(Receipt::of(applied))),
-        Err(Error::Conflict) if reads_whole_type => Ok(Attempt::Again(Again::Upgrade)),
-        Err(Error::Conflict) => Ok(Attempt::Again(Again::Lost)),
+        Ok(applied) => Ok(RunEnd::Done(Receipt::of(applied))),
+        Err(Error::Conflict) if reads_whole_type => Ok(RunEnd::Again(Again::Upgrade)),
+        Err(Error::Conflict) => Ok(RunEnd::Again(Again::Lost)),
         // The write was valid when the closure ran, so run it again: the write then returns this error there.
         Err(
             Error::UniqueViolation { .. }
             | Error::AlreadyExists { .. }
             | Error::MissingReference { .. }
             | Error::StillReferenced { .. },
-        ) if !keeps_refusal => Ok(Attempt::Again(Again::Disturbed)),
+        ) if !keeps_refusal => Ok(RunEnd::Again(Again::Disturbed)),
         Err(error) => Err(error),
     }
 }

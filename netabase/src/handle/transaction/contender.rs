@@ -22,6 +22,8 @@ pub(super) enum Grouping {
     Joins,
     /// Its run would be too late for an open group.
     Opens,
+    /// On a client, a group has only the value of one record. Otherwise the call waits like one without groups.
+    OnOneRecord,
     Never,
 }
 
@@ -65,10 +67,15 @@ impl<'c> Contender<'c> {
         self.opening = opening;
     }
 
-    pub(super) fn set_grouping(&mut self, grouping: Grouping) {
-        if self.grouping != Grouping::Never {
-            self.grouping = grouping;
-        }
+    pub(super) fn leave_groups(&mut self) {
+        self.grouping = Grouping::Never;
+    }
+
+    pub(super) fn on_missed_group(&mut self) {
+        self.grouping = match self.grouping {
+            Grouping::Joins | Grouping::Opens => Grouping::Opens,
+            Grouping::OnOneRecord | Grouping::Never => Grouping::Never,
+        };
     }
 
     /// Waits for its turn in the queue. A holder gets a future that keeps this turn, since the cluster lets its whole queue pass.
@@ -83,7 +90,7 @@ impl<'c> Contender<'c> {
         let place = self.place.as_mut()?;
         place.take_turn().await;
         if let Some(group) = place.newest_group() {
-            if self.grouping == Grouping::Joins
+            if matches!(self.grouping, Grouping::Joins | Grouping::OnOneRecord)
                 && let Some(basis) = group.basis()
             {
                 return Some(basis);
@@ -102,19 +109,29 @@ impl<'c> Contender<'c> {
 
     pub(super) fn on_run(&mut self, time: Duration) {
         self.losses.on_run(time);
-        self.set_grouping(if time < OPEN_TIME { Grouping::Joins } else { Grouping::Opens });
+        if matches!(self.grouping, Grouping::Joins | Grouping::Opens) {
+            self.grouping = if time < OPEN_TIME { Grouping::Joins } else { Grouping::Opens };
+        }
     }
 
     /// Whether a group that it opens would get further runs.
     pub(super) fn has_followers(&self) -> bool {
         // After a conflict, a group lines up again. The faster runs ahead would then use the turn that a slow one has asked for.
-        let needs_its_turn = self.grouping == Grouping::Opens && self.losses.has_lost();
-        self.grouping != Grouping::Never && !needs_its_turn && self.place.as_ref().is_some_and(Place::has_waiters)
+        let may_open = match self.grouping {
+            Grouping::Joins => true,
+            Grouping::Opens => !self.losses.has_lost(),
+            Grouping::OnOneRecord => !self.losses.is_holding(),
+            Grouping::Never => false,
+        };
+        may_open && self.place.as_ref().is_some_and(Place::has_waiters)
     }
 
     /// Adds the claims of a run that writes. Returns whether it must run again, since others are ahead in their queue.
     pub(super) fn must_queue(&mut self, claims: Claims, follows_group: bool) -> bool {
-        self.claims = claims;
+        // A run that has got its record from a client's group has no reads of its own.
+        if !(follows_group && self.grouping == Grouping::OnOneRecord) {
+            self.claims = claims;
+        }
         let changed = &self.claims.changed;
         // Without groups, the readers of a busy record would take a round each. So they first try their luck at the same time.
         let has_reason = self.grouping == Grouping::Joins || self.losses.has_lost();
@@ -146,10 +163,6 @@ impl<'c> Contender<'c> {
         let place = self.place.as_ref().filter(|place| self.losses.has_lost() || place.queue_has_lost())?;
         let hold_ms = self.losses.next_hold().as_millis().try_into().unwrap_or(u16::MAX);
         Some(TurnRequest { queue: place.queue_number(), hold_ms, renewable })
-    }
-
-    pub(super) fn is_holding(&self) -> bool {
-        self.losses.is_holding()
     }
 
     pub(super) fn on_conflict(&mut self, commit_time: Duration) {

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::call::{Call, Closure, TransactOptions};
-use super::commit::{Again, Attempt};
+use super::call::{Closure, TransactOptions, TransactionCall};
+use super::commit::{Again, RunEnd};
 use super::late_snapshot::Site;
 use super::run::VIEW_LIFETIME;
 use crate::error::{Error, Result};
@@ -44,13 +44,13 @@ async fn retry<'c>(
     closure: Closure<'c>,
 ) -> Result<Receipt> {
     let is_member = origin.in_cluster("transaction")?.is_member();
-    let mut call = Call::new(origin, options, site, closure)?;
+    let mut call = TransactionCall::new(origin, options, site, closure)?;
     let mut conflicts = 0;
     let mut was_slow = false;
     while conflicts < options.runs_max.unwrap_or(RUNS_MAX) {
         let again = match call.attempt().await? {
-            Attempt::Done(receipt) => return Ok(receipt),
-            Attempt::Again(again) => again,
+            RunEnd::Done(receipt) => return Ok(receipt),
+            RunEnd::Again(again) => again,
         };
         match again {
             Again::Queued | Again::Stale | Again::NewRefusal => {}

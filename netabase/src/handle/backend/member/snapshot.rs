@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use crate::client::{PredictedRefusals, RunResult};
+use crate::client::{PredictedRefusals, RunResult, used_after_return};
 use crate::command::{Read, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Answer;
@@ -157,10 +157,7 @@ impl State {
     /// Returns the rows to read and write. Fails if the closure has returned or the view was released.
     fn running(&mut self) -> Result<&mut OpenTransaction> {
         if self.has_returned {
-            return Err(Error::InvalidCall {
-                call: "transaction",
-                reason: "its `tx` was used after the closure had returned: await everything inside the closure".into(),
-            });
+            return Err(used_after_return());
         }
         self.again |= self.open_transaction.is_none();
         // The caller never gets this error: the closure runs again, whatever it returns.
