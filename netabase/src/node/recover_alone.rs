@@ -18,7 +18,7 @@ use std::sync::Arc;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
-use self::rounds::OldLogs;
+pub(super) use self::rounds::OldLogs;
 use super::assemble::founding_roster;
 use super::backup::LEFT_OUT;
 use super::join::voters_that_answer;

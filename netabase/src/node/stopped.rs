@@ -1,9 +1,11 @@
-//! Reads the directory of a stopped node, without its record types.
+//! Reads the directory of a stopped node.
 //!
 //! Invariants:
 //! - No file in the directory is created or changed.
 //! - No node starts in the directory while it is being read.
-//! - The rounds that only the log has are not applied: that needs the record types.
+//! - The rounds that only the log has are applied in memory, and only if the caller has the record types.
+
+mod missing_writes;
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -18,20 +20,22 @@ use super::backup::{BackupParts, BackupSource};
 use super::eventual_starts;
 use super::manage::stuck_in;
 use super::metadata::{NodeMetadata, StoredMetadata, checked_body, intact_metadata, partly_restored};
+use super::recover_alone::OldLogs;
 use super::volume::{
-    FJALL, IN_MEMORY, MARKER, MEMORY, METADATA_COPY, METADATA_FILE, SLED, file_bytes, load_snapshot, stores_in,
+    FJALL, IN_MEMORY, JOURNAL_DAMAGED, LOG_DAMAGED, MARKER, MEMORY, METADATA_COPY, METADATA_FILE, SLED, file_bytes,
+    load_snapshot, stores_in,
 };
 use crate::cluster::Round;
 use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB};
 use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
-use crate::machine::{Roster, Versions};
+use crate::machine::{Machine, Roster, Versions};
 use crate::network::{ClusterId, Identity, IdentityInternal as _};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{
-    Engine, FileLock, JournaledEngine, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, SpillFile, SpillingEngine,
-    Store, StoreError, Sum, View, layout, read_file,
+    Engine, FileLock, JournaledEngine, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, Rows, SpillFile,
+    SpillingEngine, Store, StoreError, Sum, View, layout, read_file,
 };
 use crate::system::access::create_private_directory;
 use crate::system::lock::try_lock_shared;
@@ -122,9 +126,12 @@ impl LockedDirectory {
         }
     }
 
-    fn read_log(&self, metadata: &NodeMetadata) -> Result<SalvagedLog> {
+    fn read_logs(&self, metadata: &NodeMetadata) -> Result<OldLogs> {
         let file = |name| read_file(&self.path.join(name)).map_err(StoreError::into_error);
-        SalvagedLog::read(&file(LOG)?, &file(JOURNAL)?, metadata.log_owner())
+        let read = |database, journal| SalvagedLog::read(&file(database)?, &file(journal)?, metadata.log_owner());
+        // A bad sector under a log that was set aside must not hide the log in use.
+        let set_aside = read(LOG_DAMAGED, JOURNAL_DAMAGED).unwrap_or_default();
+        Ok(OldLogs { current: read(LOG, JOURNAL)?, set_aside })
     }
 
     /// Returns whether the node has last run with `StoreKind::Memory`.
@@ -133,18 +140,18 @@ impl LockedDirectory {
     }
 
     /// Loads the rows with which a store in memory begins.
-    fn open_memory(&self) -> Result<Store> {
+    fn open_memory(&self) -> Result<Arc<dyn Engine>> {
         let engine = Arc::new(MemoryEngine::default());
         let path = self.path.join(MEMORY);
         if path.exists() {
             read_file(&path).and_then(|file| load_snapshot(&engine, &*file)).map_err(StoreError::into_error)?;
         }
-        Store::open_for_reading(engine)
+        Ok(engine)
     }
 
-    fn open_redb(&self) -> Result<Option<Store>> {
+    fn open_redb(&self) -> Result<Option<Arc<dyn Engine>>> {
         let path = self.path.join(REDB);
-        path.exists().then(|| self.open_store(false, open_read_only(&path))).transpose()
+        path.exists().then(|| self.wrap_engine(false, open_read_only(&path))).transpose()
     }
 
     /// If their journal is damaged, returns the records with the writes before that place, and the damage.
@@ -159,14 +166,15 @@ impl LockedDirectory {
             damage = JournaledEngine::salvage(&*engine, &read_file(&self.path.join(EVENTUAL_JOURNAL))?)?;
             Ok(engine)
         });
-        Ok((Some(self.open_store(true, engine)?), damage))
+        Ok((Some(Store::open_for_reading(self.wrap_engine(true, engine)?)?), damage))
     }
 
-    fn open_store(&self, is_eventual: bool, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Store> {
+    /// Adds the spilled changes, and the name of the file to each error.
+    fn wrap_engine(&self, is_eventual: bool, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Arc<dyn Engine>> {
         let file = self.named_file(is_eventual);
         let engine = engine.map_err(|error| file.explain(error).into_error())?;
         let changes = Box::new(ReadOnlyChanges(self.path.join(CHANGES)));
-        Store::open_for_reading(SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)?)
+        SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)
     }
 
     fn named_file(&self, is_eventual: bool) -> NamedFile {
@@ -181,7 +189,7 @@ impl LockedDirectory {
     }
 
     /// sled and fjall change their files when they open them, so they get a copy.
-    fn open_copy(&self) -> Result<Option<(Store, TempDir)>> {
+    fn open_copy(&self) -> Result<Option<(TempDir, Arc<dyn Engine>)>> {
         let found = [SLED, FJALL].into_iter().find_map(|name| Some((name, stores_in(&self.path, name).pop()?)));
         let Some((name, store)) = found else { return Ok(None) };
         let failed = |error| {
@@ -202,7 +210,7 @@ impl LockedDirectory {
                 .map(|engine| Arc::new(engine) as _),
             _ => Err(StoreError::Foreign(format!("`{name}` needs the cargo feature of its engine"))),
         };
-        Ok(Some((self.open_store(false, engine)?, copy)))
+        Ok(Some((copy, self.wrap_engine(false, engine)?)))
     }
 
     fn unreadable(&self, name: &str, error: io::Error) -> Error {
@@ -244,7 +252,7 @@ pub(crate) struct StoppedNode {
     /// `None` in a private network.
     pub(crate) metadata: Option<NodeMetadata>,
     /// `None` if the directory belongs to no cluster, or the disk cannot read the log.
-    pub(crate) log: Option<SalvagedLog>,
+    logs: Option<OldLogs>,
     pub(crate) catalog: Catalog,
     replicated: Option<Store>,
     eventual: Option<Store>,
@@ -269,36 +277,58 @@ impl StoppedNode {
     }
 
     pub(crate) fn open(directory: LockedDirectory) -> Result<Self> {
+        StoppedNode::open_with(directory, None)
+    }
+
+    /// With the record types of the node's `program`, also applies the rounds that only the log has.
+    pub(crate) fn open_with(directory: LockedDirectory, program: Option<Catalog>) -> Result<Self> {
         let metadata = directory.metadata()?;
-        let (replicated, copy) = match directory.open_redb()? {
-            Some(store) => (Some(store), None),
-            None if directory.has_memory_store() => (Some(directory.open_memory()?), None),
+        let (copy, engine) = match directory.open_redb()? {
+            Some(engine) => (None, Some(engine)),
+            None if directory.has_memory_store() => (None, Some(directory.open_memory()?)),
             None => directory.open_copy()?.unzip(),
         };
-        if metadata.is_some() && replicated.is_none() {
+        if metadata.is_some() && engine.is_none() {
             return Err(no_store());
         }
+
+        let logs = metadata.as_ref().and_then(|metadata| directory.read_logs(metadata).ok());
+        let open_store = |engine| match (program, &metadata, &logs) {
+            (Some(program), Some(metadata), Some(logs)) => replay(engine, program, metadata, logs),
+            _ => Store::open_for_reading(engine),
+        };
+        let replicated = engine.map(open_store).transpose()?;
+
         let (eventual, journal_damage) = directory.open_eventual()?;
         let catalog = Catalog::of_stores(
             replicated.as_ref().map(schema_of).transpose()?,
             eventual.as_ref().map(schema_of).transpose()?,
         );
-        let log = metadata.as_ref().and_then(|metadata| directory.read_log(metadata).ok());
-        Ok(StoppedNode { metadata, log, catalog, replicated, eventual, journal_damage, _copy: copy, directory })
+        Ok(StoppedNode { metadata, logs, catalog, replicated, eventual, journal_damage, _copy: copy, directory })
     }
 
     pub(crate) fn view(&self, is_eventual: bool) -> Result<View> {
         if is_eventual { &self.eventual } else { &self.replicated }.as_ref().map(Store::view).ok_or_else(no_store)
     }
 
-    /// Returns the last round in the store.
+    /// Returns the last round in the records.
     pub(crate) fn applied(&self) -> Round {
         self.replicated.as_ref().map_or(0, Store::applied)
     }
 
+    /// Returns the last round in the files of the store.
+    pub(crate) fn durable_round(&self) -> Round {
+        self.replicated.as_ref().map_or(0, Store::durable_round)
+    }
+
+    /// Returns the log in use. `None` if the directory belongs to no cluster, or the disk cannot read the log.
+    pub(crate) fn log(&self) -> Option<&SalvagedLog> {
+        self.logs.as_ref().map(|logs| &logs.current)
+    }
+
     /// Returns the last round in the log. `None` if there is no intact log.
     pub(crate) fn log_end(&self) -> Option<Round> {
-        Some(self.log.as_ref()?.mirror()?.end())
+        Some(self.log()?.mirror()?.end())
     }
 
     /// Returns whether the key that the directory had at its last start is missing or damaged.
@@ -353,9 +383,19 @@ impl StoppedNode {
     }
 }
 
+/// Opens the store, and applies the later rounds up to the first gap. They stay in memory, as they did in the node.
+fn replay(engine: Arc<dyn Engine>, program: Catalog, metadata: &NodeMetadata, logs: &OldLogs) -> Result<Store> {
+    let mut machine = Machine::open(Store::open(engine)?, program, founding_roster(metadata))?;
+    // A write is acknowledged before the log marks its round as chosen, so accepted rounds count, too.
+    logs.apply(&mut machine, usize::MAX, |_| true)?;
+    Ok(machine.into_store())
+}
+
 /// Returns the record types that are in use.
 fn schema_of(store: &Store) -> Result<Descriptor> {
-    let Some(stored) = store.meta(layout::META_DESCRIPTOR)? else { return Ok(Descriptor::new(Vec::new())) };
+    // From the view, since a round in memory may have activated a version.
+    let stored = store.view().get(&layout::meta_key(layout::META_DESCRIPTOR))?;
+    let Some(stored) = stored else { return Ok(Descriptor::new(Vec::new())) };
     let damaged = |error| StoreError::Damaged(format!("the stored schema cannot be decoded: {error}")).into_error();
     let versions = Versions::load(&store.view())?;
     Ok(codec::decode::<Descriptor>(&stored)
@@ -364,5 +404,5 @@ fn schema_of(store: &Store) -> Result<Descriptor> {
 }
 
 fn no_store() -> Error {
-    Error::DataDirectory { reason: "it has no store, because that was removed or the node uses `StoreKind::Memory`: start the node, and connect with an invite".into() }
+    Error::DataDirectory { reason: "it has no store, because that was removed or the node uses `StoreKind::Memory`: start the node, and connect with an invite. For a store in memory, `Inspector::open_as` also works".into() }
 }

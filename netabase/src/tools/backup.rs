@@ -15,29 +15,39 @@ use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::handle::Backup;
 use crate::network::Identity;
-use crate::node::backup::{self, BackupParts, BackupStream, PartialBackup};
-use crate::node::{self, RestoreSource, unusable_backup};
+use crate::node::backup::{self, BackupParts, BackupSource, BackupStream, PartialBackup};
+use crate::node::{self, RestoreSource, StoppedNode, unusable_backup};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::{StoreError, file_backend};
 use crate::tasks;
 
 impl Inspector {
+    /// Returns an inspector that also backs up a directory whose records may lack acknowledged writes, as `--stale` does. Open the
+    /// directory with [`open_as`](Self::open_as), so that the backup has the valid rounds of the log.
+    #[must_use]
+    pub fn allow_incomplete_backup(self) -> Self {
+        Inspector { allows_incomplete_backup: true, ..self }
+    }
+
     /// Writes a backup to a new file on this machine, as [`Netabase::backup`](crate::Netabase::backup) does. The node with the newest
     /// records sends it. Calls `progress` with the number of bytes that have arrived.
+    ///
+    /// The backup of a directory has each acknowledged write that its files contain. After a crash, that needs
+    /// [`open_as`](Self::open_as).
     ///
     /// # Cancel safety
     /// Dropping the future stops the backup. A partial file never has this name.
     ///
     /// # Errors
-    /// Those of that call, and [`Error::NotAuthorized`] unless this is an admin or a directory.
+    /// Those of that call, and [`Error::NotAuthorized`] unless this is an admin or a directory. [`Error::DataDirectory`] if the
+    /// backup of a directory may lack writes, because they are only in its log or a file is damaged.
     pub async fn backup(&self, path: impl AsRef<Path>, progress: impl Fn(u64)) -> Result<Backup> {
         let path = path.as_ref().to_owned();
-        if let Some(node) = &self.stopped() {
-            let (round, node) = (node.applied(), Arc::clone(node));
-            let (_caller, is_awaited) = tasks::caller();
+        if let Some(node) = self.stopped() {
+            let round = node.applied();
             let bytes =
-                tasks::spawn_blocking(move || backup::write(&node.backup_parts(), &path, &is_awaited)).await??;
+                self.write_stopped(node, move |parts, is_awaited| backup::write(parts, &path, is_awaited)).await?;
             return Ok(Backup { round, bytes });
         }
         let client = self.client()?;
@@ -57,15 +67,32 @@ impl Inspector {
     /// # Errors
     /// Those of [`backup`](Self::backup) and of [`Netabase::backup_to`](crate::Netabase::backup_to).
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W, progress: impl Fn(u64)) -> Result<(Backup, W)> {
-        let (round, (writer, bytes)) = if let Some(node) = &self.stopped() {
-            let (round, node, (_caller, is_awaited)) = (node.applied(), Arc::clone(node), tasks::caller());
-            (round, tasks::spawn_blocking(move || backup::write_to(&node.backup_parts(), writer, &is_awaited)).await??)
+        let (round, (writer, bytes)) = if let Some(node) = self.stopped() {
+            let round = node.applied();
+            (round, self.write_stopped(node, |parts, is_awaited| backup::write_to(parts, writer, is_awaited)).await?)
         } else {
             let stream = Arc::new(BackupStream::new(writer));
             let received = self.receive(self.client()?, stream.clone(), backup::stream_failed, progress).await?;
             (received.round, tasks::spawn_blocking(move || stream.finish()).await??)
         };
         Ok((Backup { round, bytes }, writer))
+    }
+
+    /// Checks that the records of a directory are complete, and passes them to `write`, on a thread that may block.
+    async fn write_stopped<T: Send + 'static>(
+        &self,
+        node: Arc<StoppedNode>,
+        write: impl FnOnce(&BackupParts<BackupSource>, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let must_be_complete = !self.allows_incomplete_backup;
+        let (_caller, is_awaited) = tasks::caller();
+        let written = tasks::spawn_blocking(move || {
+            if must_be_complete {
+                node.check_backup_is_complete()?;
+            }
+            write(&node.backup_parts(), &is_awaited)
+        });
+        written.await?
     }
 
     /// Lets the member with the newest records write a backup to this file.

@@ -27,7 +27,7 @@ fn note(id: u64) -> Note {
 }
 
 /// Changes the first bit of this text wherever the file has it.
-fn change_text(path: &Path, text: &str) -> Result {
+pub(super) fn change_text(path: &Path, text: &str) -> Result {
     let bytes = fs::read(path)?;
     let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
     assert!(!places.is_empty());

@@ -70,6 +70,34 @@ async fn a_backup_is_restored_for_an_existing_key() -> Result {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_a_directory_has_the_writes_in_its_log_or_fails() -> Result {
+    let cluster = Cluster::start(1, 1).await?;
+    let old_hash = cluster.cli.content_hash().await?;
+    cluster.stop(0).await?;
+    let before_flush = std::fs::read(cluster.path("0/store.redb"))?;
+
+    let db = start::<Bank>(&cluster.path(0)).await?;
+    db.put_record(account(1)).await?;
+    let hash = Cli::of(&db, Role::Admin).await?.content_hash().await?;
+    db.shutdown().await?;
+    std::fs::write(cluster.path("0/store.redb"), before_flush)?;
+    std::fs::remove_file(cluster.path("0/identity.key"))?;
+
+    let cli = Cli::in_dir(cluster.path(0));
+    cli.fails("backup -", 1, "Inspector::open_as::<YourSchema>").await?;
+    let file = cluster.path("backup");
+    netabase::tools::Inspector::open_as::<Bank>(cluster.path(0)).await?.backup(&file, |_| ()).await?;
+    assert_eq!(restored_hash(&cluster, &std::fs::read(file)?, "complete").await?, hash);
+
+    std::fs::remove_file(cluster.path("0/log.redb"))?;
+    std::fs::remove_file(cluster.path("0/log.journal"))?;
+    cli.fails("backup -", 1, "add `--stale`").await?;
+    let stale = cli.command("backup - --stale").output().await?.stdout;
+    assert_eq!(restored_hash(&cluster, &stale, "stale").await?, old_hash);
+    Ok(())
+}
+
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs age and rclone: `.ci/run` runs it"]

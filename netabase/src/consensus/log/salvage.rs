@@ -97,6 +97,11 @@ impl SalvagedLog {
 
     /// Returns the later rounds that have a valid entry. Some may be repeated.
     pub(crate) fn rounds_after(&self, after: Round) -> impl Iterator<Item = Round> {
+        self.entries_after(after).map(|(_, round, _)| round)
+    }
+
+    /// Returns the valid entries of the later rounds, in any order. Some may be repeated.
+    pub(crate) fn entries_after(&self, after: Round) -> impl Iterator<Item = (Epoch, Round, SalvagedEntry)> {
         let mut keys: Vec<(u64, Round)> = self.journaled.keys().copied().collect();
         // A damaged page ends a scan, so the rows after it need one from the other end.
         for is_reversed in [false, true] {
@@ -109,9 +114,8 @@ impl SalvagedLog {
                 Some(())
             });
         }
-        let is_valid =
-            move |(epoch, round): &(u64, Round)| *round > after && self.entry(Epoch(*epoch), *round).is_some();
-        keys.into_iter().filter(is_valid).map(|(_, round)| round)
+        keys.retain(|(_, round)| *round > after);
+        keys.into_iter().filter_map(|(epoch, round)| Some((Epoch(epoch), round, self.entry(Epoch(epoch), round)?)))
     }
 
     pub(crate) fn entry(&self, epoch: Epoch, round: Round) -> Option<SalvagedEntry> {

@@ -1,4 +1,4 @@
-//! The rounds that a recovery takes from the logs of the old cluster.
+//! The rounds that a recovery or a tool takes from the logs of a stopped node.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,11 @@ use crate::node::metadata::NodeMetadata;
 use crate::node::volume::{JOURNAL_DAMAGED, LOG_DAMAGED, Volume};
 use crate::storage::StoreError;
 
-pub(super) struct OldLogs {
-    pub(super) current: SalvagedLog,
+#[derive(Debug)]
+pub(in crate::node) struct OldLogs {
+    pub(in crate::node) current: SalvagedLog,
     /// The log that a start has found damaged. If the node could not catch up afterwards, it has the last copy of some rounds.
-    set_aside: SalvagedLog,
+    pub(in crate::node) set_aside: SalvagedLog,
 }
 
 impl OldLogs {
@@ -27,7 +28,7 @@ impl OldLogs {
 
     /// Applies the next rounds for as long as their entries are wanted. Flushes whenever more than `overlay_bytes_max` wait in
     /// memory. Stops at a gap, since the missing rounds are unknown.
-    pub(super) fn apply(
+    pub(in crate::node) fn apply(
         &self,
         machine: &mut Machine,
         overlay_bytes_max: usize,
@@ -52,7 +53,7 @@ impl OldLogs {
         self.both().flat_map(|log| log.rounds_after(round)).collect()
     }
 
-    fn both(&self) -> impl Iterator<Item = &SalvagedLog> {
+    pub(in crate::node) fn both(&self) -> impl Iterator<Item = &SalvagedLog> {
         [&self.set_aside, &self.current].into_iter()
     }
 }

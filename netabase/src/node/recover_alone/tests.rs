@@ -1,5 +1,8 @@
 //! Recovery of a survivor with a crash at every change of the disk, and which records it keeps.
 
+#[cfg(feature = "tools")]
+mod backups;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;

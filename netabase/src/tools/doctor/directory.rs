@@ -134,15 +134,15 @@ fn of_log(node: &StoppedNode) -> Option<Finding> {
          rounds.",
         metadata.cluster()
     );
-    let Some((log, mirror)) = node.log.as_ref().and_then(|log| Some((log, log.mirror()?))) else {
-        let reason = node.log.as_ref().and_then(|log| log.damage()).unwrap_or("the disk cannot read them");
+    let Some((log, mirror)) = node.log().and_then(|log| Some((log, log.mirror()?))) else {
+        let reason = node.log().and_then(|log| log.damage()).unwrap_or("the disk cannot read them");
         let fault = if reason.contains("is older than") { Fault::OldCopy } else { Fault::DamagedFile };
         return finding(fault, format!("The node cannot use `log.redb` and `log.journal`: {reason}."), &repair_log);
     };
 
     let applied = node.applied();
     let chosen = mirror.chosen();
-    if chosen < applied {
+    if chosen < node.durable_round() {
         let problem = format!("The file `log.redb` ends at round {chosen}, but the records are at round {applied}.");
         return finding(
             Fault::OldCopy,
@@ -160,7 +160,7 @@ fn of_log(node: &StoppedNode) -> Option<Finding> {
     let end = Some(mirror.end()).filter(|end| *end > applied && !node.directory.has_memory_store())?;
     let problem =
         format!("The node stopped during writes: its records are at round {applied}, and its log at round {end}.");
-    finding(Fault::UnappliedLog, problem, "Nothing is lost. Start the node, and it applies the rest.")
+    finding(Fault::UnappliedLog, problem, &format!("Nothing is lost. {}.", StoppedNode::APPLY_LOG))
 }
 
 /// Compares a directory with the running nodes.
