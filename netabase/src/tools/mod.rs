@@ -70,6 +70,7 @@ pub struct Inspector {
     records: JsonRecords,
     /// Until then, a node without a connection may only be slow to connect.
     connect_by: Instant,
+    allows_incomplete_backup: bool,
 }
 
 impl<S: Schema> Netabase<S> {
@@ -88,6 +89,7 @@ impl Inspector {
             records: JsonRecords::new(Arc::clone(&backend), catalog),
             backend,
             connect_by: tasks::time::now() + CONNECT_WAIT,
+            allows_incomplete_backup: false,
         }
     }
 
@@ -122,6 +124,25 @@ impl Inspector {
         Ok(Inspector::new(Arc::new(node), catalog))
     }
 
+    /// Like [`open`](Self::open), with the schema of the node's program. Reads and backups then include the writes that only the log
+    /// has, as after a crash or with [`StoreKind::Memory`](crate::StoreKind::Memory). Needs neither the node's key nor other nodes.
+    ///
+    /// The rounds of the log are applied in memory, up to the first missing one. They include those that the node had only accepted, so
+    /// a write whose call has timed out or never returned may be present.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the directory stays locked until the rounds are applied.
+    ///
+    /// # Errors
+    /// Those of [`open`](Self::open), and [`Error::SchemaMismatch`] if the log cannot be applied with this schema.
+    pub async fn open_as<S: Schema>(data_dir: impl AsRef<Path>) -> Result<Self> {
+        let program = Catalog::of::<S>()?;
+        let directory = LockedDirectory::open(data_dir.as_ref())?;
+        let node = tasks::spawn_blocking(move || StoppedNode::open_with(directory, Some(program))).await??;
+        let catalog = node.catalog.clone();
+        Ok(Inspector::new(Arc::new(node), catalog))
+    }
+
     /// Returns the records. In a directory, they cannot be written or watched.
     #[must_use]
     pub fn records(&self) -> &JsonRecords {
@@ -148,8 +169,11 @@ impl Inspector {
         let is_stale = |finding: &Finding| {
             matches!(finding.fault, Fault::UnappliedLog | Fault::QuarantinedNode | Fault::DamagedFile)
         };
-        let finding = doctor::of_stopped(&node).into_iter().find(is_stale);
-        finding.map_or(Ok(()), |finding| Err(Error::DataDirectory { reason: finding.to_string() }))
+        if let Some(finding) = doctor::of_stopped(&node).into_iter().find(is_stale) {
+            return Err(Error::DataDirectory { reason: finding.to_string() });
+        }
+        // The doctor does not report the unapplied rounds of a removed node, or of an old log.
+        node.check_log_is_applied()
     }
 
     /// Creates an invite as [`Netabase::invite`] does, or with a duration as [`Netabase::shared_invite`] does.

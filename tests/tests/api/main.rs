@@ -29,6 +29,7 @@ mod slow_transactions;
 mod sqlite;
 mod standards;
 mod starting;
+mod stopped_backups;
 mod stuck_records;
 mod upgrading_eventual;
 mod watch_progress;
