@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use indicatif::{HumanBytes, HumanCount};
+use indicatif::{HumanBytes, HumanCount, HumanDuration};
 use netabase::tools::{self, Finding, MemberOverview, Overview};
 use netabase::{JsonIndex, PeerId, Route};
 use serde_json::json;
@@ -46,7 +46,8 @@ impl Session<'_> {
             });
             let cluster = table(&["cluster", overview.cluster.as_deref().unwrap_or("none")], facts);
             let types = table(&["TYPE", "VERSION", "CONSISTENCY", "KEY", "INDEXES"], types);
-            paragraphs([cluster, types].into_iter().chain(round_trips(&overview)), &overview.findings)
+            let tables = [cluster, types].into_iter().chain(round_trips(&overview)).chain(backups(&overview.members));
+            paragraphs(tables, &overview.findings)
         })
     }
 
@@ -145,7 +146,7 @@ pub(crate) async fn doctor(options: &Options) -> Result {
 
     let findings = &examination.findings;
     let summary = findings.is_empty().then(|| "No fault found.".to_owned());
-    let first = summary.into_iter().chain(connections(&examination.members));
+    let first = summary.into_iter().chain(connections(&examination.members)).chain(backups(&examination.members));
     options.print(&json!(examination), || paragraphs(first, findings))?;
     fail_if_any(findings)
 }
@@ -172,6 +173,21 @@ fn round_trips(Overview { members, .. }: &Overview) -> Option<String> {
         [short_id(from.peer_id)].into_iter().chain(cells).collect()
     });
     members.iter().any(|member| !member.round_trips.is_empty()).then(|| table(&head, rows))
+}
+
+/// Returns a table of the last scheduled backups. `None` if no node has a schedule.
+fn backups(members: &[MemberOverview]) -> Option<String> {
+    let mut rows = Vec::new();
+    for member in members {
+        let Some(backups) = &member.backups else { continue };
+        let age = backups.age.map_or("none".into(), |age| format!("{} ago", HumanDuration(age)));
+        let mut file = backups.last.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
+        if backups.is_on_data_disk {
+            file += "\n(on the disk of the node)";
+        }
+        rows.push(vec![short_id(member.peer_id), age, file]);
+    }
+    (!rows.is_empty()).then(|| table(&["NODE", "LAST BACKUP", "FILE"], rows))
 }
 
 fn short_id(peer: PeerId) -> String {

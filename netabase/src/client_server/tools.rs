@@ -19,7 +19,7 @@ use super::upgrading::{convert_changes, convert_selected};
 use super::vtables::record_vtable;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
 use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, StuckRecords, ToolRequest};
-use crate::cluster::{Round, Stall};
+use crate::cluster::{BackupStatus, Round, Stall};
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::{PeerConnection, Reply};
@@ -64,6 +64,7 @@ impl Tools {
             ToolRequest::Connections => send(reply, self.connections()),
             ToolRequest::Stalls => send(reply, Ok(self.stalls())),
             ToolRequest::RoundTrips => send(reply, Ok(self.parts.network.round_trips())),
+            ToolRequest::Backups => send(reply, self.scheduled_backups()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client, &*node, request, reply).await,
                 Err(error) => send::<()>(reply, Err(error)),
@@ -131,6 +132,10 @@ impl Tools {
 
     pub(super) fn connections(&self) -> Result<Vec<PeerConnection>, ServerError> {
         Ok(self.node()?.connections())
+    }
+
+    pub(super) fn scheduled_backups(&self) -> Result<Vec<BackupStatus>, ServerError> {
+        Ok(Vec::from_iter(self.node()?.scheduled_backups()))
     }
 
     pub(super) fn stalls(&self) -> Vec<Stall> {

@@ -81,6 +81,8 @@ fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Mar
         ("Store", state.map(|state| bytes(state.store_bytes))),
         ("Log", state.map(|state| bytes(state.log_bytes))),
     ];
+    let backup = member.backups.as_ref().map(|backups| ("Last backup", Some(backups.age.map_or("none".into(), ago))));
+    let figures = figures.into_iter().chain(backup);
     html! {
         article.card.member.leads[leads].down[state.is_none()] {
             header { h3 title=(member.peer_id) { (short_id(member.peer_id)) } span.badge.(class) { (label) } }

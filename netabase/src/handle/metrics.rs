@@ -108,6 +108,16 @@ impl Collector for NodeMetrics {
         if let Some(bytes) = volume.free_bytes() {
             out.gauge("disk_free_bytes", "The free space on the disk.", bytes)?;
         }
+        if let Some(backups) = node.backups.status() {
+            out.gauge(
+                "backup_failed",
+                "Whether a scheduled backup has failed or is overdue.",
+                backups.failure.is_some(),
+            )?;
+            if let Some(age) = backups.age {
+                out.gauge("backup_age_seconds", "The age of the last scheduled backup.", age.as_secs())?;
+            }
+        }
         out.stuck_records(&node)?;
         out.refusals(node.network.refusals().all())
     }

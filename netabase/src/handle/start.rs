@@ -170,6 +170,35 @@ impl<S: Schema> Start<S> {
         self
     }
 
+    /// Writes a [backup](Netabase::backup) to a folder at this interval, and keeps the newest `keep` ones. The first one is
+    /// written at once. After a restart, the interval counts from the last backup in the folder.
+    ///
+    /// The node verifies each backup before it deletes an older one. It deletes only its own, so nodes can share a folder.
+    /// A folder that cannot be written does not stop the node: watch [`Status::backups`](crate::Status::backups). The
+    /// [guide](crate::docs::recovery#scheduled-backups) has the details.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use netabase::prelude::*;
+    /// # #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// let hourly = Duration::from_secs(3_600);
+    /// let db = Netabase::<Account>::start().backups("/backup/accounts", hourly, 48).await?;
+    /// # db.shutdown().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Awaiting the start returns [`Error::Configuration`](crate::Error::Configuration) if the interval is below a second, if
+    /// `keep` is 0, or if the path is empty, not UTF-8, or in the data directory.
+    #[cfg(feature = "paxos")]
+    pub fn backups(mut self, folder: impl AsRef<Path>, interval: std::time::Duration, keep: usize) -> Self {
+        self.options.backups = Some(crate::node::BackupOptions { folder: folder.as_ref().to_owned(), interval, keep });
+        self
+    }
+
     async fn run(self) -> Result<Netabase<S>> {
         self.options.check()?;
         let catalog = Catalog::of::<S>()?;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
+#[cfg(feature = "paxos")]
+use crate::cluster::BackupStatus;
 use crate::cluster::{Role, Stall};
 use crate::eventual::SyncProgress;
 use crate::network::{ClusterId, PeerConnection, Refused};
@@ -42,6 +44,9 @@ pub struct Status {
     /// The nodes that run, but [do not take part in writes](crate::docs::monitoring#stalls), each with the cause. Includes those that
     /// the voters report to this node. Empty on a client.
     pub stalls: Vec<Stall>,
+    /// The [scheduled backups](crate::Start::backups) of this node. `None` without that option, and on a client.
+    #[cfg(feature = "paxos")]
+    pub backups: Option<BackupStatus>,
     /// The leader; `None` if this node follows none. Writes then wait.
     pub leader: Option<PeerId>,
     /// The voters, in the order in which the cluster numbers them, and then the learners. A new voter is a learner until
@@ -116,6 +121,8 @@ impl Status {
             failure: None,
             damage: Vec::new(),
             stalls: Vec::new(),
+            #[cfg(feature = "paxos")]
+            backups: None,
             leader: None,
             members: Vec::new(),
             epoch: 0,

@@ -7,6 +7,8 @@ use libp2p::{Multiaddr, PeerId};
 
 #[cfg(feature = "paxos")]
 use super::cluster_options::{ClusterOptions, ClusterTuning};
+#[cfg(feature = "paxos")]
+use super::scheduled_backups::{BackupOptions, BackupPlan};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 #[cfg(feature = "discovery")]
@@ -121,6 +123,8 @@ pub(crate) struct Options {
     pub(crate) discovery: Discovery,
     #[cfg(feature = "paxos")]
     pub(crate) cluster: ClusterOptions,
+    #[cfg(feature = "paxos")]
+    pub(crate) backups: Option<BackupOptions>,
 }
 
 impl Options {
@@ -132,6 +136,12 @@ impl Options {
         self.cluster.check()?;
         self.limits.check()?;
         self.network_limits.check()
+    }
+
+    /// Checks the option `backups`.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn backup_plan(&self) -> Result<Option<BackupPlan>> {
+        self.backups.as_ref().map(|backups| backups.plan(&self.data_dir)).transpose()
     }
 
     /// Returns the key pair of the node. Creates one in a new directory.

@@ -59,6 +59,8 @@ pub(crate) struct PrivateNode {
     pub(crate) event_bus: Arc<EventBus<Event>>,
     pub(crate) eventual: Arc<EventualStore>,
     pub(crate) damage: Arc<DamageReports>,
+    #[cfg(feature = "paxos")]
+    pub(crate) backups: super::ScheduledBackups,
     /// The node stops when this is dropped.
     running: Mutex<Option<oneshot::Sender<()>>>,
 }
@@ -77,6 +79,8 @@ impl PrivateNode {
 
     /// Stops the node. Resolves when its files are closed.
     pub(crate) async fn shut_down(&self) {
+        #[cfg(feature = "paxos")]
+        self.backups.stop().await;
         // Dropping the sender stops the thread.
         drop(lock(&self.running).take());
         self.eventual.close().await;
@@ -153,6 +157,8 @@ async fn open(
         network,
         event_bus: Arc::clone(event_bus),
         eventual,
+        #[cfg(feature = "paxos")]
+        backups: Default::default(),
         running: Mutex::new(Some(stop)),
     };
     Ok((node, events))

@@ -6,7 +6,7 @@ mod directory;
 use std::path::Path;
 use std::time::Duration;
 
-pub(super) use self::cluster::of_cluster;
+pub(super) use self::cluster::{failed_backup, of_cluster};
 pub(super) use self::directory::{damage, of_stopped};
 use super::survey::{CONNECT_WAIT, Survey};
 use super::{Fault, Finding, MemberOverview, connect, overview};

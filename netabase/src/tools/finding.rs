@@ -60,6 +60,8 @@ pub enum Fault {
     UnappliedLog,
     /// Records cannot be converted to the next version of their type.
     StuckConversion,
+    /// A scheduled backup has failed, or is overdue.
+    FailedBackup,
 }
 
 impl Finding {
@@ -100,6 +102,7 @@ impl fmt::Display for Fault {
             Fault::StuckConversion => "Stuck conversion",
             Fault::OpenRound => "Open round",
             Fault::StalledNode => "Stalled node",
+            Fault::FailedBackup => "Failed backup",
         })
     }
 }

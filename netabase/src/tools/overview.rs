@@ -1,6 +1,7 @@
 //! The members of a cluster, as they report themselves.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
@@ -8,11 +9,11 @@ use serde::Serialize;
 
 use super::survey::Survey;
 use super::{Finding, Inspector, doctor};
-use crate::cluster::Role;
+use crate::cluster::{BackupStatus, Role};
 use crate::consensus::{Addresses, member_id};
 use crate::error::Result;
 use crate::network::PeerConnection;
-use crate::node::StoppedNode;
+use crate::node::{PrivateNode, StoppedNode};
 
 /// The state of a cluster. Returned by [`Inspector::overview`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -44,6 +45,8 @@ pub struct MemberOverview {
     pub connections: Vec<PeerConnection>,
     /// Its measured round trips to the connected nodes. Empty if it runs 0.1.4 or earlier.
     pub round_trips: BTreeMap<PeerId, Duration>,
+    /// Its scheduled backups. `None` if it has no schedule or does not answer, and in a directory.
+    pub backups: Option<BackupStatus>,
     /// `None` if it does not answer. A directory has only the state of its own node.
     pub state: Option<NodeState>,
 }
@@ -77,9 +80,13 @@ impl Inspector {
             Survey::of_client(&client.shared, self.connect_by).await.map(of_survey)
         } else if let Some(node) = self.backend.as_member() {
             Survey::of_node(node).await.map(of_survey)
+        } else if let Some(node) = self.stopped() {
+            of_stopped(&node)
         } else {
             // A private network has no members.
-            self.stopped().map_or_else(|| Ok(Overview::default()), |node| of_stopped(&node))
+            let node = Arc::downcast::<PrivateNode>(self.backend.clone()).ok();
+            let failure = node.and_then(|node| doctor::failed_backup(node.network.peer_id(), &node.backups.status()?));
+            Ok(Overview { findings: Vec::from_iter(failure), ..Overview::default() })
         }
     }
 }
@@ -110,6 +117,7 @@ pub(super) fn members(survey: Survey) -> Vec<MemberOverview> {
         addresses: node.addresses,
         connections: node.connections,
         round_trips: node.round_trips.into_iter().collect(),
+        backups: node.backups,
         state: node.health.map(|health| NodeState {
             applied_round: health.applied,
             lag: round - health.applied,
@@ -132,6 +140,7 @@ fn of_stopped(node: &StoppedNode) -> Result<Overview> {
         addresses,
         connections: Vec::new(),
         round_trips: BTreeMap::new(),
+        backups: None,
         state: metadata.is_some_and(|metadata| metadata.peer == peer_id).then(|| state.clone()),
     });
     let cluster = metadata.map(|metadata| metadata.cluster().to_string());

@@ -272,3 +272,57 @@ fn a_second_process_cannot_use_the_directory() -> Result<(), TestError> {
     assert_eq!(node.ask(0, "put 3")?, "ok", "the directory is intact");
     Ok(())
 }
+
+async fn wait_for_backups(db: &Netabase<Note>, failure: Option<&str>) {
+    wait_until(failure.unwrap_or("no backup succeeds"), async || {
+        let backups = db.status().await.expect("the node runs").backups.expect("the node has a schedule");
+        match failure {
+            Some(expected) => backups.failure.is_some_and(|failure| failure.contains(expected)),
+            None => backups.failure.is_none() && backups.last.is_some(),
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
+async fn scheduled_backups_outlast_a_full_or_read_only_disk() -> netabase::Result<()> {
+    let disk = Mounted::of(256);
+    let folder = Mounted::of(4);
+    let start = || Netabase::<Note>::start().data_dir(disk.path()).backups(folder.path(), Duration::from_secs(1), 1);
+    let db = start().await?;
+    wait_for_backups(&db, None).await;
+    db.shutdown().await?;
+
+    folder.fill_up_to(0);
+    folder.remount("ro");
+    let db = start().await?;
+    wait_for_backups(&db, Some("Read-only")).await;
+    folder.remount("rw");
+    wait_for_backups(&db, Some("No space left")).await;
+    let backups = db.status().await?.backups.expect("the node has a schedule");
+    assert!(backups.last.is_some_and(|last| last.exists()) && !backups.is_on_data_disk);
+
+    // The full disk of the node does not prevent a backup to another one.
+    db.put_record(Note::of(1)).await?;
+    disk.fill_up_to(1 << 20);
+    folder.empty();
+    wait_for_backups(&db, None).await;
+    db.shutdown().await
+}
+
+#[tokio::test]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
+async fn scheduled_backups_leave_room_on_the_disk_of_their_node() -> netabase::Result<()> {
+    let disk = Mounted::of(256);
+    let dir = disk.path().join("node");
+    let db = Netabase::<Note>::start().data_dir(&dir).backups(disk.path(), Duration::from_secs(1), 100).await?;
+    wait_until("the reserve file is not created", async || dir.join("reserve").exists()).await;
+    db.put_record(Note::sized(1, 900_000)).await?;
+
+    disk.fill_up_to(82 << 20);
+    wait_for_backups(&db, Some("that the node needs")).await;
+    assert!(db.status().await?.backups.is_some_and(|backups| backups.is_on_data_disk));
+    db.put_record(Note::of(2)).await?;
+    db.shutdown().await
+}

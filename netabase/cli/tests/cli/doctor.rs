@@ -343,3 +343,25 @@ async fn stuck_conversion() -> Result {
     db.remove_record::<NewUser>(2).await?;
     expect(&Cli::of(&db, Role::Admin).await?, &[]).await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_backup() -> Result {
+    let cluster = Cluster::start(1, 3).await?;
+    let folder = cluster.path("backups");
+    fs::write(&folder, "a file is in the way")?;
+    let invite = cluster.nodes[0].invite(Role::Learner).await?;
+    let learner = start::<Bank>(&cluster.path(1)).join(invite).backups(&folder, HOUR, 2).await?;
+
+    let finding = expect(&cluster.cli, &["failed-backup"]).await?;
+    assert_eq!(finding["member"], json!(learner.peer_id()));
+    let of_other_node = cluster.nodes[0].inspector()?.overview().await?;
+    assert_eq!(json!(of_other_node.findings), json!([finding]));
+
+    fs::remove_file(&folder)?;
+    expect(&cluster.cli, &[]).await?;
+    for command in ["doctor", "status"] {
+        let text = cluster.cli.text(command).await?;
+        assert!(text.contains("LAST BACKUP") && text.contains(" ago"), "{text}");
+    }
+    Ok(())
+}

@@ -9,7 +9,7 @@ use crate::directory::{Directory, in_directory, wait_until_unlocked};
 use crate::error::Error;
 use crate::error::Result;
 use crate::network::{Identity, IdentityInternal as _};
-use crate::node::{Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
+use crate::node::{BackedUpNode, Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
 use crate::schema::{Catalog, Schema};
 use crate::storage::StoreKind;
 
@@ -213,6 +213,7 @@ impl<S: Schema> Start<S> {
 
 pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<Arc<Node>> {
     let (listen, announced) = (options.listen_addresses()?, options.announced()?);
+    let backups = options.backup_plan()?;
     let in_directory = |error| in_directory(&options.data_dir, error);
     wait_until_unlocked(&options.data_dir).await;
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, options.tuning.cache_bytes)?);
@@ -270,6 +271,9 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
             node.joined(role).await?;
         }
         node.caught_up().await?;
+    }
+    if let Some(plan) = backups {
+        node.backups.start(plan, BackedUpNode::Member(Arc::downgrade(&node))).await?;
     }
     Ok(node)
 }

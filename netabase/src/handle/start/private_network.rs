@@ -87,6 +87,8 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         return Err(crate::Error::Configuration { option: "schema", reason });
     }
     let (listen, peers) = (options.listen_addresses()?, options.peers()?);
+    #[cfg(feature = "paxos")]
+    let backups = options.backup_plan()?;
     wait_until_unlocked(&options.data_dir).await;
     let disk = Directory::open(&options.data_dir, options.tuning.cache_bytes)?;
     #[cfg(feature = "paxos")]
@@ -104,7 +106,13 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         network_limits: options.network_limits,
         scrub_interval: options.tuning.scrub_interval,
     };
-    PrivateNode::start(parts).await
+    let node = PrivateNode::start(parts).await?;
+    #[cfg(feature = "paxos")]
+    if let Some(plan) = backups {
+        let has_peers = !options.peers.is_empty();
+        node.backups.start(plan, crate::node::BackedUpNode::Private { node: Arc::downgrade(&node), has_peers }).await?;
+    }
+    Ok(node)
 }
 
 #[cfg(feature = "paxos")]

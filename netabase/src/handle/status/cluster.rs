@@ -39,6 +39,7 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     let role = if local_status.votes { Role::Voter } else { Role::Learner };
     Ok(Status {
         damage: node.damage.to_vec(),
+        backups: node.backups.status(),
         failure: failure.map(|failure| failure.to_string()),
         stalls: local_status.stalls.to_vec(),
         leader: local_status.leader,

@@ -36,6 +36,8 @@ pub(in crate::handle) fn status(node: &PrivateNode) -> Result<Status> {
     };
     Ok(Status {
         damage: node.damage.to_vec(),
+        #[cfg(feature = "paxos")]
+        backups: node.backups.status(),
         applied_round: view.applied(),
         durable_round: records.durable_view().applied(),
         records: known(&node.catalog).map(record_status).collect(),

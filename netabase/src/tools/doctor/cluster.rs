@@ -3,7 +3,7 @@
 use libp2p::PeerId;
 
 use crate::cluster::tool_message::{Health, StuckRecords};
-use crate::cluster::{Stall, StallCause};
+use crate::cluster::{BackupStatus, Stall, StallCause};
 use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
 use crate::network::{Reach, describe_addresses};
@@ -18,6 +18,7 @@ pub(in crate::tools) fn of_cluster(survey: &Survey) -> Vec<Finding> {
     for node in &survey.nodes {
         findings.extend(connections(survey, node));
         findings.extend(node.health.iter().flat_map(|health| of_node(node, health)));
+        findings.extend(node.backups.as_ref().and_then(|backups| failed_backup(node.peer, backups)));
     }
     findings.extend(conversions(survey));
     findings.extend(stalls(survey, &findings));
@@ -144,6 +145,12 @@ fn of_node(node: &SurveyedNode, health: &Health) -> Vec<Finding> {
         findings.push(Finding::new(Fault::RecordsDiffer, member, problem, advice));
     }
     findings
+}
+
+pub(in crate::tools) fn failed_backup(node: PeerId, backups: &BackupStatus) -> Option<Finding> {
+    let problem = format!("The scheduled backups of node {} fail: {}.", short_id(node), backups.failure.as_ref()?);
+    let advice = "Repair the cause, and the node retries by itself. Until then, write backups to another place.";
+    Some(Finding::new(Fault::FailedBackup, Some(node), problem, advice))
 }
 
 pub(super) fn full_disk(member: Option<PeerId>, owner: &str, free_bytes: Option<u64>) -> Finding {

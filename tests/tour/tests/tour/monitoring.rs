@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use netabase::console::Console;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
+use netabase_tests::wait_until;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::fmt::format::FmtSpan;
@@ -197,6 +198,39 @@ fn request(address: SocketAddr, request: &str, headers: &[&str], body: &str) -> 
     )?;
     stream.read_to_string(&mut response)?;
     Ok((response.split(' ').nth(1).ok_or("no status")?.parse()?, response))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_the_metrics_and_the_console_show_scheduled_backups() -> Result {
+    let dir = tempfile::tempdir()?;
+    let folder = dir.path().join("backups");
+    std::fs::write(&folder, "a file is in the way")?;
+    let hourly = Duration::from_secs(3_600);
+    let db = Netabase::<Item>::start().data_dir(dir.path().join("node")).backups(&folder, hourly, 2).await?;
+    db.put_record(Item { id: 1 }).await?;
+
+    let mut registry = Registry::default();
+    db.metrics(&mut registry)?;
+    let address = serve(&db).await?;
+    let host = "host: localhost:1";
+    let (_, login) = request(address, &format!("GET /?token={TOKEN}"), &[host], "")?;
+    let cookie = login.lines().find_map(|line| line.strip_prefix("set-")).ok_or("no cookie")?;
+    let shows = |text| request(address, "GET /", &[host, cookie], "").is_ok_and(|(_, page)| page.contains(text));
+
+    wait_until(|| async { shows("check that its disk is mounted") && shows("Last backup</dt><dd>none") }).await;
+    assert_eq!(value(&scrape(&registry), "backup_failed"), 1);
+
+    std::fs::remove_file(&folder)?;
+    wait_until(|| async { value(&scrape(&registry), "backup_failed") == 0 }).await;
+    wait_until(|| async { shows("Last backup") && !shows("Last backup</dt><dd>none") }).await;
+    assert!(value(&scrape(&registry), "backup_age_seconds") < hourly.as_secs());
+
+    let backup = db.status().await?.backups.and_then(|backups| backups.last).ok_or("no backup")?;
+    Netabase::<Item>::restore(backup, dir.path().join("restored")).await?;
+    let restored = Netabase::<Item>::start().data_dir(dir.path().join("restored")).await?;
+    assert_eq!(restored.count(Item::all()).await?, 1);
+    assert_eq!(restored.status().await?.backups, None);
+    Ok(db.shutdown().await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,92 @@
+//! Writes one scheduled backup, and reads it again before it gets its name.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+
+use redb::StorageBackend;
+
+use super::folder::Folder;
+use crate::directory::{FULL_BYTES, LOW_WATER_BYTES};
+use crate::error::{Error, Result};
+use crate::node::backup::{BackupParts, BackupSource, PartialBackup, failed};
+use crate::storage::archive::{self, ArchiveError, RandomAccessFile};
+use crate::storage::backup_file::BackupFile;
+use crate::system::space::free_bytes;
+
+/// A backup leaves this much space on the disk of its node, which therefore keeps accepting writes.
+const SPARED_BYTES: u64 = LOW_WATER_BYTES + FULL_BYTES;
+
+pub(super) fn write_verified(
+    parts: BackupParts<BackupSource>,
+    folder: Arc<Folder>,
+    path: &Path,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<()> {
+    let unusable = |error, problem: &str, remedy: &str| match error {
+        ArchiveError::Stopped => Error::ShutDown,
+        ArchiveError::Disk(error) => failed(path, error),
+        error => Error::Storage { reason: format!("`{}` {problem} ({error}): {remedy}", path.display()), source: None },
+    };
+
+    let unfinished = PartialBackup::create(path)?;
+    let file: RandomAccessFile = Arc::new(SparingFile { file: unfinished.open(path)?, folder });
+    parts
+        .write(&file, should_continue)
+        .map_err(|error| unusable(error, "cannot be written", "run `netabase verify`"))?;
+    // The stores can reuse their space from here on.
+    drop(parts);
+
+    #[cfg(target_os = "linux")]
+    drop_cached_pages(path);
+    verify(file, should_continue).map_err(|error| unusable(error, "has failed its verification", "check its disk"))?;
+    unfinished.finish(path)
+}
+
+fn verify(file: RandomAccessFile, should_continue: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
+    let BackupParts { replicated, eventual } = BackupParts::open(file)?;
+    replicated.iter().chain(&eventual).try_for_each(|part| archive::check(part, should_continue).map(drop))
+}
+
+/// Lets the verification read from the disk. If this fails, it reads from the page cache, as on other systems.
+#[cfg(target_os = "linux")]
+fn drop_cached_pages(path: &Path) {
+    if let Ok(file) = std::fs::File::open(format!("{}{}", path.display(), super::folder::UNFINISHED)) {
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+/// A file that does not grow into the space that the node needs.
+#[derive(Debug)]
+struct SparingFile {
+    file: BackupFile,
+    folder: Arc<Folder>,
+}
+
+impl StorageBackend for SparingFile {
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn read(&self, at: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file.read(at, out)
+    }
+
+    fn set_len(&self, bytes: u64) -> io::Result<()> {
+        self.file.set_len(bytes)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        // The device does not tell whether two folders share their space: the volumes of btrfs, ZFS and APFS have their own.
+        let is_short = |path| free_bytes(path).is_some_and(|free| free < SPARED_BYTES + bytes.len() as u64);
+        if is_short(&self.folder.plan.data_dir) && is_short(&self.folder.plan.folder) {
+            let reason = format!("it would leave less than the {} MiB that the node needs", SPARED_BYTES >> 20);
+            return Err(io::Error::new(ErrorKind::StorageFull, reason));
+        }
+        self.file.write(at, bytes)
+    }
+}
