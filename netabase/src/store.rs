@@ -49,6 +49,8 @@ use crate::sync::lock;
 const RECORD_BYTES_MAX: usize = 1 << 30;
 /// A store has no thread of its own, so a write makes up to this many steps of a compaction.
 const COMPACTION_STEPS: usize = 4;
+/// A program that has made this many writes will probably make enough further ones to finish a copy.
+const LONG_RUN_COMMITS: u64 = 100;
 
 /// The records of a schema, stored in one file and used by one process.
 ///
@@ -102,6 +104,8 @@ struct Writer {
     store: storage::Store,
     /// Set when a write may not have reached the disk. The store then refuses all writes until it is reopened.
     failed: bool,
+    /// Since the store was opened.
+    commits: u64,
 }
 
 impl<S> Store<S> {
@@ -151,7 +155,7 @@ impl<S> Store<S> {
         let stored_schema = catalog.descriptor().clone().merged(stored_descriptor(&store)?.as_ref());
         let write_rules = WriteRules::new(&catalog).with_references_of(&stored_schema);
         let views = store.views();
-        let mut writer = Writer { store, failed: false };
+        let mut writer = Writer { store, failed: false, commits: 0 };
         // Remove expired records before the conversion: in the new version they may expire later, or never.
         expire::remove_expired(&mut writer, &write_rules, &versions)?;
         let versions = upgrade::to_newest(&mut writer, &catalog, &write_rules, versions)?;
@@ -404,13 +408,27 @@ impl Writer {
     fn commit(&mut self) -> Result<()> {
         self.flush().map_err(|source| Error::NotDurable { source: Box::new(source) })?;
 
-        // While the file has never had more records, the next writes reuse its free pages.
-        let has_shrunk = self.store.usage().is_some_and(|usage| usage.reusable_bytes() > usage.record_bytes / 2);
-        let urgency = if has_shrunk { Urgency::Quiet } else { Urgency::Busy };
-        (0..COMPACTION_STEPS).all(|_| self.store.compact(urgency));
+        self.commits += 1;
+        self.compact();
         // This only releases a replaced file. After a failure, the next write is refused.
         let _ = self.flush();
         Ok(())
+    }
+
+    /// An unfinished copy ends with the program. So a program with short runs must finish its copy, or begin none.
+    fn compact(&self) {
+        let Some(usage) = self.store.usage() else { return };
+        // While the file has never had more records, the next writes reuse its free pages.
+        let has_shrunk = usage.reusable_bytes() > usage.record_bytes / 2;
+        let is_needed = has_shrunk || usage.is_plain;
+        if !is_needed && self.commits < LONG_RUN_COMMITS {
+            return;
+        }
+
+        // A copy that is due at the first write was too long for the last run, or follows a large removal.
+        let steps = if self.commits == 1 { usize::MAX } else { COMPACTION_STEPS };
+        let urgency = if has_shrunk { Urgency::Quiet } else { Urgency::Busy };
+        (0..steps).all(|_| self.store.compact(urgency));
     }
 
     /// Makes all installed rounds durable.

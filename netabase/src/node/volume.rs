@@ -26,13 +26,15 @@
 //! Invariant: every file that is created or renamed is synced, together with its directory, before the first vote
 //! (D14).
 
+mod replacing;
+
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use super::metadata::intact_metadata;
-use crate::consensus::{LogFiles, LogSite};
+use crate::consensus::{LogFiles, LogSite, NewLog};
 use crate::directory::{
     CHANGES, Directory, Disk, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB, sync_directory,
 };
@@ -59,8 +61,8 @@ pub(crate) trait Volume: Disk {
     fn open_log(&self) -> Result<LogFiles, StoreError>;
     /// Returns the disk space of `log.redb`.
     fn log_file_bytes(&self) -> u64;
-    /// Replaces the closed `log.redb` atomically.
-    fn replace_log(&self, bytes: &[u8]) -> Result<()>;
+    /// Creates the file for a rewrite of the open `log.redb`. Fails if that cannot be replaced now.
+    fn create_new_log(&self) -> Result<Box<dyn NewLog>>;
     /// Renames a log that cannot be used.
     fn rename_unusable_log(&self) -> Result<()>;
     /// Renames the log of this cluster, durably, and keeps it. If that was done before, the current log belongs to the
@@ -106,8 +108,8 @@ impl LogSite for Arc<dyn Volume> {
         }
     }
 
-    fn replace(&self, bytes: &[u8]) -> Result<()> {
-        self.replace_log(bytes)
+    fn create_new(&self) -> Result<Box<dyn NewLog>> {
+        self.create_new_log()
     }
 }
 
@@ -220,9 +222,9 @@ impl Volume for Directory {
         system::space::allocated_bytes(&self.file(LOG)).unwrap_or(0)
     }
 
-    fn replace_log(&self, bytes: &[u8]) -> Result<()> {
-        self.watched.forget(LOG);
-        self.replace(LOG, "log.new", bytes)
+    fn create_new_log(&self) -> Result<Box<dyn NewLog>> {
+        let new = replacing::NewLogFile::create(self).map_err(|error| unreplaced("the consensus log", error))?;
+        Ok(Box::new(new))
     }
 
     fn rename_unusable_log(&self) -> Result<()> {
@@ -299,7 +301,10 @@ impl Volume for Directory {
     fn create_new_store(&self, kind: StoreKind) -> Result<Option<Arc<dyn Engine>>> {
         self.remove_new_store()?;
         let engine: Result<Arc<dyn Engine>, StoreError> = match kind {
-            StoreKind::Redb => RedbEngine::open_file(&self.file(REDB_NEW)).map(|engine| Arc::new(engine) as _),
+            StoreKind::Redb => {
+                let path = replacing::new_redb_path(self).map_err(|error| unreplaced("the store", error))?;
+                RedbEngine::open_file(&path).map(|engine| Arc::new(engine) as _)
+            }
             StoreKind::Memory => return Ok(None),
             #[cfg(feature = "sled")]
             StoreKind::Sled => self.open_sled(&self.file(SLED_NEW)),
@@ -311,34 +316,30 @@ impl Volume for Directory {
     }
 
     fn install_new_store(&self, kind: StoreKind, round: u64, replaced: ReplacedStore) -> Result<()> {
-        let (new, target) = match kind {
-            StoreKind::Redb => (self.file(REDB_NEW), self.file(REDB)),
-            StoreKind::Memory => (self.file(SnapshotFile::Incoming.name()), self.file(MEMORY)),
-            // Readers of the old store can still write files under its name, so the new store needs another one.
+        // Stop compaction first: its copy of the old store must not replace the new one.
+        self.store.close();
+        let installed = match kind {
+            StoreKind::Redb => replacing::install_file(self, REDB, REDB_NEW, replaced),
+            StoreKind::Memory => {
+                replacing::install_file(self, MEMORY, SnapshotFile::Incoming.name(), ReplacedStore::Gone)
+            }
             #[cfg(feature = "sled")]
-            StoreKind::Sled => (self.file(SLED_NEW), self.file(&format!("{SLED}.{round:020}"))),
+            StoreKind::Sled => replacing::install_directory(self, SLED, SLED_NEW, round),
             #[cfg(feature = "fjall")]
-            StoreKind::Fjall => (self.file(FJALL_NEW), self.file(&format!("{FJALL}.{round:020}"))),
+            StoreKind::Fjall => replacing::install_directory(self, FJALL, FJALL_NEW, round),
             other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
         let _ = round;
-        // Stop compaction first: its copy of the old store must not replace the new one.
-        self.store.close();
-        self.watched.forget("store.");
-        if new.exists() {
-            if replaced == ReplacedStore::Kept && kind == StoreKind::Redb && target.exists() {
-                fs::rename(&target, self.file(REDB_REPLACED))
-                    .map_err(|error| Error::storage("the previous store cannot be renamed", error))?;
-            }
-            system::replace::replace_open_file(&new, &target)
-                .map_err(|error| Error::storage(format!("{} cannot be replaced", target.display()), error))?;
-        }
-        sync_directory(&self.path)
+        installed.map_err(|error| unreplaced(&format!("the store in `{}`", self.path.display()), error))
     }
 
     fn remove_new_store(&self) -> Result<()> {
-        self.remove(REDB_NEW)?;
-        self.remove("store.redb.new.unfinished")?;
+        for new in [REDB_NEW, "store.redb.new.unfinished"] {
+            let removed = self.target(REDB, new).and_then(|target| target.remove_temporary());
+            removed.map_err(|error| {
+                Error::storage(format!("{} cannot be removed ({error})", self.file(new).display()), error)
+            })?;
+        }
         let replaced = [SLED, FJALL].into_iter().flat_map(|name| self.stores(name).into_iter().rev().skip(1));
         for stale in replaced.chain([self.file(SLED_NEW), self.file(FJALL_NEW)]) {
             // The lock goes first. Otherwise an engine that is still open would report its missing files as damage.
@@ -384,6 +385,10 @@ impl Volume for Directory {
     fn archive_path(&self, cluster: &str) -> String {
         self.file(&archive_name(cluster)).display().to_string()
     }
+}
+
+fn unreplaced(what: &str, error: std::io::Error) -> Error {
+    Error::storage(format!("{what} cannot be replaced: {error}"), error)
 }
 
 /// Loads a snapshot into memory.

@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use netabase_store::testing::{Folder, Names};
 
-use self::site::{DiskSite, SpillSite};
+use self::site::{DiskSite, NewLogSite, SpillSite};
 use super::Fuse;
 use super::{ForgetfulDisk, Unsynced};
-use crate::consensus::LogFiles;
+use crate::consensus::{LogFiles, NewLog};
 use crate::directory::{Disk, EVENTUAL, EVENTUAL_JOURNAL, REDB as STORE, ReserveFile};
 use crate::error::{Error, Result};
 use crate::node::{
@@ -279,11 +279,8 @@ impl Volume for MountedDisks {
         log.and_then(|log| redb::StorageBackend::len(&log).ok()).unwrap_or(0)
     }
 
-    fn replace_log(&self, bytes: &[u8]) -> Result<()> {
-        let files = self.files()?;
-        files.burn().map_err(StoreError::into_error)?;
-        files.log.iter().for_each(|log| log.set_bytes(bytes));
-        Ok(())
+    fn create_new_log(&self) -> Result<Box<dyn NewLog>> {
+        Ok(Box::new(NewLogSite(self.disks.mount_after(self.cuts))))
     }
 
     fn rename_unusable_log(&self) -> Result<()> {

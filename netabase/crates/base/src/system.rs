@@ -5,7 +5,7 @@
 //! system     syncs of files and directories, the priority of threads
 //! access     who may read keys, records and backups
 //! lock       locks on files
-//! replace    a new file in the place of an open one
+//! replace    a new file in the place of an old one
 //! space      free and allocated disk space
 //! sockets    shared ports, and errors of sockets
 //! ```
@@ -24,7 +24,7 @@ pub mod lock;
 pub mod replace;
 #[cfg(feature = "native")]
 pub mod sockets;
-#[cfg(feature = "native")]
+#[cfg(any(feature = "native", target_os = "linux"))]
 pub mod space;
 
 /// Whether a timer of a millisecond takes about that long. On Windows it takes 15, and a browser may stretch it to a second.
@@ -37,46 +37,63 @@ pub fn sync_file(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the entries of a directory durable.
-#[cfg(unix)]
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    std::fs::File::open(path)?.sync_all()
+    open_directory(path)?.map_or(Ok(()), |directory| directory.sync_all())
 }
 
-/// Makes the entries of a directory durable, and those of the directories above it ([MS-FSA], "Server Requests Flushing
-/// Cached Data").
+/// Opens a directory for a sync. Returns `None` if it needs none.
+#[cfg(unix)]
+fn open_directory(path: &Path) -> io::Result<Option<std::fs::File>> {
+    std::fs::File::open(path).map(Some)
+}
+
+/// On Windows, the sync also covers the directories above it ([MS-FSA], "Server Requests Flushing Cached Data").
 ///
 /// [MS-FSA]: https://msdn.microsoft.com/en-us/library/0de7dc40-9627-437e-a4df-c4696cdc3d02.aspx
 #[cfg(windows)]
-pub fn sync_directory(path: &Path) -> io::Result<()> {
+fn open_directory(path: &Path) -> io::Result<Option<std::fs::File>> {
     use std::os::windows::fs::OpenOptionsExt;
     /// Without this flag, a directory cannot be opened.
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
 
     match std::fs::OpenOptions::new().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path) {
         // The parent of a data directory is often not writable. A sync of the data directory covers it.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        directory => directory?.sync_all(),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
+        directory => directory.map(Some),
     }
 }
 
 /// A web page has no directories that `std` can open.
 #[cfg(not(any(unix, windows)))]
-pub fn sync_directory(_: &Path) -> io::Result<()> {
-    Ok(())
+fn open_directory(_: &Path) -> io::Result<Option<std::fs::File>> {
+    Ok(None)
 }
 
 /// Makes the directory entry of `path` durable, as far as its directory allows that. That directory may belong to another user,
 /// or be on a network share.
 pub fn sync_entry(path: &Path) -> io::Result<()> {
-    let synced = match sync_directory(directory_of(path)) {
-        // Only a user who may list a directory can sync it. On file systems with a journal, a sync of a new file also commits its
-        // entry.
-        Err(error) if cfg!(unix) && error.kind() == io::ErrorKind::PermissionDenied => {
-            std::fs::File::open(path)?.sync_all()
-        }
-        synced => synced,
-    };
-    ignore_unsupported(synced)
+    DirectoryEntry::open(path)?.sync()
+}
+
+/// The handle that [`sync_entry`] syncs. It stays valid if the file is renamed within its directory.
+#[derive(Debug)]
+pub struct DirectoryEntry(Option<std::fs::File>);
+
+impl DirectoryEntry {
+    fn open(path: &Path) -> io::Result<Self> {
+        let handle = match open_directory(directory_of(path)) {
+            // Only a user who may list a directory can sync it. On file systems with a journal, a sync of a new file also
+            // commits its entry.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Some(std::fs::File::open(path)?),
+            Err(error) if is_unsupported(&error) => None,
+            directory => directory?,
+        };
+        Ok(DirectoryEntry(handle))
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        self.0.as_ref().map_or(Ok(()), |handle| ignore_unsupported(handle.sync_all()))
+    }
 }
 
 /// Makes the contents of a file as durable as its file system allows. This is too weak for the files of a node.
@@ -121,16 +138,20 @@ pub fn is_bad_sector(error: &io::Error) -> bool {
 pub type FileId = (u64, u64);
 
 /// Returns the device and the inode of a file.
-#[cfg(unix)]
 pub fn file_id(path: &Path) -> io::Result<Option<FileId>> {
+    path.metadata().map(|file| id_of(&file))
+}
+
+#[cfg(unix)]
+fn id_of(file: &std::fs::Metadata) -> Option<FileId> {
     use std::os::unix::fs::MetadataExt;
-    path.metadata().map(|file| Some((file.dev(), file.ino())))
+    Some((file.dev(), file.ino()))
 }
 
 /// On Windows, `std` has no stable way to get the id of a file.
 #[cfg(not(unix))]
-pub fn file_id(path: &Path) -> io::Result<Option<FileId>> {
-    path.metadata().map(|_| None)
+fn id_of(_: &std::fs::Metadata) -> Option<FileId> {
+    None
 }
 
 /// Returns the directory that contains `path`.

@@ -13,7 +13,7 @@ pub use self::reserve_file::ReserveFile;
 pub use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 pub use self::spill_file::CHANGES;
 pub use self::store_directories::stores_in;
-use self::watched_files::WatchedFiles;
+pub use self::watched_files::WatchedFiles;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, OpenFileGuard, StoreError,
@@ -58,6 +58,8 @@ pub trait Disk: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct Directory {
     pub path: PathBuf,
+    /// Tells this directory from another one that later gets its path.
+    id: Option<system::FileId>,
     /// The size of redb's cache.
     pub cache_bytes: usize,
     pub disk_full_policy: Arc<DiskFullPolicy>,
@@ -93,7 +95,7 @@ impl Directory {
         // Another program may have created the directory without a sync.
         system::sync_entry(path).map_err(|error| unsynced(system::directory_of(path), &error))?;
         let lock = lock(path).map_err(|error| in_directory(path, error.into_error()))?;
-        for name in [REDB, EVENTUAL, CHANGES] {
+        for name in [REDB, EVENTUAL, CHANGES, LOG] {
             system::replace::recover(&path.join(name))
                 .map_err(|error| in_directory(path, Error::storage(format!("`{name}` cannot be renamed"), error)))?;
         }
@@ -106,6 +108,7 @@ impl Directory {
         watched.watch(LOCK);
         Ok(Directory {
             path: path.to_owned(),
+            id: system::file_id(path).map_err(|error| StoreError::Io(error).into_error())?,
             cache_bytes,
             _open: disk_full_policy.count_open_file(),
             disk_full_policy,

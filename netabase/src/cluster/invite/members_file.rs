@@ -10,7 +10,7 @@
 //!   this cluster.
 //! - A file that is missing, damaged or cannot be written causes no error.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::ADDRESSES_MAX;
 use crate::entropy;
 use crate::network::{ClusterId, Identity};
-use crate::system::access::create_private_file;
+use crate::system::replace::Target;
 
 /// Prefix of the signed bytes, so that no other signature by this key can pass for that of the file.
 const SIGNED_AS: &[u8] = b"netabase members file v1\0";
@@ -89,8 +89,9 @@ impl MembersFile {
         // Several clients of a shared invite may write at the same time.
         let mut temporary = self.path.clone().into_os_string();
         temporary.push(format!(".{:016x}", u64::from_be_bytes(entropy::bytes())));
-        let written = create_private_file(temporary.as_ref())?.write_all(text.as_bytes());
-        written.and_then(|()| fs::rename(&temporary, &self.path)).inspect_err(|_| drop(fs::remove_file(&temporary)))
+        let replacement = Target::closed(self.path.clone(), temporary.into()).begin()?;
+        replacement.file().write_all(text.as_bytes())?;
+        replacement.install().map(drop)
     }
 
     fn to_sign(&self, lines: &str) -> Vec<u8> {
@@ -100,6 +101,8 @@ impl MembersFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

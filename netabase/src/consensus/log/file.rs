@@ -1,12 +1,13 @@
-//! The log's files. They are replaced when they are reopened after a full disk or a rewrite.
+//! The log's files. They are replaced when they are reopened after a full disk, and by a rewrite.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::{fmt, io};
 
 use redb::Database;
 
 use crate::error::{Error, Result};
 use crate::machine::RandomAccessFile;
+use crate::storage::StoreError;
 
 /// The open files of a log.
 #[derive(Debug)]
@@ -24,8 +25,21 @@ pub(crate) struct NotLogged;
 pub(crate) trait LogSite: Send + Sync {
     /// Returns `None` if that is not possible yet, because the disk is full or a reader still uses the old file.
     fn reopen(&self) -> Result<Option<LogFiles>>;
-    /// Replaces the closed `log.redb` atomically.
-    fn replace(&self, bytes: &[u8]) -> Result<()>;
+    /// Fails if `log.redb` cannot be replaced now.
+    fn create_new(&self) -> Result<Box<dyn NewLog>>;
+}
+
+/// An empty file that can replace `log.redb`.
+pub(crate) trait NewLog: Send {
+    /// Replaces the file of `old` by these bytes, atomically and durably. After an error, neither file may be written.
+    fn install(self: Box<Self>, old: Database, bytes: &[u8]) -> io::Result<LogInUse>;
+}
+
+/// The database that has the name `log.redb` after a rewrite.
+pub(crate) enum LogInUse {
+    New(Database),
+    /// With the reason why it stays.
+    Old(Database, StoreError),
 }
 
 /// A shared handle of the database. Only the writer reopens it.
@@ -69,18 +83,29 @@ impl LogFile {
         Ok(Some((Arc::clone(file.insert(Arc::new(database))), journal)))
     }
 
-    /// Replaces the file by one with the same rows, and returns whether it did. `None` as for [`reopen`](Self::reopen).
-    pub(super) fn replace(&self, bytes: &[u8]) -> Result<Option<bool>> {
-        let Some(site) = self.0.site.get() else { return Ok(Some(false)) };
-        let mut file = self.0.database.write().unwrap_or_else(PoisonError::into_inner);
-        if file.take_if(|database| Arc::strong_count(database) == 1).is_none() {
-            return Ok(Some(false));
-        }
+    /// Returns `None` if the file cannot be replaced now.
+    pub(super) fn create_new(&self) -> Option<Box<dyn NewLog>> {
+        let new = self.0.site.get()?.create_new();
+        new.inspect_err(|error| tracing::debug!(%error, "cannot rewrite the consensus log")).ok()
+    }
 
-        let replaced =
-            site.replace(bytes).inspect_err(|error| tracing::debug!(%error, "cannot rewrite the consensus log"));
-        *file = site.reopen()?.map(|files| Arc::new(files.database));
-        Ok(file.is_some().then_some(replaced.is_ok()))
+    /// Replaces the file by one with the same rows, and returns whether it did. After an error, the file is closed.
+    pub(super) fn replace(&self, new: Box<dyn NewLog>, bytes: &[u8]) -> io::Result<bool> {
+        let mut file = self.0.database.write().unwrap_or_else(PoisonError::into_inner);
+        let unread = file.take_if(|database| Arc::strong_count(database) == 1);
+        let Some(old) = unread.and_then(Arc::into_inner) else { return Ok(false) };
+
+        match new.install(old, bytes)? {
+            LogInUse::New(database) => {
+                *file = Some(Arc::new(database));
+                Ok(true)
+            }
+            LogInUse::Old(database, error) => {
+                tracing::debug!(%error, "cannot rewrite the consensus log");
+                *file = Some(Arc::new(database));
+                Ok(false)
+            }
+        }
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! Invariant: the journal is closed first, and both versions of `log.redb` have the same rows. So a crash may leave either one.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 
 use redb::backends::InMemoryBackend;
@@ -19,6 +18,7 @@ use crate::sync::lock;
 impl Writer {
     /// Returns `false` if `log.redb` stays as it is, because it is being read or the copy cannot be written.
     pub(super) async fn rewrite(&mut self) -> Result<bool, redb::Error> {
+        let Some(new) = self.file.create_new() else { return Ok(false) };
         self.finish_copy().await?;
         let mirror = self.commit_to_database(&[], false)?;
         *lock(&self.mirror) = mirror;
@@ -26,8 +26,8 @@ impl Writer {
 
         let failed = |error: &dyn std::fmt::Display| redb::Error::Corrupted(error.to_string());
         let copy = catch_panic("copying `log.redb`", || Ok(self.database().and_then(|database| copy_of(&database))));
-        let replaced = self.file.replace(&copy.map_err(|error| failed(&error))??).map_err(|error| failed(&error))?;
-        replaced.ok_or(redb::Error::Io(ErrorKind::StorageFull.into()))
+        let bytes = copy.map_err(|error| failed(&error))??;
+        Ok(self.file.replace(new, &bytes)?)
     }
 }
 

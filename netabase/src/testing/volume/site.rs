@@ -1,10 +1,15 @@
-//! The files of a compaction and of spilled changes, on disks that can lose power.
+//! The files of a compaction, of a rewritten log and of spilled changes, on disks that can lose power.
 
+use std::io;
 use std::sync::Arc;
 
+use redb::Database;
+
 use super::{Disks, MountedDisks};
+use crate::consensus::{LogInUse, NewLog};
 use crate::directory::CHANGES;
-use crate::storage::{CompactionFiles, Engine, RedbEngine, SpillFile, StoreError, check_small_file};
+use crate::storage::{CompactionFiles, Engine, RedbEngine, SpillFile, StoreError, check_small_file, open_database};
+use crate::testing::ForgetfulDiskInternal as _;
 
 /// The disk of a file and the disk of its copy.
 #[derive(Debug)]
@@ -86,5 +91,28 @@ impl SpillFile for SpillSite {
         } else {
             Ok(())
         }
+    }
+}
+
+pub(super) struct NewLogSite(pub(super) MountedDisks);
+
+impl NewLog for NewLogSite {
+    fn install(self: Box<Self>, old: Database, bytes: &[u8]) -> io::Result<LogInUse> {
+        let disk = match self.0.powered().and_then(|files| files.burn().map(|()| files.log.clone())) {
+            Ok(Some(disk)) => disk,
+            Ok(None) => return Ok(LogInUse::Old(old, StoreError::Io(io::ErrorKind::NotFound.into()))),
+            Err(error) => return Ok(LogInUse::Old(old, error)),
+        };
+
+        // Tests hold handles of this disk, so the new file takes the place of the old one. Closing that one still writes to it.
+        drop(old);
+        let powered = self.0.powered().map_err(io::Error::other)?;
+        disk.set_bytes(bytes);
+        drop(powered);
+
+        open_database(disk).map(LogInUse::New).map_err(|error| match error {
+            StoreError::Io(error) => error,
+            other => io::Error::other(other),
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Restricts files to their owner, with the mode bits of Unix.
+//! Restricts files to their owner, with the mode bits of Unix, and copies the permissions of a file.
 //!
 //! On Windows, a new file inherits the access control list of its directory. `std` can neither read nor set such a list, so
 //! nothing is restricted or checked there.
@@ -33,6 +33,54 @@ pub fn make_private(file: &File) -> io::Result<()> {
 
 #[cfg(not(unix))]
 pub fn make_private(_: &File) -> io::Result<()> {
+    Ok(())
+}
+
+/// Gives a private file the group, the access control list, the mode and the owner of another one.
+///
+/// In this order, a failed step lets in no user who cannot open `from`. Steps without an effect are skipped, since some file
+/// systems refuse them all.
+#[cfg(unix)]
+pub(super) fn copy_access(from: &Path, to: &File) -> io::Result<()> {
+    use std::os::unix::fs::{MetadataExt, fchown};
+
+    let wanted = from.metadata()?;
+    if to.metadata()?.gid() != wanted.gid() {
+        fchown(to, None, Some(wanted.gid()))?;
+    }
+    #[cfg(target_os = "linux")]
+    copy_access_list(from, to)?;
+    if to.metadata()?.mode() != wanted.mode() {
+        to.set_permissions(wanted.permissions())?;
+    }
+    if to.metadata()?.uid() != wanted.uid() {
+        fchown(to, Some(wanted.uid()), None)?;
+    }
+    Ok(())
+}
+
+#[cfg(not(unix))]
+pub(super) fn copy_access(_: &Path, _: &File) -> io::Result<()> {
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+fn copy_access_list(from: &Path, to: &File) -> io::Result<()> {
+    use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr, getxattr};
+    use rustix::io::Errno;
+
+    const NAME: &str = "system.posix_acl_access";
+    /// `XATTR_SIZE_MAX` of Linux.
+    const BYTES_MAX: usize = 64 << 10;
+
+    let mut list = vec![0_u8; BYTES_MAX];
+    match getxattr(from, NAME, &mut list[..]) {
+        Ok(bytes) => fsetxattr(to, NAME, &list[..bytes], XattrFlags::empty())?,
+        // The new file has inherited the default list of its directory.
+        Err(Errno::NODATA) if fgetxattr(to, NAME, &mut list[..]) != Err(Errno::NODATA) => fremovexattr(to, NAME)?,
+        Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
+        Err(error) => return Err(error.into()),
+    }
     Ok(())
 }
 

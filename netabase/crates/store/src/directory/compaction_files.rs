@@ -1,7 +1,5 @@
 //! A file with records, and the copy that compaction writes next to it.
 
-use std::fs;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -14,10 +12,9 @@ use crate::storage::{
     file_backend, open_or_make,
 };
 use crate::sync::lock;
-use crate::system::access::create_private_file;
-use crate::system::replace::replace_open_file;
+use crate::system::file_id;
+use crate::system::replace::{FileInUse, OldFile, Target};
 use crate::system::space::{allocated_bytes, free_bytes};
-use crate::system::{sync_directory, sync_file};
 
 /// Spilled changes are mostly read once, when they are pruned.
 const SPILL_CACHE_BYTES: usize = 2 << 20;
@@ -25,38 +22,45 @@ const SPILL_CACHE_BYTES: usize = 2 << 20;
 /// A redb file in a directory that only this process has open.
 #[derive(Clone, Debug)]
 pub(super) struct DirectoryCompactionFiles {
-    directory: PathBuf,
     name: String,
-    pub(super) file: PathBuf,
-    copy: PathBuf,
+    pub(super) target: Target,
     watched: Arc<WatchedFiles>,
     disk_full_policy: Arc<DiskFullPolicy>,
     cache_bytes: usize,
     limits: CompactLimits,
+}
+
+#[derive(Debug)]
+struct OpenFiles {
+    files: DirectoryCompactionFiles,
+    file: Mutex<FileInUse>,
     /// Set once the latest copy has replaced the file.
-    in_use: Arc<Mutex<Arc<AtomicBool>>>,
+    in_use: Mutex<Arc<AtomicBool>>,
 }
 
 impl DirectoryCompactionFiles {
     pub(super) fn new(directory: &Directory, [file, copy]: [&str; 2]) -> Self {
         DirectoryCompactionFiles {
-            directory: directory.path.clone(),
             name: file.to_owned(),
-            file: directory.file(file),
-            copy: directory.file(copy),
+            target: Target::closed(directory.file(file), directory.file(copy)),
             watched: Arc::clone(&directory.watched),
             disk_full_policy: Arc::clone(&directory.disk_full_policy),
             cache_bytes: if file == CHANGES { SPILL_CACHE_BYTES } else { directory.cache_bytes },
             limits: directory.compact_limits,
-            in_use: Arc::default(),
         }
     }
 
     pub(super) fn open(self) -> Result<Arc<CompactingEngine>, StoreError> {
-        let engine = self.engine_in(open_or_make(&self.file)?, Arc::new(AtomicBool::new(true)))?;
-        self.watch();
+        let engine = self.engine_in(open_or_make(&self.target.path)?, Arc::new(AtomicBool::new(true)))?;
+        // A start does not need the spilled changes.
+        if self.name != CHANGES {
+            self.watched.watch(&self.name);
+        }
+
+        let old = OldFile::Open(file_id(&self.target.path)?);
+        let file = Mutex::new(FileInUse::new(Target { old, ..self.target.clone() }));
         let limits = self.limits;
-        Ok(CompactingEngine::new(engine, Box::new(self), limits))
+        Ok(CompactingEngine::new(engine, Box::new(OpenFiles { files: self, file, in_use: Mutex::default() }), limits))
     }
 
     fn engine_in(&self, file: FileBackend, in_use: Arc<AtomicBool>) -> Result<Arc<dyn Engine>, StoreError> {
@@ -64,48 +68,37 @@ impl DirectoryCompactionFiles {
         let file = if self.name == CHANGES { file.paced() } else { file };
         Ok(Arc::new(RedbEngine::open_cached(file, self.cache_bytes)?))
     }
-
-    /// A start does not need the spilled changes.
-    fn watch(&self) {
-        if self.name != CHANGES {
-            self.watched.watch(&self.name);
-        }
-    }
 }
 
-impl CompactionFiles for DirectoryCompactionFiles {
+impl CompactionFiles for OpenFiles {
     fn file_bytes(&self) -> Option<u64> {
-        allocated_bytes(&self.file)
+        allocated_bytes(&self.files.target.path)
     }
 
     fn has_free_bytes(&self, bytes: u64) -> bool {
-        free_bytes(&self.directory).is_some_and(|free| bytes < room_for_copy(free))
+        // If the file is gone, `create_copy` reports that.
+        let path = &self.files.target.path;
+        free_bytes(path).map_or_else(|| !path.exists(), |free| bytes < room_for_copy(free))
     }
 
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        self.remove();
-        let file = create_private_file(&self.copy)?;
+        let file = lock(&self.file).create_copy()?;
         let in_use = Arc::new(AtomicBool::new(false));
         *lock(&self.in_use) = Arc::clone(&in_use);
-        self.engine_in(file_backend(file)?, in_use)
+        self.files.engine_in(file_backend(file)?, in_use)
     }
 
     fn install_copy(&self) -> Result<(), StoreError> {
-        sync_file(&self.copy)?;
-        self.watched.forget(&self.name);
-        let renamed = replace_open_file(&self.copy, &self.file);
-        self.watch();
-        Ok(renamed?)
+        Ok(self.files.watched.replace(&self.files.name, || lock(&self.file).install_copy(), |id| *id).map(drop)?)
     }
 
     fn sync_name(&self) -> Result<(), StoreError> {
-        sync_directory(&self.directory)?;
+        lock(&self.file).sync_name()?;
         lock(&self.in_use).store(true, Ordering::SeqCst);
         Ok(())
     }
 
     fn remove(&self) {
-        // If this fails, the copy is removed at the next start or before the next copy.
-        let _ = fs::remove_file(&self.copy);
+        lock(&self.file).remove_copy();
     }
 }

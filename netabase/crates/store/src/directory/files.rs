@@ -1,14 +1,16 @@
 //! Reads, replaces and removes single files of a data directory.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind};
 
 use redb::backends::FileBackend;
 
-use super::{Directory, sync_directory};
+use super::{Directory, unsynced};
 use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
 use crate::storage::{StoreError, file_backend};
 use crate::system::access::private_file;
+use crate::system::file_id;
+use crate::system::replace::Target;
 
 impl Directory {
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
@@ -41,24 +43,24 @@ impl Directory {
         }
     }
 
+    /// Describes the replacement of a file by one that has the name `new` until then.
+    pub fn target(&self, name: &str, new: &str) -> io::Result<Target> {
+        if file_id(&self.path)? != self.id {
+            return Err(io::Error::other("the data directory was replaced while the node ran: move it back"));
+        }
+        Ok(Target { old: self.watched.opened(name), ..Target::closed(self.file(name), self.file(new)) })
+    }
+
     /// Replaces a small file, atomically and durably.
     pub fn replace(&self, name: &str, new: &str, bytes: &[u8]) -> Result<()> {
-        let write = || -> std::io::Result<()> {
-            let new = self.file(new);
-            let mut file = private_file().create(true).truncate(true).open(&new)?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            fs::rename(&new, self.file(name))
-        };
-        write().map_err(|error| {
-            let _ = self.remove(new);
+        let installed = self.target(name, new).and_then(|target| target.write(bytes)).map_err(|error| {
             let remedy = if is_disk_full(&error) {
-                "the disk is full, so free some space"
+                "the disk is full, so free some space".to_owned()
             } else {
-                "check the disk and the permissions"
+                format!("check the disk and the permissions ({error})")
             };
             Error::storage(format!("{} cannot be written: {remedy}", self.path.display()), error)
         })?;
-        sync_directory(&self.path)
+        installed.entry.sync().map_err(|error| unsynced(&self.path, &error))
     }
 }

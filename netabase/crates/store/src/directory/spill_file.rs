@@ -4,7 +4,8 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use super::{Directory, DirectoryCompactionFiles};
-use crate::storage::{CompactionFiles, CurrentEngine, Engine, SpillFile, StoreError, check_small_file, read_file};
+use crate::storage::{CurrentEngine, Engine, SpillFile, StoreError, check_small_file, read_file};
+use crate::system::replace::follow_links;
 
 pub const CHANGES: &str = "changes.redb";
 
@@ -23,15 +24,15 @@ impl Directory {
 
 impl SpillFile for ChangesFile {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        check_small_file(read_file(&self.files.file)?)?;
+        check_small_file(read_file(&self.files.target.path)?)?;
         let engine = self.files.clone().open()?;
         self.store.add(&engine);
         Ok(engine)
     }
 
     fn remove(&self) -> Result<(), StoreError> {
-        self.files.remove();
-        match std::fs::remove_file(&self.files.file) {
+        self.files.target.remove_temporary()?;
+        match std::fs::remove_file(follow_links(&self.files.target.path)?) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
         }

@@ -35,8 +35,10 @@ use crate::sync::lock;
 
 const LOG_TARGET: &str = "netabase::storage::compact";
 
-/// After a failed copy, this many steps do nothing.
-const RETRY_STEPS: u32 = 120;
+/// After a failed copy, this many steps do nothing. Each further failure doubles that, since its cause may last.
+const RETRY_STEPS_MIN: u32 = 120;
+/// About a day on a node.
+const RETRY_STEPS_MAX: u32 = RETRY_STEPS_MIN << 7;
 
 /// The files of a store: the one in use, and the copy that may replace it.
 pub trait CompactionFiles: fmt::Debug + Send + Sync {
@@ -92,6 +94,8 @@ struct State {
     copied_percent: u64,
     must_erase: bool,
     idle_steps: u32,
+    /// What `idle_steps` becomes after the next failure.
+    retry_steps: u32,
     /// Set if it is unknown which file has the store's name.
     failed: bool,
     closed: bool,
@@ -115,6 +119,7 @@ impl CompactingEngine {
             copied_percent: 100,
             must_erase: false,
             idle_steps: 0,
+            retry_steps: RETRY_STEPS_MIN,
             failed: false,
             closed: false,
         };
@@ -146,7 +151,8 @@ impl CompactingEngine {
 
     fn abort_copy(&self, state: &mut State, error: &StoreError) {
         tracing::warn!(target: LOG_TARGET, %error, "cannot compact the store's file now, trying again later");
-        state.idle_steps = RETRY_STEPS;
+        state.idle_steps = state.retry_steps;
+        state.retry_steps = (state.retry_steps * 2).min(RETRY_STEPS_MAX);
         state.copy = None;
         self.files.remove();
     }
@@ -226,6 +232,8 @@ impl CompactingEngine {
         let after = self.files.file_bytes().unwrap_or_default();
         state.copied_percent = (after * 100 / live.max(self.limits.quiet_saving_min / 2).max(1)).max(100);
         state.must_erase = false;
+        state.idle_steps = 0;
+        state.retry_steps = RETRY_STEPS_MIN;
         tracing::info!(target: LOG_TARGET, before, after, live, "compacted the store's file");
         Ok(())
     }

@@ -30,6 +30,7 @@ use super::engine::{Engine, NewRow, Snapshot, StoreError, Usage};
 use super::file_lock::{lock_file, lock_until_closed};
 use crate::sync::lock;
 use crate::system::lock::STD_HAS_LOCKS;
+use crate::system::replace::follow_links;
 use crate::system::sync_entry;
 
 type Slice = &'static [u8];
@@ -174,7 +175,7 @@ pub(crate) fn open_or_make(path: &Path) -> Result<FileBackend, StoreError> {
         return Err(StoreError::Foreign("a directory exists in place of the redb file".to_owned()));
     }
     if !path.try_exists()? {
-        create_file(path)?;
+        create_file(&follow_links(path)?)?;
     }
     exclusive_backend(OpenOptions::new().read(true).write(true).open(path)?)
 }

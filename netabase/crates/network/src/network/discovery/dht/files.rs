@@ -2,11 +2,11 @@
 
 use std::{
     fs,
-    io::{self, Read, Write},
+    io::{self, Read},
     path::Path,
 };
 
-use crate::system::access::private_file;
+use crate::system::replace::Target;
 
 const LOG_TARGET: &str = "netabase::network::discovery::dht::saved_nodes";
 
@@ -26,15 +26,7 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> String {
 pub(super) fn replace(path: &Path, text: &str) {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
-    let write = || {
-        let mut file = private_file().create(true).truncate(true).open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    if let Err(error) = write() {
+    if let Err(error) = Target::closed(path.to_owned(), temporary.into()).write(text.as_bytes()) {
         tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "cannot write a file of the DHT");
-        // A part of the file would keep a full disk full.
-        let _ = fs::remove_file(&temporary);
     }
 }
