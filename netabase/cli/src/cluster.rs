@@ -120,7 +120,10 @@ impl Session<'_> {
         if is_standard_stream(file) && io::stdout().is_terminal() {
             return Err(Failure::Usage("a backup is binary: pipe it into another program, or name a file".into()));
         }
-        self.catch_up().await?;
+        // The backup of a directory has its own check.
+        if self.options.dir.is_none() {
+            self.catch_up().await?;
+        }
         let progress =
             progress(if self.options.dir.is_some() { "backing up" } else { "backing up: {bytes}, {bytes_per_sec}" });
         if is_standard_stream(file) {
