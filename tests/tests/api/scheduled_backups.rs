@@ -7,7 +7,7 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::testing::{in_own_process, skew_clock};
 use netabase::{BackupStatus, Identity, NetworkKey, Schema, Start, Tuning};
-use netabase_tests::{DEADLINE, Note};
+use netabase_tests::{DEADLINE, Note, wait_until};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -219,6 +219,34 @@ async fn a_node_of_a_private_network_keeps_the_backups_of_its_lost_disk() -> Res
     Ok(restored.shutdown().await?)
 }
 
+#[tokio::test]
+async fn a_node_that_stops_during_a_backup_leaves_no_partial_file() -> Result {
+    let machine = Machine::new()?;
+    let has_partial_file = || machine.files().is_ok_and(|files| files.iter().any(|file| is_partial(file)));
+    for is_dropped in [true, false] {
+        let db = machine.start::<Note>("node", SECOND, 1).await?;
+        db.put_records((0..10).map(|id| Note::sized(id, 100_000))).await?;
+        let began = Instant::now();
+        while !has_partial_file() {
+            assert!(began.elapsed() < DEADLINE);
+            sleep(Duration::from_millis(1)).await;
+        }
+
+        if is_dropped {
+            drop(db);
+            wait_until(|| async { !has_partial_file() }).await;
+        } else {
+            db.shutdown().await?;
+            assert!(!has_partial_file());
+        }
+    }
+    Ok(())
+}
+
+fn is_partial(file: &Path) -> bool {
+    file.extension() == Some("unfinished".as_ref())
+}
+
 /// Changes a row in a backup that is being written. Returns whether that was before the header, which is written last.
 #[cfg(unix)]
 fn damage(path: &Path) -> std::io::Result<bool> {
@@ -245,7 +273,7 @@ async fn a_damaged_backup_replaces_no_other() -> Result {
     db.put_records((0..40).map(|id| Note::sized(id, 100_000))).await?;
 
     let began = Instant::now();
-    let is_damaged = |file: &PathBuf| file.extension() == Some("unfinished".as_ref()) && damage(file).unwrap_or(false);
+    let is_damaged = |file: &PathBuf| is_partial(file) && damage(file).unwrap_or(false);
     while !machine.files()?.iter().any(is_damaged) {
         assert!(began.elapsed() < DEADLINE);
         sleep(Duration::from_millis(1)).await;
