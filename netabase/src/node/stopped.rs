@@ -64,7 +64,7 @@ impl LockedDirectory {
         match lock.as_ref().map_or(Ok(()), try_lock_shared) {
             Ok(())
                 if path.join(MARKER).exists()
-                    || [REDB, EVENTUAL].iter().any(|name| is_interrupted(&path.join(name))) =>
+                    || [REDB, EVENTUAL, LOG].iter().any(|name| is_interrupted(&path.join(name))) =>
             {
                 Err(refused("its node stopped while it replaced its store: start it once, and it finishes that"))
             }
