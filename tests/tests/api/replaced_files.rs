@@ -145,7 +145,7 @@ async fn the_files_of_a_node_keep_their_links_and_access_lists() -> Result {
     }
 
     voter.put_records(docs(0..3)).await?;
-    let linked = start("linked").rebuild().await?;
+    let linked = start("linked").rebuild(1).await?;
     assert_eq!(linked.count(Doc::all()).await?, 3);
     voter.inspector()?.forget_history().await?;
     linked.shutdown().await?;
