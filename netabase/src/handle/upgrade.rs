@@ -43,10 +43,12 @@ impl<S: Schema> Netabase<S> {
     /// Erases all values that were removed or replaced so far from the files of every node, and returns when that is done.
     /// See [Erase removed records](crate::docs::recovery#erase-removed-records) for what remains elsewhere.
     ///
-    /// Reads and writes continue. A watch can no longer resume from before the call.
+    /// Reads and writes continue. A watch can no longer resume from before the call. The merged fields of removed records are erased,
+    /// too, so a put of such a record stores a copy instead of undoing its removal.
     ///
     /// # Errors
     /// - [`Error::InvalidCall`] names the nodes that are down, or not done after five minutes. They continue by themselves.
+    ///   It also names the nodes on fjall, sled or a store in memory, whose files keep removed values.
     /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
     pub fn forget_history(&self) -> Answer<()> {
         let node = self.origin.node("forget_history");

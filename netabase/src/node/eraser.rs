@@ -5,6 +5,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use libp2p::PeerId;
+
 use super::thread::Node;
 use super::upkeep::compact;
 use super::volume::{SnapshotFile, Volume};
@@ -16,7 +18,7 @@ use crate::eventual::{ClusterNodes as _, ExchangedRecords};
 use crate::level::Level;
 use crate::machine::Erasure;
 use crate::network::Network;
-use crate::storage::Urgency;
+use crate::storage::{StoreKind, Urgency};
 use crate::tasks::time;
 
 /// In this time, running watches read the changes that are about to be dropped.
@@ -25,6 +27,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 
+const ENGINE_ADVICE: &str = "Only redb can erase them, but new backups do not have them. Restart a node that has \
+    `StoreKind::Memory` with `StoreKind::Redb`. Replace a node on fjall or sled by a new one on redb, and then delete its \
+    directory. Then repeat the call";
+
 pub(super) struct Eraser {
     pub(super) me: MemberId,
     pub(super) replica: Weak<Replica>,
@@ -32,8 +38,8 @@ pub(super) struct Eraser {
     pub(super) submitter: Arc<Submitter>,
     pub(super) eventual: Option<ExchangedRecords>,
     pub(super) network: Network,
-    /// A store in memory needs its whole log.
-    pub(super) prunes_log: bool,
+    pub(super) store: StoreKind,
+    pub(super) has_agreed_types: bool,
 }
 
 impl Eraser {
@@ -52,7 +58,7 @@ impl Eraser {
     }
 
     async fn erase_if_pending(&self, replica: &Replica) -> Result<()> {
-        let Erasure { round, pending } = last_erasure(replica)?;
+        let Erasure { round, pending, .. } = last_erasure(replica)?;
         if !pending.contains(&self.me) {
             return Ok(());
         }
@@ -61,6 +67,10 @@ impl Eraser {
         let began = time::now();
         while self.eventual.as_ref().is_some_and(|eventual| !eventual.has_fetched_all(began, &self.network)) {
             time::sleep(POLL_INTERVAL).await;
+        }
+
+        if let Some(eventual) = &self.eventual {
+            eventual.records.erase_removed_fields().await?;
         }
 
         let eventual =
@@ -72,9 +82,24 @@ impl Eraser {
             compact(&records.scrubbed, Urgency::Erase).await?;
         }
 
-        tracing::info!(round, "this node has forgotten the history");
-        let done = ErasureStep::Done { node: self.me.clone(), round };
-        Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(done))).await.map(drop)
+        let report = self.report(replica, round);
+        Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(report))).await.map(drop)
+    }
+
+    fn report(&self, replica: &Replica, round: Round) -> ErasureStep {
+        let node = self.me.clone();
+        // Eventually consistent records are in redb, whatever the engine of the others is.
+        if self.store == StoreKind::Redb || !self.has_agreed_types {
+            tracing::info!(round, "this node has forgotten the history");
+            return ErasureStep::Done { node, round };
+        }
+
+        tracing::warn!(round, store = ?self.store, "removed values remain in the files of this node. {ENGINE_ADVICE}");
+        if replica.versions().level() >= Level::FIFTH {
+            ErasureStep::Incomplete { node, round }
+        } else {
+            ErasureStep::Done { node, round }
+        }
     }
 
     async fn erase_agreed(&self, replica: &Replica, round: Round) -> Result<()> {
@@ -83,7 +108,8 @@ impl Eraser {
         replica.flush().await;
         self.volume.remove_snapshot_file(SnapshotFile::Outgoing)?;
 
-        if self.prunes_log {
+        // A store in memory needs its whole log.
+        if self.store != StoreKind::Memory {
             let log = replica.log();
             let unwritten = |_| Error::Storage { reason: "the consensus log cannot be rewritten".into(), source: None };
             log.prune(round).map_err(unwritten)?;
@@ -109,21 +135,38 @@ impl Node {
         let deadline = time::now() + CALL_TIMEOUT;
         loop {
             time::sleep(POLL_INTERVAL).await;
-            let pending = last_erasure(&*self.replica()?)?.pending;
-            let mut nodes = self.replica()?.list();
-            nodes.retain(|node| pending.contains(&member_id(node)));
-            if nodes.is_empty() {
-                return Ok(());
-            }
-
+            let erasure = last_erasure(&*self.replica()?)?;
+            let pending = self.nodes_among(&erasure.pending)?;
             let is_running = |node: &_| *node == self.peer_id || self.network.is_connected(*node);
-            if time::now() >= deadline || !nodes.iter().any(is_running) {
-                let nodes = Vec::from_iter(nodes.iter().map(ToString::to_string)).join(", ");
-                return invalid(format!(
-                    "these nodes still have the history: {nodes}. Each continues by itself while it runs and its disk has \
-                     room for a copy of its store, and then logs \"this node has forgotten the history\""
-                ));
+            if time::now() >= deadline || !pending.iter().any(is_running) {
+                return remains(&pending, &self.nodes_among(&erasure.incomplete)?).map_or(Ok(()), invalid);
             }
         }
     }
+
+    /// Returns those of these members that are still nodes of the cluster.
+    fn nodes_among(&self, members: &[MemberId]) -> Result<Vec<PeerId>> {
+        let mut nodes = self.replica()?.list();
+        nodes.retain(|node| members.contains(&member_id(node)));
+        Ok(nodes)
+    }
+}
+
+/// Describes where removed values remain. `None` if all nodes have erased them.
+fn remains(pending: &[PeerId], incomplete: &[PeerId]) -> Option<String> {
+    let names = |nodes: &[PeerId]| Vec::from_iter(nodes.iter().map(ToString::to_string)).join(", ");
+    let mut parts = Vec::new();
+    if !pending.is_empty() {
+        parts.push(format!(
+            "these nodes still have the history: {}. Each continues by itself while it runs and its disk has room for a \
+             copy of its store, and then logs \"this node has forgotten the history\". Repeat the call after that, \
+             since such a node may have had unsent writes",
+            names(pending)
+        ));
+    }
+    if !incomplete.is_empty() {
+        parts
+            .push(format!("removed values remain in the files of these nodes: {}. {ENGINE_ADVICE}", names(incomplete)));
+    }
+    (!parts.is_empty()).then(|| parts.join(". Also, "))
 }

@@ -1,6 +1,7 @@
 //! The life of an app: records that are stored again, a server that loses writes, and the cost of a sync.
 
 mod added_field;
+mod erasures;
 mod losses;
 mod removals;
 mod saves;

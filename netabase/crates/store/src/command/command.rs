@@ -88,6 +88,11 @@ pub enum ErasureStep {
         node: super::MemberId,
         round: u64,
     },
+    /// This node has done what it can, but its engine leaves earlier values in its files. From protocol level 5 on.
+    Incomplete {
+        node: super::MemberId,
+        round: u64,
+    },
 }
 
 impl Action {

@@ -43,6 +43,8 @@ const PATCH_SHARE: usize = 128;
 /// The number and the size of the bases in memory. The last one may exceed it.
 const CACHED_MAX: usize = 16;
 const CACHED_BYTES_MAX: usize = 8 << 20;
+/// The size of the rows that one step of an erasure reads. The last one may exceed it.
+const ERASURE_STEP_BYTES: usize = 1 << 20;
 
 pub struct PatchedEngine {
     engine: Arc<dyn Engine>,
@@ -59,6 +61,8 @@ struct Bases {
     counts: BTreeMap<u64, usize>,
     /// The last used one first.
     cached: VecDeque<(u64, Base)>,
+    /// During an erasure, the key after which a base may still have an earlier value.
+    erased_until: Option<Bytes>,
 }
 
 impl PatchedEngine {
@@ -82,6 +86,36 @@ impl PatchedEngine {
         } else {
             Ok(engine)
         }
+    }
+
+    /// Stores the next rows without patches if they differ from their bases. Returns the last key that it has read.
+    fn drop_earlier_bases(&self, bases: &mut Bases, after: Bytes) -> Result<Option<Bytes>, StoreError> {
+        let snapshot = PatchedSnapshot(self.engine.snapshot()?);
+        let mut changed = Vec::new();
+        let mut last = None;
+        let mut read_bytes = 0;
+        for (key, id) in bases.references.range((Bound::Excluded(after), Bound::Unbounded)) {
+            let value = snapshot.get(key)?.ok_or_else(damaged)?;
+            read_bytes += value.len();
+            if snapshot.0.get(&base_key(*id))?.as_ref() != Some(&value) {
+                changed.push((key.clone(), *id, unpatched_row(value)?));
+            }
+            last = Some(key.clone());
+            if read_bytes >= ERASURE_STEP_BYTES {
+                break;
+            }
+        }
+
+        let mut write = PatchedWrite { engine: self, bases, used: Vec::new(), more_rows: Vec::new() };
+        let mut rows = Vec::new();
+        for (key, id, row) in changed {
+            write.refer(&key, Some(id), None);
+            rows.push((key, Some(row)));
+        }
+        if !rows.is_empty() {
+            self.engine.write(&mut rows.into_iter().chain(write.more_rows), true)?;
+        }
+        Ok(last)
     }
 }
 
@@ -110,7 +144,20 @@ impl Engine for PatchedEngine {
     }
 
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
-        self.engine.compact(urgency)
+        let mut bases = lock(&self.bases);
+        if urgency == Urgency::Erase {
+            bases.erased_until = Some(Bytes::new());
+        }
+        let Some(after) = bases.erased_until.clone() else { return self.engine.compact(urgency) };
+
+        // First, since the new file would have the bases, too.
+        if let Some(last) = self.drop_earlier_bases(&mut bases, after)? {
+            bases.erased_until = Some(last);
+            return Ok(true);
+        }
+        let has_next_step = self.engine.compact(Urgency::Erase)?;
+        bases.erased_until = None;
+        Ok(has_next_step)
     }
 
     fn awaits_write(&self) -> bool {
@@ -150,8 +197,7 @@ impl PatchedWrite<'_> {
         self.refer(&key, before, patched.as_ref().map(|(id, _)| *id));
         let row = match (patched, value) {
             (Some((id, patch)), _) => Some(patched_row(Some(id), &patch)?),
-            (None, Some(value)) if value.starts_with(MARK) => Some(patched_row(None, &Patch::inserting(value))?),
-            (None, value) => value,
+            (None, value) => value.map(unpatched_row).transpose()?,
         };
         Ok((key, row))
     }
@@ -276,6 +322,11 @@ fn patched_row(base: Option<u64>, patch: &Patch) -> Result<Bytes, StoreError> {
     let mut row = MARK.to_vec();
     codec::encode_into(&(base, patch), &mut row).map_err(|error| StoreError::Failed(error.to_string()))?;
     Ok(row.into())
+}
+
+/// A value that begins like a patch must be stored as one.
+fn unpatched_row(value: Bytes) -> Result<Bytes, StoreError> {
+    if value.starts_with(MARK) { patched_row(None, &Patch::inserting(value)) } else { Ok(value) }
 }
 
 fn base_key(id: u64) -> Bytes {

@@ -23,6 +23,7 @@
 mod authors;
 mod batch;
 mod beginning;
+mod blank;
 mod checksums;
 mod contributions;
 mod convert;
@@ -30,6 +31,7 @@ mod corrected;
 mod device;
 mod draft;
 mod effect;
+mod erasure;
 mod fate;
 mod fetch;
 mod fields;

@@ -16,6 +16,7 @@ use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
 use super::draft::CopyDraft;
+use super::erasure::erase_next;
 use super::fetch::{Fetching, PushOutcome, Received};
 use super::generations::drop_revivals;
 use super::own_writes;
@@ -307,6 +308,10 @@ impl<'c> Batch<'c> {
         retention: Duration,
     ) -> Result<Option<Bytes>> {
         drop_tombstones(&mut self.parts, start, retention)
+    }
+
+    pub(in crate::eventual) fn erase_next(&mut self, after: Option<&Bytes>) -> Result<Option<Bytes>> {
+        erase_next(&mut self.parts, after)
     }
 
     pub(in crate::eventual) fn remove_first(&mut self, record: crate::schema::RecordId) -> Result<bool> {

@@ -162,6 +162,7 @@ impl Creation<'_> {
         // Otherwise the right record may be none of the candidates, or may lack a part.
         let mut ended = fate.standing_removals().flat_map(|(_, removal)| &removal.ended);
         let has_all = undos.len() == fate.standing_removals().count()
+            && empty.contributions.erased().is_empty()
             && ended.all(|(_, author)| empty.contributions.sequence_of(*author).is_some());
         // The fate of another undo can arrive before its plain fields.
         let is_undone = empty.contributions.counting(empty.generation).next().is_some();

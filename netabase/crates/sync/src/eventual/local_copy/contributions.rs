@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::fate::{FATE, Fate, PlainHash, Removal};
+use super::blank::{Blank, Reason};
+use super::fate::{FATE, Fate, PlainHash, Removal, Source};
 use super::stored::contributions_to;
 use crate::error::Result;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
@@ -14,6 +15,8 @@ pub(super) struct Contributions {
     /// The last one of each author or its stand-in, with its sequence.
     by_author: BTreeMap<WriterId, (u64, Contribution)>,
     fate: Fate,
+    /// What the stored blanks have replaced.
+    erased: BTreeMap<Source, Reason>,
 }
 
 impl Contributions {
@@ -26,6 +29,7 @@ impl Contributions {
         let mut all = Contributions::default();
         for (author, sequence, contribution) in contributions_to(rows, record, key)? {
             all.add(author, sequence, &contribution);
+            all.erased.extend(Blank::of(&contribution).unwrap_or_default().erased);
         }
         for row in added {
             let (author, sequence) = row.author();
@@ -56,6 +60,17 @@ impl Contributions {
 
     pub(super) fn fate(&self) -> &Fate {
         &self.fate
+    }
+
+    pub(super) fn erased(&self) -> &BTreeMap<Source, Reason> {
+        &self.erased
+    }
+
+    /// Returns whether an earlier generation was erased after the removal with which the current one has begun.
+    pub(super) fn is_erased(&self, generation: Generation, current: Generation) -> bool {
+        // Under a read rule, a generation begins one tick after its removal.
+        let mut erased = self.erased.iter().filter(|(_, reason)| reason.time().next(0) >= current.time);
+        generation.time < current.time && erased.any(|((time, _), _)| *time == generation.time)
     }
 
     pub(super) fn sequence_of(&self, author: WriterId) -> Option<u64> {

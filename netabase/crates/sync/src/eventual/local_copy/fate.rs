@@ -139,6 +139,11 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
+    /// Returns a verdict under which this author can write nothing more.
+    pub(super) fn without(author: WriterId) -> Verdict {
+        Verdict { stand_ins: [(author, u64::MAX)].into(), ..Verdict::default() }
+    }
+
     /// Returns whether a contribution to `generation` counts while the plain fields have the generation `shown`.
     pub(super) fn counts(&self, shown: Generation, generation: Generation, author: WriterId) -> bool {
         // A node of 0.1.3 writes no fate. If it has created the record again, that ends all earlier generations.

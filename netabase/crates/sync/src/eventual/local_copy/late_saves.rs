@@ -24,14 +24,17 @@ pub(super) fn note_save(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8],
     draft.set_row(layout::saved_key(record, key), Some(layout::number_value(time.0)));
 }
 
+pub(super) fn last_save(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Option<HybridTime>> {
+    Ok(draft.rows().get(&layout::saved_key(record, key))?.and_then(|row| layout::split_time_value(&row)))
+}
+
 /// Must be called before a row of another node is stored.
 pub(super) fn undo_earlier_removals(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
     let Row { record, ref key, .. } = *row;
     let Some(theirs) = row.content.contribution().and_then(Fate::of) else { return Ok(()) };
-    let saved =
-        parts.draft.rows().get(&layout::saved_key(record, key))?.and_then(|row| layout::split_number_value(&row));
+    let saved = last_save(&parts.draft, record, key)?;
     let shown = parts.draft.current(record, key)?.and_then(|write| write.generation);
-    let Some((saved, shown)) = saved.map(HybridTime).zip(shown) else { return Ok(()) };
+    let Some((saved, shown)) = saved.zip(shown) else { return Ok(()) };
 
     let stored = Contributions::load(parts.draft.rows(), record, key)?;
     let counting: BTreeSet<_> = stored.counting(shown).map(|(author, _, it)| (it.generation.time, author)).collect();

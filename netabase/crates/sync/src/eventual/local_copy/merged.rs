@@ -36,7 +36,7 @@ use crate::schema::{RecordId, merge};
 use crate::storage::{Rows, WriteSet};
 
 /// The maximum size of a contribution, which must fit into a message.
-const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
+pub(super) const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
 
 /// The size above which a write must not enlarge the merged fields of a record. Concurrent writes can exceed it together.
 const JOINED_BYTES_MAX: usize = 8 << 20;

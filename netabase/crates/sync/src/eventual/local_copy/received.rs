@@ -6,6 +6,7 @@ use super::device::subscription::is_unsent;
 use super::device::uploaded::is_marked;
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::erasure::prepare_blank;
 use super::fields::combination;
 use super::generations::note_revival;
 use super::late_saves::undo_earlier_removals;
@@ -46,6 +47,7 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
         return Ok(RowOutcome::Skipped);
     }
     undo_earlier_removals(parts, row)?;
+    prepare_blank(parts, row)?;
 
     let Parts { draft, writes, merges, own } = parts;
     if own.contains(writes.scopes(), row.timestamp.writer) {

@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use super::draft::CopyDraft;
 use super::effect::Effect;
+use super::erasure::builds_on_erased;
 use super::fate::is_fate;
 use super::fields::combination;
 use super::late_saves::undo_earlier_removals;
@@ -173,6 +174,9 @@ fn accept(
     let stored = parts.draft.current(record, key)?;
     if let Some(refusal) = refuse_unread(&parts.draft, parts.writes.scopes().role(), record, key, stored.as_ref())? {
         return Err(invalid(refusal.into_error(program.catalog())).into());
+    }
+    if builds_on_erased(&parts.draft, rows, stored.as_ref())? {
+        return Err(WriteRefusal::Removed.into());
     }
 
     let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref())?;

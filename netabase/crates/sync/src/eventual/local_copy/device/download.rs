@@ -10,6 +10,7 @@ use super::subscription::Subscription;
 use super::uploaded::{is_other_removal, mark_uploaded};
 use crate::error::Result;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::erasure::erases_shown_part;
 use crate::eventual::local_copy::fate::is_fate;
 use crate::eventual::local_copy::late_saves::undo_earlier_removals;
 use crate::eventual::local_copy::parts::Parts;
@@ -45,7 +46,9 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     }
     subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
     for row in &page.rows {
-        if !parts.writes.covers(row) && (is_fate(row) || is_later(&parts.draft, row)?) {
+        if !parts.writes.covers(row)
+            && (is_fate(row) || is_later(&parts.draft, row)? || erases_shown_part(&parts.draft, row)?)
+        {
             hand_over_if_hidden(parts, &mut subscription, row, Some(&page), forms)?;
         }
         if !parts.writes.covers(row) {

@@ -12,6 +12,7 @@ use super::subscription::{Subscription, store_unsent};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
+use crate::eventual::local_copy::blank::written_sequence;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::fate::{FATE, Fate};
@@ -88,8 +89,9 @@ pub(super) fn with_later_changes(
 
     let mut join = Join::of(&stored, fields, generation);
     for kept in codec::decode::<Vec<Kept>>(&row).map_err(|_| damaged())? {
-        let is_stored =
-            stored.counting(generation).any(|(author, sequence, _)| author == kept.author && sequence >= kept.sequence);
+        let is_stored = stored.counting(generation).any(|(author, sequence, _)| {
+            author == kept.author && written_sequence(sequence) >= written_sequence(kept.sequence)
+        });
         if !is_stored && kept.contribution.generation != FATE {
             join.fields.receive(kept.author.0, &kept.contribution.changes);
         }
@@ -173,7 +175,7 @@ fn shown_generations(kept: &[Kept]) -> impl Iterator<Item = (Generation, WriterI
     kept.iter().map(|it| (it.contribution.generation, it.author)).filter(|(generation, _)| *generation != FATE)
 }
 
-/// Returns the fate with which the kept contributions count. `None` if the members may have dropped some that they build on.
+/// Returns the fate with which the kept contributions count. `None` if the members may have dropped or erased some that they build on.
 fn revival(
     draft: &CopyDraft<'_>,
     stored: &Contributions,
@@ -181,6 +183,13 @@ fn revival(
     shown: Generation,
     now: HybridTime,
 ) -> Option<Fate> {
+    let is_erased = |(generation, author): (Generation, WriterId)| {
+        stored.erased().contains_key(&(generation.time, author)) || stored.is_erased(generation, shown)
+    };
+    if shown_generations(kept).any(is_erased) {
+        return None;
+    }
+
     let verdict = stored.fate().verdict();
     let mut fate = Fate::default();
     for (generation, author) in shown_generations(kept).filter(|(it, author)| !verdict.counts(shown, *it, *author)) {

@@ -14,6 +14,7 @@ use super::subscriber::{Subscriber, erase_write};
 use super::subscription::{Subscription, store_unsent};
 use super::uploaded::{Mark, uploaded_from};
 use crate::error::Result;
+use crate::eventual::local_copy::blank::BLANK_SEQUENCE;
 use crate::eventual::local_copy::pages::{read_content, written_row};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{
@@ -109,6 +110,10 @@ fn make_unsent(parts: &mut Parts<'_>, position: WritePosition, mark: &Mark) -> R
     // A contribution keeps its author and its sequence, so it counts once.
     let Some(relayed) = contribution_at(draft.rows(), position, record, &key)? else { return Ok(0) };
     let (writer, sequence) = relayed.author();
+    // Like the removal before it, a blank is no write of this device.
+    if sequence == BLANK_SEQUENCE {
+        return Ok(0);
+    }
     let unsent = Row { timestamp: Timestamp { writer, ..relayed.timestamp }, sequence, author: None, ..relayed };
     store_unsent(parts, &unsent, mark.secret)?;
     Ok(unsent.bytes())

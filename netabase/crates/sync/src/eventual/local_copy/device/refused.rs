@@ -13,6 +13,7 @@ use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::erasure::erases_shown_part;
 use crate::eventual::local_copy::fate::{Verdict, is_fate};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
@@ -113,7 +114,11 @@ pub(super) fn hand_over_if_hidden(
 ) -> Result<()> {
     let Row { record, ref key, .. } = *row;
     let Some(shown) = parts.draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(()) };
-    let next = if row.content.contribution().is_some() { Some(shown) } else { row.content.generation() };
+    let next = match row.content.contribution() {
+        Some(_) if erases_shown_part(&parts.draft, row)? => None,
+        Some(_) => Some(shown),
+        None => row.content.generation(),
+    };
     let is_unreadable = hides_record(&parts.draft, row, forms)?;
     if next == Some(shown) && !is_fate(row) && !is_unreadable {
         return Ok(());
