@@ -27,7 +27,7 @@ use crate::eventual::{EventualParts, EventualStore, Peers, Rollout};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
 use crate::network::{ClusterId, Identity};
 use crate::schema::{Catalog, RecordId, codec};
-use crate::storage::{Engine, Store, layout};
+use crate::storage::{Engine, PruningRule, Store, layout};
 
 /// The name of the meta row with [`KnownCluster`].
 const META_CLUSTER: &str = "cluster";
@@ -226,6 +226,7 @@ impl CopyFiles {
             record_bytes_max: RECORD_BYTES_CEILING,
             read_rules: Default::default(),
             engine: self.engine,
+            history: PruningRule::HISTORY,
             #[cfg(feature = "native")]
             disk: self.disk,
             network: client.network(),

@@ -86,8 +86,8 @@ pub struct Watch<R: Record> {
 impl<R: Record> Watch<R> {
     /// Starts with the first change of this round. If this node has not reached the round yet, the watch waits for it.
     ///
-    /// Awaiting the watch returns [`Error::Compacted`] if the changes of this round are no longer kept. The cluster
-    /// keeps up to 64 MiB of changes.
+    /// Awaiting the watch returns [`Error::Compacted`] if the changes of this round are no longer kept. A node
+    /// keeps [a day of changes, up to a cap](crate::docs::storage#pruning).
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -199,7 +199,7 @@ impl<R: Record> fmt::Debug for Watch<R> {
 /// Call [`next`](Self::next) in a loop, or use it as a [`Stream`].
 ///
 /// A slow reader does not affect writes or other watches. Up to 1,024 changes, or 1 MiB of them, wait in memory. The
-/// others are read from disk, where up to 64 MiB of changes are kept.
+/// others are read from disk, where they stay [up to a cap](crate::docs::storage#pruning).
 pub struct Changes<R: Record> {
     source: Source,
     record: PhantomData<fn() -> R>,
@@ -263,7 +263,7 @@ impl<R: Record> Changes<R> {
     /// Returns a cursor after everything that this watch has returned, for [`Watch::after`].
     ///
     /// Unlike [`Change::cursor`], it also advances while only other records change. So store it regularly if the watched
-    /// records rarely change: an old cursor expires after at most 64 MiB of changes to any records. It advances while you wait in
+    /// records rarely change: an old cursor expires when the history is [pruned](crate::docs::storage#pruning). It advances while you wait in
     /// [`next`](Self::next), on a client at least every 10 seconds.
     ///
     /// Returns `None` until the records of [`with_current`](Watch::with_current) are complete, and if the next item of a

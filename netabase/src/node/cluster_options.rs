@@ -48,7 +48,6 @@ pub(crate) struct ClusterTuning {
     pub(crate) request_timeout: Duration,
     pub(crate) vote_timeout: Duration,
     pub(crate) log_bytes_max: u64,
-    pub(crate) history_bytes_min: u64,
     pub(crate) write_buffer_bytes: usize,
     /// Nodes compare checksums of their state every so many rounds; must be the same on all nodes.
     pub(crate) checkpoint_rounds: u64,
@@ -61,7 +60,6 @@ impl Default for ClusterTuning {
             request_timeout: REQUEST_TIMEOUT,
             vote_timeout: Duration::from_secs(1),
             log_bytes_max: 256 << 20,
-            history_bytes_min: 4 << 20,
             write_buffer_bytes: super::memory::default_buffer_bytes(),
             checkpoint_rounds: CHECKPOINT_ROUNDS,
         }
@@ -82,18 +80,10 @@ impl Tuning {
 
     /// Sets how much of the consensus log is kept for members that lag, in bytes. The default is 256 MiB. A member that
     /// needs older rounds fetches a snapshot of all records instead. Rounds that every member has stored are dropped
-    /// regardless of this limit.
+    /// regardless of this limit, and a node keeps less [if its disk is nearly full](crate::docs::storage#pruning).
     #[must_use]
     pub fn log_bytes_max(mut self, bytes: u64) -> Self {
         self.cluster.log_bytes_max = bytes;
-        self
-    }
-
-    /// Sets how much [history](crate::docs::storage#the-history) a node with few records keeps, if its disk has room. The default
-    /// is 4 MiB, and no node keeps more than 64 MiB.
-    #[must_use]
-    pub fn history_bytes_min(mut self, bytes: u64) -> Self {
-        self.cluster.history_bytes_min = bytes;
         self
     }
 

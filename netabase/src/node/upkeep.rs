@@ -1,4 +1,4 @@
-//! Gives disk space back: shortens the history of a quiet node, and compacts its store and its log.
+//! Gives disk space back: compacts the store and the log.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Volume;
 use crate::cluster::Submitter;
 use crate::consensus::Replica;
-use crate::directory::write_refusal;
+use crate::directory::{LOW_WATER_BYTES, write_refusal};
 use crate::error::{Error, Result};
 use crate::storage::{ScrubbedEngine, StoreError, Urgency};
 use crate::tasks::{self, time};
@@ -17,22 +17,19 @@ const QUIET_BYTES_MAX: u64 = 256 << 10;
 /// After each step, the compaction pauses for as long as the step took, within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Votes wait while the log is rewritten, so it must be short.
+/// Votes wait while the log is rewritten, so it must be short. On a nearly full disk, the space is worth a longer wait.
 const LOG_BYTES_MAX: u64 = 2 << 20;
-/// What `log.redb` may take without a rewrite: this size, and this multiple of its rows.
-const LOG_SLACK_BYTES: u64 = 2 << 20;
+const URGENT_LOG_BYTES_MAX: u64 = 16 << 20;
+/// Without a rewrite, `log.redb` may take that size, and this multiple of its rows.
 const LOG_FACTOR: u64 = 3;
 
 pub(super) struct Upkeep {
     pub(super) replica: Weak<Replica>,
     pub(super) volume: Arc<dyn Volume>,
-    /// What a quiet node keeps. It never falls, so that a mistaken removal does not take its own history away.
-    pub(super) history_bytes: u64,
 }
 
 impl Upkeep {
-    pub(super) async fn run(mut self) -> Option<()> {
-        self.history_bytes = self.history_bytes.max(self.replica.upgrade()?.machine().store().history_bytes());
+    pub(super) async fn run(self) -> Option<()> {
         let mut written = self.replica.upgrade()?.machine().store().history_bytes_ever();
         loop {
             time::sleep(INTERVAL).await;
@@ -45,27 +42,25 @@ impl Upkeep {
         }
     }
 
-    async fn give_back_space(&mut self, urgency: Urgency) -> Result<()> {
+    async fn give_back_space(&self, urgency: Urgency) -> Result<()> {
         let replica = self.replica.upgrade().ok_or(Error::ShutDown)?;
-        let usage = replica.machine().store().usage();
-        let record_bytes = usage.map_or(u64::MAX / 2, |usage| usage.record_bytes_peak);
-        let removal_bytes = replica.machine().store().removal_bytes_peak();
-        self.history_bytes = self.history_bytes.max(record_bytes.max(removal_bytes) / 2 * 3);
-
-        if urgency == Urgency::Quiet {
-            if replica.machine().store().history_bytes() / 9 * 8 > self.history_bytes {
-                replica.machine().trim_history(self.history_bytes, u64::MAX)?;
-                replica.flush().await;
-            }
-            let log_bytes = replica.log().bytes_above(0);
-            if log_bytes <= LOG_BYTES_MAX && self.volume.log_file_bytes() > LOG_SLACK_BYTES + LOG_FACTOR * log_bytes {
-                // If the log has failed, the member handles that.
-                let _ = replica.log().rewrite().await;
-            }
+        if self.is_log_rewrite_due(&replica, urgency) {
+            // If the log has failed, the member handles that.
+            let _ = replica.log().rewrite().await;
         }
 
         let engine = replica.machine().scrubbed();
         compact(&engine, urgency).await
+    }
+
+    fn is_log_rewrite_due(&self, replica: &Replica, urgency: Urgency) -> bool {
+        let log_bytes = replica.log().bytes_above(0);
+        let pays = |bytes_max: u64| {
+            log_bytes <= bytes_max && self.volume.log_file_bytes() > bytes_max + LOG_FACTOR * log_bytes
+        };
+        // While a member is absent, the log never gets empty, and its file would keep the space that new records need.
+        let is_space_short = replica.free_bytes() < 2 * LOW_WATER_BYTES;
+        (urgency == Urgency::Quiet && pays(LOG_BYTES_MAX)) || (is_space_short && pays(URGENT_LOG_BYTES_MAX))
     }
 }
 

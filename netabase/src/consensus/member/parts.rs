@@ -12,6 +12,7 @@ use crate::consensus::reads::ReadInbox;
 use crate::consensus::snapshot_files::SnapshotFiles;
 use crate::consensus::submit::Submitter;
 use crate::error::Result;
+use crate::machine::Surroundings;
 use crate::schema::Summary;
 
 /// Durable facts about this node, kept in the node metadata file.
@@ -36,6 +37,9 @@ pub(crate) trait IdentityStore: Send {
     /// Records a start of this node that its directory did not contain, because it is an older copy.
     fn record_start(&self, start: u64) -> Result<()>;
 }
+
+/// Measures the disk and the watches, for the pruning of the history.
+pub(crate) type MeasureSurroundings = Arc<dyn Fn() -> Surroundings + Send + Sync>;
 
 /// The parts from which the consensus task is built.
 pub(crate) struct ConsensusTaskParts {
@@ -62,6 +66,7 @@ pub(crate) struct ConsensusTaskParts {
     pub(crate) snapshot_files: Arc<dyn SnapshotFiles>,
     /// Maximum size of the log rows that are kept for members that lag.
     pub(crate) log_bytes_max: u64,
+    pub(crate) surroundings: MeasureSurroundings,
     /// Whether this node must replace all its records with a snapshot from a peer.
     pub(crate) rebuilding: bool,
     pub(crate) identity_store: Box<dyn IdentityStore>,

@@ -1,4 +1,4 @@
-//! Flushes the store, prunes the log, and tracks whether the log's disk is full.
+//! Flushes the store, prunes the log and the history, and tracks whether the log's disk is full.
 //!
 //! Invariants:
 //! - The log syncs a chosen row before the store does (D10).
@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::disk::{log_error, retry_log_write};
 use super::membership::other_holders;
-use super::parts::ConsensusTaskParts;
+use super::parts::{ConsensusTaskParts, MeasureSurroundings};
 use super::peers::Peers;
 use super::report::{Report, Reporter};
 use crate::consensus::context::EpochContext;
@@ -19,14 +20,18 @@ use crate::consensus::flush_schedule::{FlushSchedule, is_spill_due};
 use crate::consensus::id::Round;
 use crate::consensus::log::Log;
 use crate::error::Result;
-use crate::machine::{FlushDone, SpillDone};
+use crate::machine::{Demand, FlushDone, PruningRule, SpillDone};
 use crate::tasks::time::Instant;
 use crate::{entropy, tasks};
 
 /// The log is pruned in steps of this many rounds, or this many bytes.
 const PRUNE_STEP: Round = 1_024;
 const PRUNE_STEP_BYTES: u64 = 1 << 20;
-/// The log, the history and the write buffer each get at most this part of the free disk space.
+/// The history is pruned before each flush, and after this long without one.
+const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
+/// With less free space, changes are not spilled. In the store's file, new records can reuse the pages of pruned ones.
+const SPILL_FREE_BYTES_MIN: u64 = 1 << 30;
+/// The write buffer gets at most this part of the free disk space.
 const DISK_PARTS: u64 = 16;
 const DISK_SHARE_MIN: u64 = 1 << 20;
 /// A flush to scattered keys copies this many times its size in pages, up to the whole store.
@@ -38,7 +43,11 @@ pub(super) struct Retention {
     store_is_durable: bool,
     /// The round of the snapshot with which an in-memory store began.
     snapshot_round: Round,
-    log_bytes_max: u64,
+    log_rule: PruningRule,
+    surroundings: MeasureSurroundings,
+    history_due: Instant,
+    /// Whether pruned changes take disk space until the next flush.
+    has_pruned_history: bool,
     /// Every member's store is synced up to this round, according to the leader.
     synced_by_all_round: Round,
     pruned_round: Round,
@@ -63,7 +72,10 @@ impl Retention {
         Retention {
             store_is_durable: parts.store_is_durable,
             snapshot_round: parts.snapshot_round,
-            log_bytes_max: parts.log_bytes_max,
+            log_rule: PruningRule { bytes_min: 0, bytes_max: parts.log_bytes_max },
+            surroundings: Arc::clone(&parts.surroundings),
+            history_due: now + HISTORY_INTERVAL,
+            has_pruned_history: false,
             synced_by_all_round: 0,
             pruned_round: 0,
             flushing: None,
@@ -117,21 +129,27 @@ impl Retention {
         if self.is_flushing() {
             return;
         }
+        if now >= self.history_due {
+            self.prune_history(now, context);
+        }
+
         let unflushed = context.replica.machine().unflushed();
         let is_needed = self.over_limit_round(context) > self.durable_round(context)
+            || self.has_pruned_history
             || context.replica.is_flush_awaited()
             || context.replica.machine().store().has_replaced_file();
         let is_pending = context.replica.machine().store().needs_flush();
         if !is_pending || !self.flush_schedule.take_due(now, unflushed, write_buffer_bytes(context), is_needed) {
-            if is_spill_due(unflushed, context.config.write_buffer_bytes) {
+            if is_spill_due(unflushed, context.config.write_buffer_bytes)
+                && context.replica.free_bytes() >= SPILL_FREE_BYTES_MIN
+            {
                 self.spill(context);
             }
             return;
         }
 
-        if let Err(error) = context.replica.machine().trim_history(disk_share(context), Round::MAX) {
-            tracing::warn!(%error, "cannot shorten the history");
-        }
+        self.prune_history(now, context);
+        self.has_pruned_history = false;
         let Some(flush) = context.replica.machine().begin_flush() else { return };
         let (replica, stopping) = (Arc::clone(&context.replica), self.stopping());
         let reporter = self.reporter.clone();
@@ -142,6 +160,18 @@ impl Retention {
             reporter.send(Report::Flushed).await;
             done.map(|done| done.map(Written::Flush))
         }));
+    }
+
+    fn prune_history(&mut self, now: Instant, context: &EpochContext) {
+        self.history_due = now + HISTORY_INTERVAL;
+        // A fast writer can fill a small disk between two of the regular measurements.
+        let surroundings = (self.surroundings)();
+        context.replica.set_free_bytes(surroundings.free_bytes);
+
+        match context.replica.machine().prune_history(surroundings) {
+            Ok(has_pruned) => self.has_pruned_history |= has_pruned,
+            Err(error) => tracing::warn!(%error, "cannot shorten the history"),
+        }
     }
 
     /// Needs no sync of the log: a restart ignores spilled rows until a flush has followed them.
@@ -188,8 +218,10 @@ impl Retention {
         }
     }
 
+    /// Returns the round up to which rows must go even if a member lacks them. Age keeps no row: only members read the log.
     fn over_limit_round(&self, context: &EpochContext) -> Round {
-        context.log.round_to_prune(self.log_bytes_max.min(disk_share(context)))
+        let demand = Demand { recent_bytes: 0, needed_bytes: u64::MAX };
+        context.log.round_to_prune(self.log_rule.bytes_to_keep(demand, context.replica.free_bytes()))
     }
 
     pub(super) fn is_stalled(&self, context: &EpochContext) -> bool {

@@ -1,7 +1,7 @@
 //! How much free space a node needs (D13).
 
-/// Below this, the node refuses writes that store records. It still removes records, and votes for the writes of other nodes.
-pub const LOW_WATER_BYTES: u64 = 64 << 20;
+pub use crate::storage::LOW_WATER_BYTES;
+
 /// Below this, the reserve file shrinks to what a start needs.
 pub const FULL_BYTES: u64 = 16 << 20;
 

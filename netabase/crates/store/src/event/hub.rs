@@ -15,6 +15,7 @@ use std::task::Waker;
 use tokio::sync::{Notify, watch};
 
 use super::PAGE_BYTES;
+use super::ended_watchers::EndedWatchers;
 use super::filter::Filter;
 use super::filter_index::{FilterIndex, WatcherId};
 use super::inbox::Inbox;
@@ -41,6 +42,7 @@ struct State {
     next: ChangePosition,
     filter_index: FilterIndex,
     inboxes: HashMap<WatcherId, Arc<Inbox>>,
+    ended: EndedWatchers,
     last_id: u64,
     running: bool,
     thread: Option<Thread>,
@@ -65,6 +67,7 @@ impl Hub {
             next: ChangePosition::start_of(0),
             filter_index: FilterIndex::default(),
             inboxes: HashMap::default(),
+            ended: EndedWatchers::default(),
             last_id: 0,
             running: false,
             thread: None,
@@ -121,8 +124,17 @@ impl Hub {
         lock(&self.state).next
     }
 
-    pub(super) fn deregister(&self, id: WatcherId, filter: &Filter) {
+    /// Returns the oldest round that a watch has yet to read from the change table.
+    pub fn unread_round(&self) -> Option<u64> {
         let mut state = lock(&self.state);
+        let ended = state.ended.unread_round(tasks::time::now());
+        let running = state.inboxes.values().map(|inbox| inbox.unread_round().unwrap_or(state.next.round));
+        running.chain(ended).min()
+    }
+
+    pub(super) fn deregister(&self, id: WatcherId, filter: &Filter, unread_round: Option<u64>) {
+        let mut state = lock(&self.state);
+        state.ended.add(unread_round);
         state.filter_index.remove(id, filter);
         state.inboxes.remove(&id);
         if state.inboxes.is_empty() {

@@ -26,6 +26,8 @@ struct State {
     queue: VecDeque<Event>,
     bytes: usize,
     feed: Feed,
+    /// The oldest round that the watcher needs, while it reads the table or the current records.
+    reading: Option<u64>,
     closed: bool,
     reader: Option<Waker>,
 }
@@ -55,7 +57,7 @@ impl Inbox {
     /// Creates the inbox of a watcher that reads the table from `from` on, until it joins.
     pub(super) fn new(from: ChangePosition) -> Inbox {
         let (queue, feed) = (VecDeque::new(), Feed::Cut(from));
-        Inbox(Mutex::new(State { queue, bytes: 0, feed, closed: false, reader: None }))
+        Inbox(Mutex::new(State { queue, bytes: 0, feed, reading: Some(from.round), closed: false, reader: None }))
     }
 
     /// Queues all changes from `from` on. Called by the hub when a watcher joins.
@@ -105,6 +107,19 @@ impl Inbox {
             (Some(event), _) => event.place,
             (None, Feed::Cut(place)) => place,
             (None, Feed::From(from)) => from.max(delivered),
+        }
+    }
+
+    pub(super) fn set_reading(&self, round: Option<u64>) {
+        lock(&self.0).reading = round;
+    }
+
+    /// Returns the oldest round that the watcher has yet to read from the table. `None` while the hub feeds it.
+    pub(super) fn unread_round(&self) -> Option<u64> {
+        let state = lock(&self.0);
+        match state.feed {
+            Feed::Cut(place) => state.reading.or(Some(place.round)),
+            Feed::From(_) => state.reading,
         }
     }
 

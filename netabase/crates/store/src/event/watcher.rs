@@ -125,7 +125,9 @@ impl Watcher {
                 },
                 Stage::Current(_) | Stage::Reading { .. } => {
                     let Some(view) = self.hub.view() else { return Poll::Ready(self.end()) };
-                    if let Err(error) = self.read(&view) {
+                    let read = self.read(&view);
+                    self.inbox.set_reading(self.reading_round());
+                    if let Err(error) = read {
                         if !matches!(error, Error::Lagged { .. }) {
                             self.stage = Stage::Ended(self.first_unread());
                         }
@@ -150,6 +152,14 @@ impl Watcher {
             (None, Stage::Reading { from, .. }) => Some(*from),
             (None, Stage::Fed) => Some(self.inbox.first_unread(self.hub.delivered_up_to())),
             (None, Stage::Ended(first_unread)) => *first_unread,
+        }
+    }
+
+    fn reading_round(&self) -> Option<u64> {
+        match &self.stage {
+            Stage::Current(current) => Some(ChangePosition::after_round(current.round()).round),
+            Stage::Reading { from, .. } => Some(from.round),
+            Stage::Fed | Stage::Ended(_) => None,
         }
     }
 
@@ -243,7 +253,8 @@ fn stage(next: ChangePosition, fed: Option<ChangePosition>) -> Stage {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.hub.deregister(self.id, &self.filter);
+        let unread_round = self.first_unread().map(|place| place.round).or(self.reading_round());
+        self.hub.deregister(self.id, &self.filter, unread_round);
     }
 }
 

@@ -409,6 +409,16 @@ impl Machine {
         &self.store
     }
 
+    /// Returns the rows of all applied rounds, for reading. Their sessions are those of the last flush.
+    pub fn into_store(self) -> Store {
+        self.store
+    }
+
+    /// See [`Store::prune_history`].
+    pub fn prune_history(&mut self, surroundings: storage::Surroundings) -> Result<bool, Error> {
+        self.store.prune_history(surroundings)
+    }
+
     /// See [`Store::trim_history`].
     pub fn trim_history(&mut self, bytes_max: u64, round: u64) -> Result<(), Error> {
         self.store.trim_history(bytes_max, round)

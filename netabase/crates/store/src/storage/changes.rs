@@ -12,17 +12,20 @@ use std::ops::Bound;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::change::{Change, ChangePosition};
+use super::change_ages::ChangeAges;
 use super::engine::{Snapshot, StoreError};
 use super::inline_key::InlineKey;
 use super::layout;
+use super::pruning::{Demand, PruningRule};
 use super::scan::Scan;
 use super::view::{Layers, Pending, Rows, View};
-use crate::Error;
 use crate::schema::RecordId;
+use crate::{Error, clock};
 
-/// The maximum size of the table; 0 disables it. A round that is larger is not kept, and neither are the rounds before
-/// it.
-pub(super) const CHANGE_BYTES_MAX: u64 = 64 << 20;
+/// Fewer bytes of changes are not worth a write, neither to drop them nor to mark their age.
+pub const HISTORY_STEP_BYTES: u64 = 256 << 10;
+/// One step drops at most this much, since it reads those rows while writes wait.
+const STEP_BYTES_MAX: u64 = 64 << 20;
 
 /// A row of the table is about this large; a round with more changes has several rows. With its key, it must stay
 /// below a power of two, to which redb rounds the size of a page.
@@ -35,15 +38,30 @@ const BYTES_EVER_MAX: u64 = 1 << 62;
 /// prunes.
 const PRUNE_PARTS: u64 = 256;
 
+/// The facts outside of the store on which the pruning of its history depends.
+#[derive(Clone, Copy, Debug)]
+pub struct Surroundings {
+    pub now_ms: u64,
+    /// `u64::MAX` if the free disk space is unknown.
+    pub free_bytes: u64,
+    /// The oldest round that a watch has yet to read.
+    pub unread_round: Option<u64>,
+}
+
+impl Surroundings {
+    #[expect(clippy::disallowed_methods, reason = "each node prunes its own history, and no command depends on that")]
+    pub fn now(free_bytes: Option<u64>, unread_round: Option<u64>) -> Self {
+        Surroundings { now_ms: clock::now_ms(), free_bytes: free_bytes.unwrap_or(u64::MAX), unread_round }
+    }
+}
+
 /// The state of the table in memory: the floor, and how many bytes were ever written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ChangeTable {
-    bytes_max: u64,
+    /// A cap of 0 disables the table. A round above the cap is not kept, and neither are the rounds before it.
+    pub(super) rule: PruningRule,
     floor: Floor,
     pub(super) written: u64,
-    /// The size of the removals that no new records have made up for, and its greatest value.
-    removed: u64,
-    pub(super) removed_peak: u64,
 }
 
 /// The oldest round with all its changes, and how many bytes were written before it.
@@ -94,7 +112,7 @@ impl ChangeTable {
         if written < floor.dropped || written > BYTES_EVER_MAX {
             return Err(damaged("the byte counters are inconsistent"));
         }
-        Ok(ChangeTable { bytes_max, floor, written, ..ChangeTable::default() })
+        Ok(ChangeTable { rule: PruningRule { bytes_max, ..PruningRule::HISTORY }, floor, written })
     }
 
     /// Adds the changes of `round` to `rows`, and prunes old rounds if the table gets too large. Returns the size of the new rows.
@@ -109,15 +127,15 @@ impl ChangeTable {
             return Ok(0);
         }
         let mut next = *self;
-        if changes.bytes > self.bytes_max {
+        if changes.bytes > self.rule.bytes_max {
             let all = next.prune(u64::MAX, round, below, rows)?;
             debug_assert_eq!(all, next.written);
             next.floor = Floor { round: round + 1, dropped: next.written };
             rows.extend([next.floor.row()].map(|(key, row)| (InlineKey::new(key), row)));
         } else {
             next.write(round, &changes.list, rows);
-            if next.written - next.floor.dropped > next.bytes_max {
-                let target_bytes = next.bytes_max - next.bytes_max / PRUNE_PARTS;
+            if next.written - next.floor.dropped > next.rule.bytes_max {
+                let target_bytes = next.rule.bytes_max - next.rule.bytes_max / PRUNE_PARTS;
                 next.prune(next.written.saturating_sub(target_bytes), round, below, rows)?;
                 rows.extend([next.floor.row()].map(|(key, row)| (InlineKey::new(key), row)));
             }
@@ -129,6 +147,44 @@ impl ChangeTable {
 
     pub(super) fn bytes(&self) -> u64 {
         self.written - self.floor.dropped
+    }
+
+    /// Returns the rows that drop what the rule does not keep, and that mark the age of the new changes.
+    pub(super) fn apply_rule(&mut self, surroundings: Surroundings, below: &Layers) -> Result<Pending, Error> {
+        let Surroundings { now_ms, free_bytes, unread_round } = surroundings;
+        if self.bytes() <= self.rule.bytes_to_keep(Demand { recent_bytes: 0, needed_bytes: 0 }, free_bytes) {
+            return Ok(Pending::new());
+        }
+
+        let ages_key = layout::meta_key(layout::META_CHANGE_AGES);
+        let mut ages = ChangeAges::decode(&below.get(&ages_key)?.unwrap_or_default());
+        let demand = Demand {
+            recent_bytes: self.written.saturating_sub(ages.old_bytes(now_ms)),
+            needed_bytes: unread_round.map_or(Ok(0), |round| self.bytes_from(round, below))?,
+        };
+        let surplus = self.bytes().saturating_sub(self.rule.bytes_to_keep(demand, free_bytes));
+
+        let mut rows = Pending::new();
+        if surplus >= HISTORY_STEP_BYTES {
+            rows = self.trim(self.bytes() - surplus.min(STEP_BYTES_MAX), u64::MAX, below)?;
+        }
+        if self.written.abs_diff(ages.marked_bytes()) >= HISTORY_STEP_BYTES {
+            ages.mark(now_ms, self.written);
+            rows.insert(InlineKey::new(ages_key), Some(ages.encode()));
+        }
+        Ok(rows)
+    }
+
+    /// Returns the size of the changes of `round` and all later ones.
+    fn bytes_from(&self, round: u64, below: &Layers) -> Result<u64, Error> {
+        if round <= self.floor.round {
+            return Ok(self.bytes());
+        }
+        let lower = self.floor.key();
+        let upper = layout::change_key(ChangePosition::start_of(round));
+        let earlier = below.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)?.next().transpose()?;
+        let Some((_, row)) = earlier else { return Ok(self.bytes()) };
+        Ok(self.written.saturating_sub(written_before(&row).map_err(StoreError::into_error)?))
     }
 
     /// Returns the rows that prune rounds before `round`, until the table has at most `bytes_max`.
@@ -157,21 +213,11 @@ impl ChangeTable {
             row.put_u64(self.written);
             for change in &rest[..count] {
                 change.encode_into(&mut row);
-                self.count_removal(change);
                 position += 1;
             }
             rows.insert(InlineKey::new(key), Some(row.freeze()));
             rest = &rest[count..];
         }
-    }
-
-    fn count_removal(&mut self, change: &Change) {
-        match (&change.before, &change.after) {
-            (None, _) => self.removed = self.removed.saturating_sub(change.encoded_bytes() as u64),
-            (_, None) => self.removed += change.encoded_bytes() as u64,
-            _ => {}
-        }
-        self.removed_peak = self.removed_peak.max(self.removed);
     }
 
     /// Removes the oldest rounds before `round` until at least `goal` of all bytes ever written are gone. Returns how
@@ -224,7 +270,7 @@ pub(super) struct Mark {
 
 impl RoundChanges {
     pub(super) fn new(table: &ChangeTable) -> RoundChanges {
-        RoundChanges { list: Vec::new(), bytes: 0, bytes_max: table.bytes_max }
+        RoundChanges { list: Vec::new(), bytes: 0, bytes_max: table.rule.bytes_max }
     }
 
     /// Adds a change. Once the round is larger than the table may be, changes are only counted, because a small log

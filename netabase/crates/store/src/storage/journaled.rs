@@ -22,6 +22,7 @@ use bytes::Bytes;
 use self::recent::RecentRows;
 use super::archive::RandomAccessFile;
 use super::catch_panic::catch_panic;
+use super::changes::Floor;
 use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency, Usage};
 use super::journal::{Journal, JournalMark, JournalOwner, Ring, read_ring};
 use super::layout;
@@ -37,6 +38,8 @@ const OWNER: JournalOwner = JournalOwner { salt: 0, journal: "eventual.journal",
 const WRITES_WITHOUT_JOURNAL: u32 = 8;
 /// For a larger write, a commit costs less than writing the rows twice.
 const GROUP_BYTES_MAX: usize = 256 << 10;
+/// A quiet store commits its journal once that has pruned this much history.
+const PRUNED_BYTES_MAX: u64 = 1 << 20;
 
 pub struct JournaledEngine {
     /// Must be dropped before the engine, whose end shows that all files are closed.
@@ -89,6 +92,13 @@ impl JournaledEngine {
     fn end_journal(&self, mut rows: impl Iterator<Item = NewRow>) -> Result<(), StoreError> {
         self.engine.write(&mut rows, true)?;
         Ok(self.file.set_len(0)?)
+    }
+
+    /// Whether the engine has many changes that only the journal has removed. A compaction would copy them.
+    fn hides_pruning(&self) -> Result<bool, StoreError> {
+        let State::Journaled(open) = &*lock(&self.state) else { return Ok(false) };
+        let newest = Floor::stored(&*open.recent.over(Arc::clone(&open.base)))?;
+        Ok(newest.dropped.saturating_sub(Floor::stored(&*open.base)?.dropped) >= PRUNED_BYTES_MAX)
     }
 
     /// Returns the next state.
@@ -172,7 +182,7 @@ impl Engine for JournaledEngine {
     }
 
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
-        if urgency == Urgency::Erase {
+        if urgency == Urgency::Erase || (urgency == Urgency::Quiet && self.hides_pruning()?) {
             let mut state = lock(&self.state);
             match std::mem::replace(&mut *state, State::Failed) {
                 State::Journaled(open) => self.end_journal(open.recent.newest().into_iter())?,

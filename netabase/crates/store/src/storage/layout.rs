@@ -78,6 +78,8 @@ pub const META_CONSISTENCY: &str = "consistency";
 pub const META_STARTS: &str = "starts";
 /// codec(the last change row of this store that is in `changes.redb`): see the module `spill`.
 pub(super) const META_SPILLED: &str = "spilled";
+/// The age of the changes: see the module `change_ages`.
+pub(super) const META_CHANGE_AGES: &str = "change ages";
 
 pub(super) const ROUND_BYTES: usize = 8;
 pub(super) const RECORD_PREFIX_BYTES: usize = 1 + 4;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::archive::DurableState;
-use super::changes::{CHANGE_BYTES_MAX, ChangeTable};
+use super::changes::{ChangeTable, Surroundings};
 use super::counts::RecordCounts;
 use super::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed};
 use super::engine::{Engine, Snapshot, StoreError, Urgency, Usage};
@@ -19,9 +19,10 @@ use super::flush::{Spill, SpillDone};
 use super::gaps::Gaps;
 use super::inline_key::InlineKey;
 use super::layout::{ROUND_MAX, applied_row};
+use super::pruning::PruningRule;
 use super::scrub::ScrubbedEngine;
 use super::sum::Sum;
-use super::view::{EngineKeepAlive, Layers, Overlay, Rows, View, Views};
+use super::view::{EngineKeepAlive, Layers, Overlay, Pending, Rows, View, Views};
 use super::{PatchedEngine, layout};
 use crate::Error;
 
@@ -45,7 +46,10 @@ pub struct Store {
 impl Store {
     /// Opens the store in an engine. An empty engine becomes a store at round 0.
     pub fn open(engine: Arc<dyn Engine>) -> Result<Store, Error> {
-        Store::open_with(engine, CHANGE_BYTES_MAX)
+        let mut store = Store::open_with(engine, PruningRule::HISTORY.bytes_max)?;
+        // A recovery or a conversion must not shorten a history that was written with a higher cap.
+        store.changes.rule.bytes_max = store.changes.rule.bytes_max.max(store.history_bytes());
+        Ok(store)
     }
 
     /// Opens the store with another size limit for the change table. With 0 there is no change table, and nothing can be watched.
@@ -163,22 +167,33 @@ impl Store {
         self.changes.bytes()
     }
 
-    /// Returns how much history the largest removal since the start has taken.
-    pub fn removal_bytes_peak(&self) -> u64 {
-        self.changes.removed_peak
-    }
-
     /// Also counts the changes that were dropped.
     pub fn history_bytes_ever(&self) -> u64 {
         self.changes.written
     }
 
+    pub fn set_history_rule(&mut self, rule: PruningRule) {
+        self.changes.rule = rule;
+    }
+
+    /// Drops the changes that the rule does not keep, and returns whether there were any. The next flush stores that.
+    pub fn prune_history(&mut self, surroundings: Surroundings) -> Result<bool, Error> {
+        let bytes_before = self.history_bytes();
+        let rows = self.changes.apply_rule(surroundings, &self.views.read().layers)?;
+        self.add_unflushed(rows);
+        Ok(self.history_bytes() < bytes_before)
+    }
+
     /// Drops the oldest changes, until at most `bytes_max` are left or those of `round` come first. The next flush stores that.
     pub fn trim_history(&mut self, bytes_max: u64, round: u64) -> Result<(), Error> {
         let rows = self.changes.trim(bytes_max, round, &self.views.read().layers)?;
+        self.add_unflushed(rows);
+        Ok(())
+    }
+
+    fn add_unflushed(&mut self, rows: Pending) {
         let active = &mut self.views.write().layers.active;
         rows.into_iter().for_each(|(key, row)| self.unflushed.insert(active, key, row));
-        Ok(())
     }
 
     /// Whether a compaction has replaced a file, which takes space until the next flush.
@@ -290,13 +305,14 @@ impl Store {
 
     /// Replaces this store by another one of a later round. Existing `Views` then return views of the new store. Must
     /// not be called during a flush, which could not be ended any more. Drop the returned view on another thread.
-    pub fn replace_with(&mut self, next: Store) -> View {
+    pub fn replace_with(&mut self, mut next: Store) -> View {
         debug_assert!(next.applied() >= self.applied(), "readers never return to an earlier round");
         let views = self.views.clone();
         let newest = next.views.read().clone();
         let before = std::mem::replace(&mut *views.write(), newest);
         // Views of the old store stay readable, and the last of them closes its files.
         let _ = before.layers.keep_alive.set(self.engine.clone());
+        next.set_history_rule(self.changes.rule);
         *self = Store { views, ..next };
         before
     }

@@ -1,6 +1,7 @@
 //! The way to the copy of a node or a client: [`EventualRecords`] reads it, and queues changes for the thread that owns it
 //! (`committer/thread.rs`). [`Committer`] starts and ends that thread.
 
+mod pruner;
 mod thread;
 
 use std::fmt;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::pruner::{FreeBytes, Pruner};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
@@ -349,6 +351,7 @@ impl Committer {
     pub(super) fn open(
         copy: LocalCopy,
         refusal: DiskRefusal,
+        free_bytes: FreeBytes,
         catalog: Catalog,
     ) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
         let (views, id) = (copy.views(), copy.id());
@@ -360,7 +363,9 @@ impl Committer {
         let (open, closed) = oneshot::channel();
         let hub = Hub::new(durable.clone(), durable_rounds.clone());
         let waiters = Arc::<Waiters>::default();
-        let thread = CommitterThread::new(copy, refusal, durable.clone(), durable_round, Arc::clone(&waiters), unsent);
+        let pruner = Pruner::new(Arc::clone(&hub), free_bytes);
+        let thread =
+            CommitterThread::new(copy, refusal, pruner, durable.clone(), durable_round, Arc::clone(&waiters), unsent);
         let hub_to_close = Arc::clone(&hub);
         let thread = tasks::spawn_thread("netabase-commits", async move || {
             let failure = thread.run(queue, closed).await.err();

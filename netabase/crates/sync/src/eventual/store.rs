@@ -30,7 +30,7 @@ use crate::network::{ClusterId, Network};
 use crate::schema::{Catalog, RecordId, RecordVtable};
 #[cfg(feature = "native")]
 use crate::storage::DiskFullPolicy;
-use crate::storage::{Engine, View};
+use crate::storage::{Engine, PruningRule, View};
 use crate::tasks::{self, time::Instant};
 
 /// The size of a message that fits the largest record that any node can write, with its key and the rest of a page.
@@ -47,6 +47,7 @@ pub struct EventualParts {
     /// The record types that have a read rule for clients.
     pub read_rules: BTreeSet<RecordId>,
     pub engine: Arc<dyn Engine>,
+    pub history: PruningRule,
     /// The disk that has the engine's file.
     #[cfg(feature = "native")]
     pub disk: Arc<dyn Disk>,
@@ -185,17 +186,25 @@ impl EventualStore {
             mpsc::Receiver<oneshot::Sender<Audit>>,
         ) -> Result<Exchange>,
     ) -> Result<Arc<Self>> {
-        let EventualParts { catalog, record_bytes_max, read_rules, engine, peers, .. } = parts;
+        let EventualParts { catalog, record_bytes_max, read_rules, engine, history, peers, .. } = parts;
         #[cfg(feature = "native")]
         let disk_full_policy = parts.disk.disk_full_policy();
+        #[cfg(feature = "native")]
+        let free_bytes = {
+            let disk = Arc::clone(&parts.disk);
+            Box::new(move || disk.free_bytes())
+        };
+        #[cfg(not(feature = "native"))]
+        let free_bytes = Box::new(|| None);
         #[cfg(feature = "native")]
         let refusal = Box::new(move |reusable| write_refusal(parts.disk.free_bytes()?, reusable));
         #[cfg(not(feature = "native"))]
         let refusal = Box::new(|_| None);
         // The next request waits until the running audit ends.
         let (audits, audit_requests) = mpsc::channel(1);
-        let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role).with_read_rules(read_rules);
-        let (committer, own_rows) = Committer::open(copy, refusal, catalog)?;
+        let mut copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role).with_read_rules(read_rules);
+        copy.store().set_history_rule(history);
+        let (committer, own_rows) = Committer::open(copy, refusal, free_bytes, catalog)?;
         let mut exchanged = ExchangedRecords {
             records: committer.records().clone(),
             peers: Arc::new(peers),

@@ -64,7 +64,7 @@ fn table_bytes(view: &View) -> u64 {
 
 #[test]
 fn a_large_round_is_several_rows_and_read_from_anywhere() {
-    let mut store = open(&(Arc::new(MemoryEngine::default()) as Arc<dyn Engine>), CHANGE_BYTES_MAX);
+    let mut store = open(&(Arc::new(MemoryEngine::default()) as Arc<dyn Engine>), PruningRule::HISTORY.bytes_max);
     let changes: Vec<Change> = (0..200).map(|key| put(key, 1_000)).collect();
     apply(&mut store, &[]);
     apply(&mut store, &changes);

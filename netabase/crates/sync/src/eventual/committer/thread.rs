@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::pruner::Pruner;
 use crate::error::{Error, Result};
 use crate::eventual::local_copy::{Batch, LocalCopy, tombstones_kept};
 use crate::eventual::row::Row;
@@ -65,6 +66,7 @@ pub(super) type Answer = Box<dyn FnOnce(Option<&Error>)>;
 pub(super) struct CommitterThread {
     copy: LocalCopy,
     refusal: DiskRefusal,
+    pruner: Pruner,
     durable: Views,
     durable_round: watch::Sender<u64>,
     waiters: Arc<Waiters>,
@@ -77,12 +79,13 @@ impl CommitterThread {
     pub(super) fn new(
         copy: LocalCopy,
         refusal: DiskRefusal,
+        pruner: Pruner,
         durable: Views,
         durable_round: watch::Sender<u64>,
         waiters: Arc<Waiters>,
         unsent: mpsc::Sender<Vec<Row>>,
     ) -> Self {
-        CommitterThread { copy, refusal, durable, durable_round, waiters, unsent, flushing: None }
+        CommitterThread { copy, refusal, pruner, durable, durable_round, waiters, unsent, flushing: None }
     }
 
     /// Serves requests until the committer is closed, or the disk fails.
@@ -105,6 +108,7 @@ impl CommitterThread {
                 compaction = self.compact(due).await?;
             }
             let fold_due = next_fold.max(Instant::now() + FOLD_DELAY);
+            let pruning_due = self.pruner.due(self.copy.store());
             let has_steps = self.copy.is_finishing() || self.copy.is_clearing();
             tokio::select! {
                 // First, since there may always be more requests.
@@ -118,6 +122,14 @@ impl CommitterThread {
                     self.clean_up(&mut pass).await?;
                     continue;
                 }
+                () = time::sleep_until(pruning_due.unwrap_or(pass.due)), if pruning_due.is_some() => {
+                    self.pruner.postpone();
+                    if !self.is_disk_full() && self.pruner.prune(self.copy.store()) {
+                        self.flush(Vec::new()).await?;
+                        compaction.get_or_insert(Compaction::after(COMPACTION_DELAY));
+                    }
+                    continue;
+                }
                 () = time::sleep_until(fold_due), if self.copy.has_new_folds() => {
                     next_fold = Instant::now() + FOLD_INTERVAL;
                     self.store_folds().await?;
@@ -125,7 +137,7 @@ impl CommitterThread {
                 }
             }
             if let Some(reason) = self.refusal() {
-                let is_full = (self.refusal)(u64::MAX).is_some();
+                let is_full = self.is_disk_full();
                 let needs_room =
                     |it: &mut Request| is_full || matches!(it.kind, RequestKind::Write | RequestKind::EarlyPage);
                 for request in requests.extract_if(.., needs_room) {
@@ -143,6 +155,11 @@ impl CommitterThread {
 
     fn refusal(&mut self) -> Option<String> {
         (self.refusal)(self.copy.store().usage().unwrap_or_default().reusable_bytes())
+    }
+
+    /// Whether even removals are refused.
+    fn is_disk_full(&self) -> bool {
+        (self.refusal)(u64::MAX).is_some()
     }
 
     /// Makes a step if the file is too long. Returns the next one.
@@ -184,6 +201,7 @@ impl CommitterThread {
             answers.push((request.apply)(Ok(&mut batch))?);
         }
         let own_rows = batch.install()?;
+        self.pruner.on_batch(self.copy.store());
         let flushed =
             if can_wait && own_rows.is_empty() { self.flush_in_background().await } else { self.flush(own_rows).await };
         answers.into_iter().for_each(|answer| answer(flushed.as_ref().err()));

@@ -14,7 +14,12 @@ use crate::storage::{Engine, MemoryEngine};
 
 /// Opens the copy on this disk. Also returns the receiver of its own writes.
 fn open(disk: &Arc<dyn Engine>) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
-    Committer::open(LocalCopy::open(Arc::clone(disk), &catalog(), RECORD_BYTES_MAX)?, Box::new(|_| None), catalog())
+    Committer::open(
+        LocalCopy::open(Arc::clone(disk), &catalog(), RECORD_BYTES_MAX)?,
+        Box::new(|_| None),
+        Box::new(|| None),
+        catalog(),
+    )
 }
 
 #[tokio::test]

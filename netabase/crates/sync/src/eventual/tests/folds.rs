@@ -180,8 +180,12 @@ async fn folds_are_stored_in_a_pause_and_at_the_end() -> Result<()> {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let has_fold = || disk.snapshot().and_then(|rows| rows.get(&fold_key())).expect("a row").is_some();
     let catalog = Catalog::of::<Diary>()?;
-    let (committer, _rows) =
-        Committer::open(LocalCopy::open(disk.clone(), &catalog, usize::MAX)?, Box::new(|_| None), catalog)?;
+    let (committer, _rows) = Committer::open(
+        LocalCopy::open(disk.clone(), &catalog, usize::MAX)?,
+        Box::new(|_| None),
+        Box::new(|| None),
+        catalog,
+    )?;
     let value = Diary { opened: 1.into(), ..Diary::default() }.__encode()?.into();
     let write = Write::Put { record: RecordId::named(Diary::NAME), value };
     committer.records().write(None, None, write.clone()).await?;
