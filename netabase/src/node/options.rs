@@ -16,6 +16,7 @@ use crate::network::Discovery;
 #[cfg(feature = "discovery")]
 use crate::network::DiscoveryInternal as _;
 use crate::network::{Identity, NetworkKey, NetworkLimits, NetworkLimitsInternal as _, Sockets};
+use crate::storage::PruningRule;
 
 /// Size limits. Give all nodes of a cluster the same ones. They can be raised one node at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +63,7 @@ pub struct Tuning {
     pub(crate) cache_bytes: usize,
     pub(crate) scrub_interval: Duration,
     pub(crate) upgrade_trial: bool,
+    pub(crate) history: PruningRule,
     #[cfg(feature = "paxos")]
     pub(crate) cluster: ClusterTuning,
 }
@@ -72,6 +74,7 @@ impl Default for Tuning {
             cache_bytes: super::memory::default_buffer_bytes(),
             scrub_interval: Duration::from_secs(3_600),
             upgrade_trial: false,
+            history: PruningRule::HISTORY,
             #[cfg(feature = "paxos")]
             cluster: ClusterTuning::default(),
         }
@@ -87,6 +90,23 @@ impl Tuning {
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;
+        self
+    }
+
+    /// Sets the cap of a node's [history](crate::docs::storage#pruning), in bytes: at least 4 MiB, and 64 MiB by default. Above it,
+    /// the node drops the oldest changes, even those of the last day and those that a watch has not read. Agreed and eventually
+    /// consistent records each have a history of this size. Snapshots and backups contain the history.
+    #[must_use]
+    pub fn history_bytes_max(mut self, bytes: u64) -> Self {
+        self.history.bytes_max = bytes.max(PruningRule::HISTORY.bytes_min);
+        self
+    }
+
+    /// Sets how much [history](crate::docs::storage#pruning) a node keeps even if it is older than a day, if its disk has room. The
+    /// default is 4 MiB. No node keeps more than [`history_bytes_max`](Self::history_bytes_max).
+    #[must_use]
+    pub fn history_bytes_min(mut self, bytes: u64) -> Self {
+        self.history.bytes_min = bytes;
         self
     }
 

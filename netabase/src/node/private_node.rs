@@ -26,6 +26,7 @@ use crate::network::Publisher;
 use crate::network::{Channel, NetworkKeyInternal as _};
 use crate::network::{ClusterId, Identity, Network, NetworkEvent, NetworkKey, NetworkLimits};
 use crate::schema::Catalog;
+use crate::storage::PruningRule;
 use crate::sync::lock;
 use crate::tasks;
 
@@ -42,6 +43,7 @@ pub(crate) struct PrivateNodeParts {
     pub(crate) limits: Limits,
     pub(crate) network_limits: NetworkLimits,
     pub(crate) scrub_interval: Duration,
+    pub(crate) history: PruningRule,
 }
 
 /// A running node.
@@ -120,6 +122,7 @@ async fn open(
         limits,
         network_limits,
         scrub_interval,
+        history,
     } = parts;
     if let NetworkSource::Sockets { listen, .. } = &network_source {
         twin::check(identity.peer_id(), &key, &peers, listen).await?;
@@ -132,6 +135,7 @@ async fn open(
         record_bytes_max: RECORD_BYTES_CEILING,
         read_rules: Default::default(),
         engine: disk.open_eventual_store()?,
+        history,
         disk: Arc::clone(&disk),
         network: network.clone(),
         peers: Peers::all(),

@@ -105,6 +105,7 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         limits: options.limits,
         network_limits: options.network_limits,
         scrub_interval: options.tuning.scrub_interval,
+        history: options.tuning.history,
     };
     let node = PrivateNode::start(parts).await?;
     #[cfg(feature = "paxos")]
