@@ -193,6 +193,18 @@ impl EventualRecords {
         self.result(self.queue(RequestKind::ForgetChangesBefore(round), |_| Ok(())).await?).await
     }
 
+    /// Erases the merged fields of all removed records, durably. Other writes continue between its steps.
+    pub async fn erase_removed_fields(&self) -> Result<()> {
+        let mut after = None;
+        loop {
+            let step = self.queue(RequestKind::Removal, move |batch| batch.erase_next(after.as_ref())).await?;
+            after = self.result(step).await?;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
     /// Stores a meta row.
     pub async fn put_meta(&self, name: &'static str, value: Bytes) -> Result<()> {
         let put = move |batch: &mut Batch<'_>| {
