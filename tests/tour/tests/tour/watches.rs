@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use netabase::testing::{Cluster, spawn};
-use netabase::{Change, Changes, Cursor, Error, Netabase, Record};
+use netabase::{Change, Changes, Cursor, Error, Netabase, Record, Tuning};
 use netabase_tests::{HandleKind, Note, Random, next_change, test_in_simulation};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -18,7 +18,11 @@ test_in_simulation!(
     a_watch_returns_each_write_of_a_transaction
 );
 
-test_in_simulation!(discarded_changes_are_reported, invalid_watches_are_refused_and_future_rounds_are_allowed);
+test_in_simulation!(
+    discarded_changes_are_reported,
+    recent_changes_stay_up_to_the_cap,
+    invalid_watches_are_refused_and_future_rounds_are_allowed
+);
 
 /// Returns a note of this writer. `version` distinguishes writes with the same id.
 fn note(id: u64, writer: u64, version: u64) -> Note {
@@ -244,6 +248,21 @@ async fn discarded_changes_are_reported() -> netabase::Result<()> {
     assert!(matches!(refused, Err(Error::Compacted { oldest: now }) if now == oldest), "{refused:?}");
     let mut resumed = cluster.node(0).watch(Note::all()).from_round(oldest).await?;
     assert_eq!(seen(next_change(&mut resumed).await?), again);
+    cluster.shutdown().await
+}
+
+async fn recent_changes_stay_up_to_the_cap() -> netabase::Result<()> {
+    let cluster = Cluster::<Note>::start(1).tuning(Tuning::default().history_bytes_max(8 << 20)).await?;
+    let db = cluster.node(0);
+    let first = db.put_record(note(1, 1, 1)).await?.round().expect("a write has a round");
+    // Each turn makes about 6 MB of changes.
+    for is_kept in [true, false] {
+        for writer in 0..6 {
+            db.put_record(Note { text: "x".repeat(500_000), ..note(1, writer, 0) }).await?;
+        }
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!(db.watch(Note::all()).from_round(first).await.is_ok(), is_kept);
+    }
     cluster.shutdown().await
 }
 
