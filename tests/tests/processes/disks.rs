@@ -2,6 +2,8 @@
 //!
 //! The tests mount real file systems, so they need root.
 
+mod pruning;
+
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
