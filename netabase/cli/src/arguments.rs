@@ -1,6 +1,7 @@
 //! The arguments. The comments in this file are the text of `--help`.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -84,6 +85,14 @@ fn prefix(path: &str) -> Result<String, &'static str> {
         |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
     let is_free = !["livez", "readyz"].contains(&path);
     (is_free && path.split('/').all(is_name)).then(|| format!("/{path}")).ok_or("use a path such as /db or /tools/db")
+}
+
+fn rounds(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
+        _ => Err("name one round, or the first and the last one: 4711-4790"),
+    }
 }
 
 /// Whether a file name stands for standard input or output.
@@ -204,6 +213,8 @@ pub(crate) enum Inspect {
         #[arg(long)]
         yes: bool,
     },
+    /// List removals, or undo one with its cascades and cleared references
+    Undo(Undo),
     /// Print all records, one line of JSON each
     Export {
         /// Only these record types
@@ -253,6 +264,31 @@ pub(crate) enum Inspect {
     },
     /// Serve the console for a browser, and the HTTP API
     Serve(Serve),
+}
+
+#[derive(Args)]
+pub(crate) struct Undo {
+    /// The record type that the mistaken call has named
+    #[arg(value_name = "TYPE")]
+    pub(crate) record_type: String,
+    /// The rounds of the mistake: 4711, or 4711-4790 [default: list the removals with their rounds]
+    #[arg(value_parser = rounds)]
+    pub(crate) rounds: Option<RangeInclusive<u64>>,
+    /// Only the removal of this record, with what it has taken along
+    #[arg(long, allow_negative_numbers = true)]
+    pub(crate) key: Option<String>,
+    /// Use the history of this node. Eventually consistent types need it, since each node has its own rounds for them
+    #[arg(long, value_name = "ID")]
+    pub(crate) node: Option<String>,
+    /// Accept a history that may lack a part of the removal
+    #[arg(long, requires = "rounds")]
+    pub(crate) partial: bool,
+    /// Restore the records. Without this, the command only shows its plan
+    #[arg(long, requires = "rounds")]
+    pub(crate) yes: bool,
+    /// The maximum number of rows in the list
+    #[arg(long, default_value_t = 20, conflicts_with = "rounds", value_parser = clap::value_parser!(u32).range(1..1_000))]
+    pub(crate) limit: u32,
 }
 
 #[derive(Args)]

@@ -30,6 +30,10 @@ pub(crate) enum Failure {
     /// `summary` says what the import has stored, and `counts` has its numbers for `--json`.
     #[error("{cause}\n{summary}")]
     Import { cause: Box<Failure>, summary: String, counts: serde_json::Value },
+    #[error("{0}\nThe undo may be unfinished. Run the same command again.")]
+    UnfinishedUndo(Error),
+    #[error("{0} of the records cannot be restored yet: remove the causes, and run the same command again")]
+    NotRestored(u64),
     #[error("faults found: {0}")]
     Faults(usize),
     #[error("interrupted")]
@@ -51,7 +55,7 @@ impl Failure {
     /// `--help` lists the codes.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Failure::Database(error) | Failure::Stale(error) => match error {
+            Failure::Database(error) | Failure::Stale(error) | Failure::UnfinishedUndo(error) => match error {
                 _ if error.may_have_happened() => 5,
                 Error::NoQuorum | Error::Network { .. } | Error::Overloaded { .. } => 4,
                 Error::InvalidCall { .. }
@@ -64,7 +68,7 @@ impl Failure {
                 _ => 1,
             },
             Failure::Io { .. } | Failure::Output(_) | Failure::DamagedExport(_) | Failure::PartialExport(_) => 1,
-            Failure::Usage(_) => 2,
+            Failure::Usage(_) | Failure::NotRestored(_) => 2,
             Failure::NotFound { .. } => 3,
             Failure::Import { cause, .. } => cause.exit_code(),
             Failure::Faults(_) => 6,

@@ -13,6 +13,7 @@ mod records;
 mod selection;
 mod serve;
 mod session;
+mod undo;
 mod upgrade;
 mod utc_offset;
 
@@ -148,6 +149,7 @@ impl Session<'_> {
             Inspect::Create { record_type, record } => self.create(&record_type, record).await,
             Inspect::Rm(name) => self.remove_record(name).await,
             Inspect::RmAll { selection, yes } => self.remove_records(&selection, yes).await,
+            Inspect::Undo(undo) => self.undo(undo).await,
             Inspect::Export { types, csv } => self.export(types, csv).await,
             Inspect::Import(import) => self.import(&import).await,
             Inspect::CheckUpgrade => self.check_upgrade().await,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::arguments::{Order, RecordName, Selection};
 use crate::failure::{Failure, Result};
 use crate::import::{self, Text};
-use crate::output::{RecordTable, cell, print_json, print_text, record_text, table};
+use crate::output::{RecordTable, cell, note, print_json, print_text, record_text, table};
 use crate::session::Session;
 
 /// The default number of records in a table.
@@ -124,6 +124,12 @@ impl Session<'_> {
         }
         if writes.next().is_some() {
             eprintln!("There are earlier writes. A higher --limit shows them.");
+        } else if let Some(round) = records.history_start(record_type).await? {
+            note_history_start(round);
+        } else {
+            note(
+                "The history may lack earlier writes. This node has an earlier release of Netabase, which does not tell.",
+            );
         }
         Ok(())
     }
@@ -172,6 +178,12 @@ impl Session<'_> {
             None => Box::new(io::stdin().lock()),
         };
         import::read_record(Text::new(input, None, self.inspector.records().record_bytes_max()?)?, &of)
+    }
+}
+
+pub(crate) fn note_history_start(round: u64) {
+    if round > 1 {
+        note(&format!("The history was cut: it lacks the writes before round {round}."));
     }
 }
 

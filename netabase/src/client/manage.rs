@@ -13,6 +13,7 @@ use crate::cluster::tool_message::{AdminRequest, Description, Health, ToolReques
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::network::Network;
+use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
 
 /// How long a node may take to report its health.
@@ -23,6 +24,11 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(3_600);
 impl Shared {
     pub(crate) async fn describe(&self) -> Result<Description> {
         self.read(|| Request::Tool(ToolRequest::Describe)).await
+    }
+
+    pub(crate) async fn history_start_at(&self, member: PeerId, record: RecordId) -> Result<u64> {
+        let request = Request::Tool(ToolRequest::HistoryStart { record });
+        self.ask_peer(member, &request, self.timeout).await.map_err(into_error)
     }
 
     /// Sends a request to this member, once.

@@ -316,6 +316,14 @@ impl Shared {
         self.read_long(|| Request::Tool(request(self.seen(), key.clone()))).await
     }
 
+    /// `None` if the member has an earlier release, which does not tell.
+    pub(crate) async fn history_start(&self, record: RecordId) -> Result<Option<u64>> {
+        if !self.member_supports(Level::FIFTH) {
+            return Ok(None);
+        }
+        self.read(|| Request::Tool(ToolRequest::HistoryStart { record })).await.map(Some)
+    }
+
     /// Like `read`, for requests that read many rows.
     pub(super) async fn read_long<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
         self.read_within(LONG_TIMEOUT, request).await.map_err(|failure| self.read_error(failure))

@@ -30,7 +30,8 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
     let (records, type_name) = (site.records(), &name.record_type);
     let (model, key) = (Model::of(records, type_name)?, records.parse_key(type_name, None, &name.key)?);
     let record = records.get_record(type_name, &key).await?;
-    let history = records.history(type_name, Some(&key), WRITES_MAX).await?;
+    let history = records.history(type_name, Some(&key), WRITES_MAX + 1).await?;
+    let history_start = records.history_start(type_name).await?;
     let references = References::of(site, &model)?;
     let (referring, question) = (references.referring(&key).await, references.confirmation("Remove this record?"));
     Ok(html! {
@@ -66,8 +67,15 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
             }
             section #history .card data-live {
                 h2 { "History" }
-                ol.rows.history { @for write in &history { (show_write(&model.record, write)) } }
-                p.note { "Up to " (WRITES_MAX) " writes from the history of the node." }
+                ol.rows.history { @for write in history.iter().take(WRITES_MAX) { (show_write(&model.record, write)) } }
+                p.note {
+                    @match history_start {
+                        _ if history.len() > WRITES_MAX => { "These are the last " (WRITES_MAX) " writes." }
+                        Some(0 | 1) => { "These are all writes on this node." }
+                        Some(round) => { "The history was cut: it lacks the writes before round " (number(round)) "." }
+                        None => { "The history may lack earlier writes." }
+                    }
+                }
             }
         }
     })

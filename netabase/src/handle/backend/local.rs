@@ -144,6 +144,10 @@ impl<L: LocalRecords> RecordSource for L {
         read(self, record.vtable, |view| view.history(record.id, key.as_deref(), before, limit))
     }
 
+    fn history_start(&self, record: StoredType) -> Answer<Option<u64>> {
+        read(self, record.vtable, |view| view.oldest_change().map(Some))
+    }
+
     fn last_number(&self, record: StoredType) -> Answer<u64> {
         read(self, record.vtable, |view| crate::machine::last_number(view, record.id))
     }

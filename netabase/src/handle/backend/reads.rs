@@ -67,6 +67,9 @@ pub(crate) trait RecordSource: Reads {
         limit: usize,
     ) -> Answer<Vec<(ChangePosition, Change)>>;
 
+    /// Returns the oldest round with all its changes, if that is known.
+    fn history_start(&self, record: StoredType) -> Answer<Option<u64>>;
+
     /// Returns the greatest generated number that is used up, or 0 if that is unknown.
     fn last_number(&self, record: StoredType) -> Answer<u64>;
 

@@ -230,7 +230,8 @@ impl JsonRecords {
     }
 
     /// Returns the last writes to a record, or without a key to all records of a type, the newest first. The list ends after `limit`
-    /// writes, or with the [history](crate::docs::storage#the-history) of the node.
+    /// writes, or with the [history](crate::docs::storage#the-history) of the node. [`history_start`](Self::history_start) says whether
+    /// that was cut.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.
@@ -280,6 +281,25 @@ impl JsonRecords {
         };
         let changes = self.read_long(stored.vtable, move |source| source.history(stored, key, before, limit)).await?;
         changes.into_iter().map(write).collect()
+    }
+
+    /// Returns the round at which the [`history`](Self::history) of this record type begins. If that is greater than 1, the history
+    /// was cut, and lacks the earlier writes. It can be cut at any time, so call this after you have read it. `None` if the node has
+    /// an earlier release of Netabase, which does not tell.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records, and frees what the call holds.
+    ///
+    /// # Errors
+    /// As for [`history`](Self::history).
+    pub async fn history_start(&self, record_type: &str) -> Result<Option<u64>> {
+        let record_type = self.record_type(record_type)?;
+        self.source(record_type).history_start(record_type.stored_type()).await
+    }
+
+    #[cfg(feature = "tools")]
+    pub(crate) fn encoded_key(&self, record_type: &str, key: &Value) -> Result<Bytes> {
+        self.record_type(record_type)?.key(key).map(Bytes::from)
     }
 }
 

@@ -82,6 +82,14 @@ impl<S: Schema> Cluster<S> {
         self.connect(Role::Reader, "").await
     }
 
+    /// Connects a client with [`Role::Admin`].
+    ///
+    /// # Errors
+    /// As [`Cluster::client`].
+    pub async fn admin(&self) -> Result<Netabase<S>> {
+        self.connect(Role::Admin, "").await
+    }
+
     /// Returns the records as the command line gets them: through an admin client that has no Rust types.
     ///
     /// # Errors

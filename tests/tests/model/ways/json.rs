@@ -40,10 +40,12 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
             }
         }
         Op::History(key) => {
+            let start = covered!(place, db.history_start(name)).await;
             let last = covered!(place, db.history(name, Some(&json_key(key)), 1)).await.map(|mut writes| writes.pop());
             let before = last.as_ref().ok().and_then(Option::as_ref);
             let earlier = covered!(place, db.history_page(name, Some(&json_key(key)), before, 2)).await?;
             let last = last?;
+            assert!(start?.is_none_or(|round| round >= 1));
             assert!(last.iter().all(|last| earlier.iter().all(|write| write.round <= last.round && write != last)));
             Outcome::of(last.and_then(|write| write.record).filter(|row| !is_expired(row)))
         }

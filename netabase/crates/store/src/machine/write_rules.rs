@@ -371,7 +371,7 @@ impl WriteRules {
     }
 
     /// Formats the key of a record for a message.
-    fn show_key(&self, record: RecordId, key: &[u8]) -> String {
+    pub(super) fn show_key(&self, record: RecordId, key: &[u8]) -> String {
         let form = self.records.get(&record).and_then(|record_type| record_type.key_form.as_ref());
         truncate_reason(shown(form.unwrap_or(&KeyForm::Bytes), key))
     }

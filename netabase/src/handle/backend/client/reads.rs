@@ -106,6 +106,11 @@ impl RecordSource for RemoteRecords {
         })
     }
 
+    fn history_start(&self, record: StoredType) -> Answer<Option<u64>> {
+        let reader = self.0.clone();
+        Answer::pending(async move { reader.shared.history_start(record.id).await })
+    }
+
     fn last_number(&self, record: StoredType) -> Answer<u64> {
         let reader = self.0.clone();
         Answer::pending(async move { reader.last_number(record.id).await })

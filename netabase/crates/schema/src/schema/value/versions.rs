@@ -90,6 +90,16 @@ impl RecordVtable {
         Some(value)
     }
 
+    /// Returns whether two stored values have the same record. Their versions may differ, and so may the order in a `HashSet`.
+    pub fn is_same_record(&self, one: &[u8], other: &[u8]) -> bool {
+        let version = one.first().max(other.first()).copied().unwrap_or(self.version);
+        let parts = |value: &[u8]| {
+            let plain = self.plain(value);
+            Some((self.sorted_outline_in(plain, version)?, value[plain.len()..].to_vec()))
+        };
+        one == other || parts(one).is_some_and(|one| Some(one) == parts(other))
+    }
+
     /// Returns an outline that can be compared.
     pub(super) fn sorted_outline_in(&self, plain: &[u8], version: u8) -> Option<Outline> {
         self.outline_in(plain, version).map(Outline::with_sorted_maps)

@@ -1,0 +1,147 @@
+//! Finds the changes that belong to a removal. The history does not say which call has made a change, so the user names the rounds.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use super::values::Values;
+use crate::collections::HashMap;
+use crate::command::RecordKey;
+use crate::error::{Error, Result};
+use crate::schema::{OnRemoval, RecordId};
+use crate::storage::{Change, ChangePosition, Changes, PAGE_BYTES, View};
+
+/// Up to this many rounds of other writes are assumed between two steps of a removal. It leads to hints and refusals, never to a write.
+const STEP_GAP_ROUNDS: u64 = 256;
+
+/// Visits the changes from a round on, as far as the history has them.
+pub(super) fn each_change(
+    view: &View,
+    first_round: u64,
+    mut visit: impl FnMut(ChangePosition, Change) -> Result<()>,
+) -> Result<()> {
+    let mut from = ChangePosition::start_of(first_round);
+    while from.round <= view.applied() {
+        from = match view.changes(from, PAGE_BYTES)? {
+            Changes::Pruned { oldest } => ChangePosition::start_of(oldest),
+            Changes::Page { changes, next } => {
+                changes.into_iter().try_for_each(|(position, change)| visit(position, change))?;
+                next
+            }
+        };
+    }
+    Ok(())
+}
+
+/// A change that has removed a record, or has only cleared references in it.
+pub(super) struct Loss {
+    pub(super) position: ChangePosition,
+    pub(super) key: RecordKey,
+    pub(super) is_removal: bool,
+    /// Whether it removes a record that the user has named.
+    pub(super) is_root: bool,
+    /// The records whose removal leads to this change. `None` if the program cannot decode the value any more.
+    causes: Option<Vec<RecordKey>>,
+    /// The round in which the lost value was written.
+    written_round: u64,
+    has_expired: bool,
+}
+
+/// The losses in the record types that a removal can reach, oldest first.
+pub(super) struct Losses(Vec<Loss>);
+
+impl Losses {
+    pub(super) fn read(
+        view: &View,
+        values: &Values,
+        root: RecordId,
+        root_key: Option<Bytes>,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<Losses> {
+        let removed_types = values.cascading_types(root);
+        let cleared_types = values.referring_types(&removed_types, OnRemoval::Clear);
+
+        let mut losses = Vec::new();
+        each_change(view, 1, |position, Change { record, key, before, after }| {
+            if !is_awaited() {
+                return Err(Error::ShutDown);
+            }
+            let Some((written_round, before)) = before else { return Ok(()) };
+            let causes = match &after {
+                None if removed_types.contains(&record) => values.cascade_targets(record, &before),
+                Some(after) if cleared_types.contains(&record) => values.cleared_targets(record, &before, after),
+                _ => return Ok(()),
+            };
+
+            let is_removal = after.is_none();
+            let is_root = is_removal && record == root && root_key.as_ref().is_none_or(|root_key| *root_key == key);
+            if is_root || causes.as_ref().is_none_or(|causes| !causes.is_empty()) {
+                let has_expired = values.has_expired(view, record, &before)?;
+                // The key shares the memory of its whole row.
+                let key = (record, Bytes::copy_from_slice(&key));
+                losses.push(Loss { position, key, is_removal, is_root, causes, written_round, has_expired });
+            }
+            Ok(())
+        })?;
+        Ok(Losses(losses))
+    }
+
+    /// Returns the roots in these rounds, and the losses in these rounds to which they lead, oldest first.
+    pub(super) fn select(&self, rounds: &RangeInclusive<u64>) -> Vec<&Loss> {
+        let in_rounds = || self.0.iter().filter(|loss| rounds.contains(&loss.position.round));
+        let mut effects: HashMap<&RecordKey, Vec<&Loss>> = HashMap::default();
+        for loss in in_rounds() {
+            for cause in loss.causes.iter().flatten() {
+                effects.entry(cause).or_default().push(loss);
+            }
+        }
+
+        let mut open = Vec::from_iter(in_rounds().filter(|loss| loss.is_root));
+        if !open.is_empty() {
+            // These may belong to the removal, so the report must name them.
+            open.extend(in_rounds().filter(|loss| loss.causes.is_none()));
+        }
+        let mut selected = Vec::new();
+        while let Some(loss) = open.pop() {
+            selected.push(loss);
+            if loss.is_removal {
+                open.extend(effects.remove(&loss.key).unwrap_or_default());
+            }
+        }
+
+        selected.sort_unstable_by_key(|loss| loss.position);
+        selected.dedup_by_key(|loss| loss.position);
+        selected
+    }
+
+    /// Selects in all rounds. Expiry also removes records, which would hide the mistakes.
+    pub(super) fn unexpired(&self) -> Vec<&Loss> {
+        let mut all = self.select(&(0..=u64::MAX));
+        all.retain(|loss| !loss.has_expired);
+        all
+    }
+
+    /// Returns wider rounds, if losses next to these may be further steps of the same removal.
+    pub(super) fn nearby_rounds(&self, rounds: &RangeInclusive<u64>) -> Option<RangeInclusive<u64>> {
+        let all = Vec::from_iter(self.unexpired().iter().map(|loss| loss.position.round));
+        let (mut first, mut last) = rounds.clone().into_inner();
+        for series in all.chunk_by(|earlier, later| later - earlier <= STEP_GAP_ROUNDS) {
+            if series.iter().any(|round| rounds.contains(round)) {
+                first = first.min(series[0]);
+                last = last.max(series[series.len() - 1]);
+            }
+        }
+        Some(first..=last).filter(|wider| wider != rounds)
+    }
+}
+
+/// Returns whether the first steps of this removal may be older than the history.
+pub(super) fn may_lack_beginning(selected: &[&Loss], oldest_round: u64, is_eventual: bool) -> bool {
+    let is_near_start = selected.first().is_some_and(|first| first.position.round < oldest_round + STEP_GAP_ROUNDS);
+
+    // A large removal locks all its records before its first step. So if the history has the last write to one of them, it has
+    // all steps. Eventually consistent records have no locks, and one of them may be written between two steps.
+    let has_write = |loss: &&Loss| loss.written_round >= oldest_round;
+    let has_begun_later = if is_eventual { selected.iter().all(has_write) } else { selected.iter().any(has_write) };
+    oldest_round > 1 && is_near_start && !has_begun_later
+}

@@ -1,0 +1,130 @@
+//! Finds a mistaken removal in the history of a node, and undoes it.
+
+use std::ops::RangeInclusive;
+
+use libp2p::PeerId;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::Inspector;
+use super::survey::Survey;
+use crate::cluster::tool_message::{AdminRequest, RemovedRecords, UndoRequest};
+use crate::error::{Error, Result};
+use crate::level::Level;
+use crate::machine::{RemovalRounds, UndoReport};
+use crate::schema::RecordId;
+
+/// The removals of one record type in the history of one node. Returned by [`Inspector::removals`]. The
+/// [guide](crate::docs::recovery#undo-a-removal) has the rules.
+#[derive(Clone, Debug)]
+pub struct Removals {
+    inspector: Inspector,
+    removed: RemovedRecords,
+    node: PeerId,
+    history_start: u64,
+    /// Whether the caller may have taken its rounds from a node that numbers them in another way.
+    needs_named_node: bool,
+    accepts_part: bool,
+}
+
+impl Inspector {
+    /// Returns the removals of a record type, or with a key those of one record. Without `node`, it uses the node with the longest
+    /// history. Each node has its own rounds for eventually consistent records, so their undo needs the node that has listed them.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if there is no such record type, or while a node has an earlier release of Netabase. Otherwise as for
+    /// [`invite`](Self::invite).
+    pub async fn removals(&self, record_type: &str, key: Option<&Value>, node: Option<PeerId>) -> Result<Removals> {
+        let is_eventual = self.records.describe(record_type)?.eventual;
+        let key = key.map(|key| self.records.encoded_key(record_type, key)).transpose()?;
+        let removed = RemovedRecords { record: RecordId::named(record_type), key };
+
+        let client = self.client()?;
+        let survey = Survey::of_client(client, self.connect_by).await?;
+        self.check_level("undo", Level::FIFTH)?;
+        let needs_named_node = is_eventual && node.is_none() && survey.nodes.len() > 1;
+
+        let mut candidates = Vec::new();
+        for (other, health) in survey.answers().filter(|(other, _)| node.is_none_or(|named| named == other.peer)) {
+            let cannot_write = !health.has_leader || health.is_disk_full;
+            candidates.push((cannot_write, client.history_start_at(other.peer, removed.record).await?, other.peer));
+        }
+        let Some((_, history_start, node)) = candidates.into_iter().min() else {
+            let is_down = |node| Error::Network {
+                reason: format!("the node {node} does not answer: start it, or use another one"),
+            };
+            return Err(node.map_or(Error::NoQuorum, is_down));
+        };
+        Ok(Removals { inspector: self.clone(), removed, node, history_start, needs_named_node, accepts_part: false })
+    }
+}
+
+impl Removals {
+    /// Returns the node whose history is used.
+    #[must_use]
+    pub fn node(&self) -> PeerId {
+        self.node
+    }
+
+    /// Returns the round at which that history begins: 1 unless it was cut.
+    #[must_use]
+    pub fn history_start(&self) -> u64 {
+        self.history_start
+    }
+
+    /// Accepts a history that may lack a part of the removal, like `--partial`.
+    #[must_use]
+    pub fn partial(self) -> Self {
+        Removals { accepts_part: true, ..self }
+    }
+
+    /// Returns the rounds of the last removals, the newest first: at most `limit` entries, and at most 1,000.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] during a large removal. Otherwise as for [`Inspector::invite`].
+    pub async fn list(&self, limit: u32) -> Result<Vec<RemovalRounds>> {
+        self.ask(AdminRequest::Removals { removed: self.removed.clone(), limit }).await
+    }
+
+    /// Returns what [`undo`](Self::undo) would do now, and changes nothing.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect on the records.
+    ///
+    /// # Errors
+    /// Those of [`undo`](Self::undo).
+    pub async fn plan(&self, rounds: RangeInclusive<u64>) -> Result<UndoReport> {
+        self.ask(AdminRequest::Undo(UndoRequest { is_plan: true, ..self.request(rounds)? })).await
+    }
+
+    /// Restores the records that were removed in these rounds, with the cascades and the cleared references in these rounds. Records
+    /// that were written since stay as they are. Check the report for records that were [refused](super::UndoOutcome::Refused).
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the node may still continue. It is safe to repeat the call.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the history may lack a part of the removal, or has none in these rounds. Nothing has changed then.
+    /// After other errors, some records may be restored: repeat the call.
+    pub async fn undo(&self, rounds: RangeInclusive<u64>) -> Result<UndoReport> {
+        self.ask(AdminRequest::Undo(self.request(rounds)?)).await
+    }
+
+    fn request(&self, rounds: RangeInclusive<u64>) -> Result<UndoRequest> {
+        if self.needs_named_node {
+            let reason = "each node has its own rounds for this record type: list the removals, and name their node with `--node`";
+            return Err(Error::InvalidCall { call: "undo", reason: reason.into() });
+        }
+        Ok(UndoRequest { removed: self.removed.clone(), rounds, accepts_part: self.accepts_part, is_plan: false })
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, request: AdminRequest) -> Result<T> {
+        self.inspector.client()?.ask_as_admin(self.node, request).await
+    }
+}
