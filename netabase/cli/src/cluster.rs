@@ -75,7 +75,7 @@ impl Session<'_> {
     }
 
     /// Accepts the end of the id of a node, too.
-    async fn find_member(&self, id: &str) -> Result<PeerId> {
+    pub(crate) async fn find_member(&self, id: &str) -> Result<PeerId> {
         let nodes = self.inspector.overview().await?.members.into_iter().map(|member| member.peer_id);
         let found: Vec<_> = nodes.filter(|node| id.len() >= SHORT_ID_CHARS && node.to_string().ends_with(id)).collect();
         match found[..] {

@@ -15,6 +15,7 @@ use super::client::Client;
 use super::managed_node::ManagedNode;
 use super::parts::{ClientServerParts, send, stopping_error};
 use super::read::Reads;
+use super::undo::{list_removals, undo};
 use super::upgrading::{convert_changes, convert_selected};
 use super::vtables::record_vtable;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
@@ -51,6 +52,7 @@ impl Tools {
             ToolRequest::HistoryBefore { seen, record, key, before, limit } => {
                 send(reply, self.history(client, seen, record, key, Some(before), limit).await)
             }
+            ToolRequest::HistoryStart { record } => send(reply, self.history_start(client, record).await),
             ToolRequest::Describe => send(reply, Ok(self.describe())),
             ToolRequest::Keys { record, values } => send(reply, self.answers(client, record, Question::Key, &values)),
             ToolRequest::Complete { record, values } => {
@@ -113,6 +115,10 @@ impl Tools {
                 tracing::info!(%admin, "an admin makes the cluster forget its history");
                 send(reply, node.forget_history().await.map_err(admin_error));
             }
+            AdminRequest::Removals { removed, limit } => {
+                send(reply, list_removals(&self.parts, client, removed, limit).await)
+            }
+            AdminRequest::Undo(request) => send(reply, undo(&self.parts, client, request).await),
             AdminRequest::UpgradePlan => send(reply, node.planned_changes().await.map_err(admin_error)),
             AdminRequest::BackupChunk => send(reply, self.backup.next_chunk(admin).await),
         }
@@ -220,6 +226,11 @@ impl Tools {
             &mut changes,
         )?;
         Ok(changes)
+    }
+
+    async fn history_start(&self, client: &Client, record: RecordId) -> Result<Round, ServerError> {
+        let vtable = record_vtable(&self.parts.catalog, record)?;
+        Ok(self.parts.reader_of(&client.access, vtable, 0).await?.into_unlimited()?.oldest_change()?)
     }
 
     async fn verify(&self, client: &Client) -> Result<Option<String>, ServerError> {
