@@ -135,9 +135,10 @@ impl StorageBackend for SentFile {
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let waiting = match self.spool.as_ref().filter(|spool| self.memory.available_permits() == 0 && spool.has_room())
-        {
-            Some(spool) => Waiting::in_file(spool, bytes)?,
+        let spool = self.spool.as_ref().filter(|spool| self.memory.available_permits() == 0 && spool.has_room());
+        // The backup does not depend on the file: another program may have filled the disk just now.
+        let waiting = match spool.and_then(|spool| Waiting::in_file(spool, bytes).ok()) {
+            Some(waiting) => waiting,
             None => {
                 let permit = futures::executor::block_on(Arc::clone(&self.memory).acquire_owned());
                 Waiting::InMemory { bytes: Bytes::copy_from_slice(bytes), _permit: permit.map_err(io::Error::other)? }

@@ -31,6 +31,11 @@ pub enum StallCause {
         /// The number of that round.
         round: u64,
     },
+    /// It needs a snapshot to catch up, and its disk has no room for that.
+    NoRoom {
+        /// How much free space the disk must have.
+        needed_bytes: u64,
+    },
     /// It lacks decided rounds, and applies none.
     NotCatchingUp,
     /// It answers the leader, but its votes do not arrive, or it lags too far to vote.
@@ -46,6 +51,7 @@ impl StallCause {
             StallCause::NoMajority => "no_majority",
             StallCause::NoLeader => "no_leader",
             StallCause::OpenRound { .. } => "open_round",
+            StallCause::NoRoom { .. } => "no_room",
             StallCause::NotCatchingUp => "not_catching_up",
             StallCause::NoVotes => "no_votes",
         }
@@ -66,6 +72,9 @@ impl fmt::Display for StallCause {
             StallCause::NoMajority => f.write_str("gets no answers from a majority of the voters"),
             StallCause::NoLeader => f.write_str("reaches a majority of the voters, but no leader"),
             StallCause::OpenRound { round } => write!(f, "leads, but round {round} does not close"),
+            StallCause::NoRoom { needed_bytes } => {
+                write!(f, "needs {} MiB of free disk space to catch up from a snapshot", needed_bytes.div_ceil(1 << 20))
+            }
             StallCause::NotCatchingUp => f.write_str("answers, but does not catch up"),
             StallCause::NoVotes => f.write_str("answers, but does not vote"),
         }

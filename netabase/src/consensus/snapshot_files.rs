@@ -2,7 +2,7 @@
 //! them on other threads.
 //!
 //! ```text
-//! export ─▶ file, served in chunks      receive ─▶ part file ─▶ build: a second store ─▶ install ─▶ finish
+//! export ─▶ served in chunks      receive ─▶ part file ─▶ build: a second store ─▶ install ─▶ finish
 //! ```
 //!
 //! Invariants (D8, D10):
@@ -12,7 +12,6 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 
 use super::id::{Ballot, Epoch, Round};
@@ -26,9 +25,14 @@ pub(crate) use crate::machine::CHUNK_BYTES;
 #[derive(Clone, Debug)]
 pub(crate) struct ExportedSnapshot {
     pub(crate) id: SnapshotId,
-    /// The blake3 hash of each chunk when it was written.
+    /// The blake3 hash of each chunk when it was first read.
     pub(crate) chunks: Arc<[[u8; 32]]>,
-    pub(crate) file: Arc<dyn StorageBackend>,
+    pub(crate) content: Arc<dyn Outgoing>,
+}
+
+/// The bytes of a snapshot that is being served.
+pub(crate) trait Outgoing: Debug + Send + Sync {
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<(), Error>;
 }
 
 /// Returns whether these bytes are the chunk of the snapshot at offset `here`, and match the hash that was sent with
@@ -78,15 +82,21 @@ pub(crate) enum SnapshotError {
 
 /// The snapshot files of this node.
 pub(crate) trait SnapshotFiles: Debug + Send + Sync {
-    /// Copies a state to the file that is served. There is only one such file, so the previous export must be withdrawn
-    /// first.
+    /// Makes the reads of this state fail before holding it fills the disk. Does not block.
+    fn limit_view(&self, state: &DurableState);
+
+    /// Reads a state once, for its hashes. It may be copied to a file. There is only one such file, so the previous export must be
+    /// withdrawn first.
     fn export(&self, state: &DurableState) -> Result<ExportedSnapshot, Error>;
 
-    /// Removes the served file.
+    /// Removes that file.
     fn withdraw(&self) -> Result<(), Error>;
 
     /// Continues the file of this snapshot, or starts it in place of another one.
     fn receive(&self, id: SnapshotId) -> Result<Box<dyn Incoming>, Error>;
+
+    /// Returns how much free space the disk needs to install this snapshot, if it has less.
+    fn lacks_room(&self, id: SnapshotId, received_bytes: u64) -> Option<u64>;
 
     /// Removes the received file.
     fn discard(&self) -> Result<(), Error>;

@@ -34,6 +34,8 @@ pub(super) struct Observation {
     pub(super) has_open_round: bool,
     /// Whether it lacks decided rounds, and no page or snapshot is arriving.
     pub(super) is_behind: bool,
+    /// Why its last attempt to fetch a snapshot has failed.
+    pub(super) snapshot_stall: Option<StallCause>,
     pub(super) is_disk_hung: bool,
     /// The voters that answer this leader, and do not vote at the moment.
     pub(super) absent_voters: Vec<PeerId>,
@@ -62,6 +64,11 @@ impl StallDetector {
         StallDetector { me, applied: 0, advanced_at: now, suspected: SortedMap::new() }
     }
 
+    /// Returns whether the last observation had another applied round.
+    pub(super) fn is_new_round(&self, applied: Round) -> bool {
+        self.applied != applied
+    }
+
     pub(super) fn observe(&mut self, now: Instant, seen: &Observation) -> Verdict {
         let has_applied = std::mem::replace(&mut self.applied, seen.applied) != seen.applied;
         if has_applied || seen.is_transferring || !seen.has_calls {
@@ -72,8 +79,10 @@ impl StallDetector {
         self.suspected = self.suspects(seen, has_applied).into_iter().map(since).collect();
 
         let stall_time = STALL_TIME + STALL_STEPS * seen.step;
-        // These two are observed only after they have lasted.
-        let is_certain = |stall: &Stall| matches!(stall.cause, StallCause::HungDisk | StallCause::NoMajority);
+        // These are observed only after they have lasted, or do not pass by themselves.
+        let is_certain = |stall: &Stall| {
+            matches!(stall.cause, StallCause::HungDisk | StallCause::NoMajority | StallCause::NoRoom { .. })
+        };
         let lasting = self.suspected.iter().filter(|(stall, since)| is_certain(stall) || now >= **since + stall_time);
         let stalls: Vec<Stall> = lasting.map(|(stall, _)| *stall).collect();
 
@@ -91,7 +100,8 @@ impl StallDetector {
             (StallCause::NotCatchingUp, seen.majority_answers && seen.is_behind && !has_applied),
         ];
 
-        let own = own.into_iter().filter(|(_, holds)| *holds).map(|(cause, _)| Stall { node: self.me, cause });
+        let own = own.into_iter().filter(|(_, holds)| *holds).map(|(cause, _)| cause);
+        let own = own.chain(seen.snapshot_stall).map(|cause| Stall { node: self.me, cause });
         let others = seen.absent_voters.iter().map(|&node| Stall { node, cause: StallCause::NoVotes });
         own.chain(others).collect()
     }

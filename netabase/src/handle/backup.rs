@@ -4,9 +4,7 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use super::Netabase;
-#[cfg(any(doc, test))]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::node::backup::{self, BackupParts, BackupSource};
 use crate::node::{RestoreSource, restore};
 use crate::schema::{Catalog, Schema};
@@ -34,7 +32,8 @@ impl<S: Schema> Netabase<S> {
     /// The file is not encrypted. On Unix, only its owner can read it. It contains no keys, members or invites.
     ///
     /// The file gets its name only when it is complete and synced; until then, the name ends in `.unfinished`. The
-    /// node's stores cannot reuse the space of replaced records during the backup, so they may grow.
+    /// node's stores cannot reuse the space of replaced records during the backup, so they may grow. A backup needs
+    /// no other space on the disk of the node, and works when that is full.
     ///
     /// ```
     /// use netabase::prelude::*;
@@ -58,7 +57,8 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// After an error, no file is left behind:
     /// - [`Error::InvalidCall`] if the file already exists.
-    /// - [`Error::Storage`] if the file cannot be written, or the records cannot be read.
+    /// - [`Error::Storage`] if the file cannot be written, the records cannot be read, or the writes during the backup
+    ///   would fill the disk of the node.
     /// - [`Error::NotAuthorized`] on a client.
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
@@ -108,11 +108,8 @@ impl<S: Schema> Netabase<S> {
         self.origin.check_node("backup")?;
         let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {
-            Some(member) => member.backup_parts().await?,
-            None => {
-                let records = origin.exchanged("backup")?.records;
-                BackupParts { replicated: None, eventual: Some((records.copy(), records.durable_state())) }
-            }
+            Some(member) => member.backup_parts()?,
+            None => origin.as_private_node().ok_or(Error::ShutDown)?.backup_parts()?,
         };
         let round = parts.round();
         let (_caller, is_awaited) = tasks::caller();

@@ -13,12 +13,33 @@ use std::sync::Arc;
 pub(super) use self::parts::LEFT_OUT;
 pub(crate) use self::parts::{BackupParts, BackupSource};
 pub(crate) use self::stream::{BackupStream, stream_failed};
+use super::{Node, PrivateNode};
 use crate::error::{Error, Result};
 use crate::storage::archive::{ArchiveError, RandomAccessFile};
 pub(crate) use crate::storage::backup_file::{PartialBackup, failed};
 
 mod parts;
+pub(super) mod room;
 mod stream;
+
+impl Node {
+    /// Returns all records for a backup, with every write that this node has applied. Writes nothing to the disk.
+    pub(crate) fn backup_parts(&self) -> Result<BackupParts<BackupSource>> {
+        self.failure().map_or(Ok(()), Err)?;
+        // The sessions in a view are outdated, but a backup leaves them out.
+        let replicated = Some((self.cluster, self.view()?.durable_state()));
+        let eventual = self.eventual()?.map(|exchanged| (exchanged.records.copy(), exchanged.records.durable_state()));
+        Ok(BackupParts { replicated, eventual }.limited_by(self.volume()?))
+    }
+}
+
+impl PrivateNode {
+    pub(crate) fn backup_parts(&self) -> Result<BackupParts<BackupSource>> {
+        let records = self.eventual.exchanged()?.records;
+        let disk = self.disk.upgrade().ok_or(Error::ShutDown)?;
+        Ok(BackupParts { replicated: None, eventual: Some((records.copy(), records.durable_state())) }.limited_by(disk))
+    }
+}
 
 /// Writes a backup to a new file, and returns its length. Calls `should_continue` from time to time, and stops if it
 /// returns `false`.
@@ -47,6 +68,7 @@ fn unwritten(error: ArchiveError, failed: impl FnOnce(io::Error) -> Error) -> Er
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => failed(error),
         ArchiveError::Store(error) => error.into_error(),
+        ArchiveError::Source(error) => error,
         error => Error::Storage { reason: format!("the backup cannot be written: {error}"), source: None },
     }
 }

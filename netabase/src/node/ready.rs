@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::TryFutureExt;
 
 use super::thread::Node;
-use crate::cluster::Role;
+use crate::cluster::{Role, StallCause};
 use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
@@ -162,9 +162,13 @@ impl Node {
                 if is_done(&now) {
                     return Ok(());
                 }
+                if let Some(cause) = self.lack_of_room(&now) {
+                    return Err(self.no_room(cause));
+                }
                 progress(&now)
             };
-            let node_events = local_status.wait_for(|now| progress(now) != before).map_ok(drop);
+            let node_events =
+                local_status.wait_for(|now| progress(now) != before || self.lack_of_room(now).is_some()).map_ok(drop);
             // A snapshot may take any time: the member itself gives up if its peers do not answer.
             let progress_timeout =
                 if before.3 { Duration::MAX } else { PROGRESS_TIMEOUT + self.submitter.patience.for_several_rounds() };
@@ -175,6 +179,21 @@ impl Node {
                 Err(_) => return Err(Error::NoQuorum),
             }
         }
+    }
+
+    fn lack_of_room(&self, local_status: &LocalStatus) -> Option<StallCause> {
+        let stall = local_status.stalls.iter().find(|stall| stall.node == self.peer_id)?;
+        matches!(stall.cause, StallCause::NoRoom { .. }).then_some(stall.cause)
+    }
+
+    fn no_room(&self, cause: StallCause) -> Error {
+        let free_bytes = self.volume().ok().and_then(|volume| volume.free_bytes()).unwrap_or(0);
+        let reason = format!(
+            "this node {cause}, but its disk has {} MiB: free some space or move its directory to a larger disk, then \
+             start it again",
+            free_bytes >> 20
+        );
+        Error::Storage { reason, source: None }
     }
 
     /// A single page of rounds may take minutes on a narrow link.

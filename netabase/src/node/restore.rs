@@ -257,5 +257,6 @@ pub(crate) fn unusable(backup: &Path, error: ArchiveError) -> Error {
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => StoreError::Io(error).into_error(),
         ArchiveError::Store(error) => error.into_error(),
+        ArchiveError::Source(error) => error,
     }
 }

@@ -1,7 +1,7 @@
 //! The files that a node needs to serve and to install snapshots.
 //!
 //! ```text
-//! snapshot.out     a copy of the state, which peers fetch
+//! snapshot.out     a copy of the state, which peers fetch; without room for it, they are served from a view
 //! snapshot.part    a snapshot that is being received; snapshot.mark notes how much of it is synced
 //! store.*.new      the store that is built from it
 //! install          the marker: exists from the start of the installation until the log has recorded it (D8, D10)
@@ -15,15 +15,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::backup::room::{has_room_for_copy, limit_view};
 use super::format_5;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
-use crate::consensus::{ExportedSnapshot, Incoming, Installation, SnapshotError, SnapshotFiles};
-use crate::directory::LOW_WATER_BYTES;
+use crate::consensus::{ExportedSnapshot, Incoming, Installation, Outgoing, SnapshotError, SnapshotFiles};
+use crate::directory::{Disk, LOW_WATER_BYTES};
 use crate::error::{Error, ErrorInternal as _, Result, damaged_directory};
 use crate::machine::{CHUNK_BYTES, DurableState, Machine, Roster, RoundSource, SnapshotId, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, codec};
-use crate::storage::archive::{self, ArchiveError, ArchiveReader, RandomAccessFile};
+use crate::storage::archive::{self, ArchiveError, ArchiveReader, IndexedArchive, RandomAccessFile, WrittenArchive};
 use crate::storage::{Store, StoreError, StoreKind};
 
 /// How often received data is synced. After a crash, this much may have to be fetched again.
@@ -60,20 +61,13 @@ impl NodeSnapshotFiles {
         self.volume.open_snapshot_file(file).map_err(StoreError::into_error)
     }
 
-    /// Fails if the disk does not have space for this many more bytes.
-    fn check_free_space(&self, bytes: u64) -> Result<()> {
-        let needed = bytes.saturating_add(LOW_WATER_BYTES);
-        match self.volume.free_bytes() {
-            Some(free) if free < needed => Err(Error::Storage {
-                reason: format!(
-                    "a snapshot needs {} MiB, but the disk has only {} MiB free: free some space",
-                    needed >> 20,
-                    free >> 20
-                ),
-                source: None,
-            }),
-            _ => Ok(()),
+    /// Returns an empty file for a copy of the state, if the disk is likely to have room for one.
+    fn begin_copy(&self) -> Option<RandomAccessFile> {
+        let (store_bytes, _) = self.volume.file_bytes();
+        if !has_room_for_copy(&*self.volume, store_bytes) {
+            return None;
         }
+        self.withdraw().and_then(|()| self.open(SnapshotFile::Outgoing)).ok()
     }
 
     /// Reads the whole file, and checks that it is the requested snapshot, of this cluster and with a schema that this
@@ -99,15 +93,32 @@ impl NodeSnapshotFiles {
 }
 
 impl SnapshotFiles for NodeSnapshotFiles {
+    fn limit_view(&self, state: &DurableState) {
+        let disk: Arc<dyn Disk> = self.volume.clone();
+        limit_view(&disk, state);
+    }
+
     fn export(&self, state: &DurableState) -> Result<ExportedSnapshot> {
-        self.volume.remove_snapshot_file(SnapshotFile::Outgoing)?;
-        let file = self.open(SnapshotFile::Outgoing)?;
-        let packed = state.pack(self.cluster.0, &*file, &|| self.is_open()).map_err(|error| {
-            // A partial file is useless, and may have filled the disk.
-            let _ = self.volume.remove_snapshot_file(SnapshotFile::Outgoing);
+        let mut copy = self.begin_copy();
+        let mut copy_chunk = |at: u64, chunk: &[u8]| -> std::io::Result<()> {
+            let Some(file) = &copy else { return Ok(()) };
+            if !has_room_for_copy(&*self.volume, at) || archive::write_chunk(&**file, at, chunk).is_err() {
+                copy = None;
+                let _ = self.withdraw();
+            }
+            Ok(())
+        };
+        let archive = state.encode(&[], self.cluster.0, &mut copy_chunk, &|| self.is_open()).map_err(|error| {
+            let _ = self.withdraw();
             error_of(error)
         })?;
-        Ok(ExportedSnapshot { id: packed.id, chunks: packed.chunks.into(), file })
+
+        let WrittenArchive { id, chunks } = archive.written.clone();
+        let content: Arc<dyn Outgoing> = match copy {
+            Some(file) => Arc::new(file),
+            None => Arc::new(archive),
+        };
+        Ok(ExportedSnapshot { id, chunks: chunks.into(), content })
     }
 
     fn withdraw(&self) -> Result<()> {
@@ -135,10 +146,14 @@ impl SnapshotFiles for NodeSnapshotFiles {
                 (self.open(SnapshotFile::Incoming)?, progress, 0)
             }
         };
-        // The store that is built from the snapshot needs the same space again.
-        self.check_free_space((id.bytes - received).saturating_add(id.bytes))?;
         file.set_len(received).map_err(disk_error)?;
         Ok(Box::new(IncomingFile { id, file, progress, received, synced: received }))
+    }
+
+    fn lacks_room(&self, id: SnapshotId, received_bytes: u64) -> Option<u64> {
+        // The store that is built from the snapshot needs the same space again.
+        let needed = id.bytes.saturating_sub(received_bytes).saturating_add(id.bytes).saturating_add(LOW_WATER_BYTES);
+        (self.volume.free_bytes()? < needed).then_some(needed)
     }
 
     fn discard(&self) -> Result<()> {
@@ -196,6 +211,18 @@ impl SnapshotFiles for NodeSnapshotFiles {
     fn close(&self) {
         self.volume.set_waits_for_space(false);
         self.closed.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Outgoing for RandomAccessFile {
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<()> {
+        self.read(offset, out).map_err(disk_error)
+    }
+}
+
+impl Outgoing for IndexedArchive {
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<()> {
+        self.read(offset, out).map_err(error_of)
     }
 }
 
@@ -323,6 +350,7 @@ fn error_of(error: ArchiveError) -> Error {
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => disk_error(error),
         ArchiveError::Store(error) => error.into_error(),
+        ArchiveError::Source(error) => error,
         ArchiveError::Damaged(_) | ArchiveError::Foreign(_) => {
             Error::Storage { reason: format!("a snapshot cannot be used: {error}"), source: None }
         }

@@ -1,10 +1,13 @@
 //! Slow is not dead: while links and disks can carry the work, it gets done.
 //!
 //! Each seed draws conditions that are never repaired. Under them, a cluster is founded, imports records next to small writes, loses
-//! its leader, and adds a node. No call may fail while a majority runs, and the bytes sent must stay in proportion to those written.
+//! its leader, adds a node, and takes back a member that was away. Other files take half of each disk. No call may fail while a
+//! majority runs, and the bytes sent must stay in proportion to those written.
 
+mod absence;
 mod cases;
 mod conditions;
+mod small_disks;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -12,14 +15,16 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Random, Simulation, Unsynced, note};
-use netabase::{Error, Result};
+use netabase::{Error, Result, Tuning};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use self::absence::Absence;
 use self::conditions::{Conditions, Outage};
 
 /// The bytes of the heartbeats and probes of one node in a second, with room for the small writes.
 const IDLE_BYTES_PER_SECOND: u64 = 6_000;
+const MIB: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 struct Parcel {
@@ -38,6 +43,11 @@ fn parcel(id: u64, bytes: usize) -> Parcel {
     Parcel { id, content }
 }
 
+/// Returns a record of 60 kB that takes space on disks, but little time on a narrow link.
+fn bulky_parcel(id: u64) -> Parcel {
+    Parcel { id, content: parcel(id, 200).content.repeat(300) }
+}
+
 fn running(cluster: &Cluster<Parcel>) -> Vec<usize> {
     (0..cluster.len()).filter(|node| cluster.is_running(*node)).collect()
 }
@@ -54,19 +64,30 @@ fn a_slow_cluster_makes_progress_for_every_seed() {
 /// Regression test: a distant follower lacked the admission of a new client, and refused it for good.
 #[test]
 fn a_client_connects_to_a_distant_cluster() {
-    Simulation::of_seed(578).time_limit(Duration::from_secs(1_800)).run(make_progress);
+    Simulation::of_seed(578).time_limit(Duration::from_secs(1_800)).run(async |mut random| {
+        // Any further draw would give this seed another importer.
+        let conditions = Conditions::draw(&mut random);
+        let mut cluster = found(&conditions, Tuning::default()).await?;
+        work(&mut cluster, &conditions, &mut random).await
+    });
 }
 
 async fn make_progress(mut random: Random) -> Result<()> {
     let conditions = Conditions::draw(&mut random);
-    note(format_args!("{conditions:?}"));
+    let absence = Absence::draw(&mut random);
+    note(format_args!("{conditions:?} {absence:?}"));
 
-    let mut cluster = found(&conditions).await?;
-    let records = import(&cluster, &conditions, &mut random).await?;
-    lose_leader(&mut cluster, &conditions).await?;
-    add_node(&mut cluster, &conditions).await?;
+    let mut cluster = found(&conditions, absence.tuning()).await?;
+    work(&mut cluster, &conditions, &mut random).await?;
+    absence.leave_and_return(&mut cluster, &conditions).await
+}
 
-    for node in running(&cluster) {
+async fn work(cluster: &mut Cluster<Parcel>, conditions: &Conditions, random: &mut Random) -> Result<()> {
+    let records = import(cluster, conditions, random).await?;
+    lose_leader(cluster, conditions).await?;
+    add_node(cluster, conditions).await?;
+
+    for node in running(cluster) {
         let db = cluster.node(node);
         db.caught_up().await?;
         for record in &records {
@@ -76,9 +97,9 @@ async fn make_progress(mut random: Random) -> Result<()> {
     Ok(())
 }
 
-async fn found(conditions: &Conditions) -> Result<Cluster<Parcel>> {
+async fn found(conditions: &Conditions, tuning: Tuning) -> Result<Cluster<Parcel>> {
     // The machines must exist before they can be slow. So the first cluster is wiped, and they found another one.
-    let mut cluster = Cluster::start(conditions.voters).await?;
+    let mut cluster = Cluster::start(conditions.voters).tuning(tuning).await?;
     let founders = running(&cluster);
     cluster.crash_all(Unsynced::Lost).await;
     for &founder in &founders {

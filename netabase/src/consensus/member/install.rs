@@ -19,8 +19,9 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::disk::{log_error, retry_disk_write, retry_log_write};
-use super::receive::{self, BuiltSnapshot, NoSnapshotAvailable};
+use super::receive::{self, BuiltSnapshot, NoSnapshotAvailable, Shortage};
 use super::report::{Report, Reporter};
+use crate::cluster::StallCause;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::{Epoch, Round};
 use crate::consensus::log::{Log, Mirror};
@@ -32,6 +33,15 @@ use crate::tasks::time::Instant;
 
 /// Pause after no peer had a snapshot, or after this node could not store it.
 const PAUSE: Duration = Duration::from_secs(1);
+/// While its disk has no room, this node asks so rarely whether the snapshot has shrunk. Each time, a peer reads all its rows.
+const SHORTAGE_PAUSE: Duration = Duration::from_secs(5 * 60);
+
+/// Why the last fetch failed, although a peer had a snapshot.
+#[derive(Clone, Copy, Debug)]
+enum Obstacle {
+    NoRoom { shortage: Shortage, found_at: Instant },
+    Other,
+}
 
 /// The progress of the installation.
 #[derive(Debug, Default)]
@@ -50,6 +60,7 @@ enum InstallProgress {
 pub(super) struct Installer {
     snapshot_files: Arc<dyn SnapshotFiles>,
     is_fetching: bool,
+    obstacle: Option<Obstacle>,
     progress: InstallProgress,
     /// The installed snapshot, until this node has also applied the rounds after it: its source keeps those in its log.
     installed_snapshot: Option<BuiltSnapshot>,
@@ -61,6 +72,7 @@ impl Installer {
         Installer {
             snapshot_files,
             is_fetching: false,
+            obstacle: None,
             progress: InstallProgress::Idle,
             installed_snapshot: None,
             reporter,
@@ -77,6 +89,15 @@ impl Installer {
         // A rebuild replaces even the current round, so a snapshot of that round is new enough.
         let above = context.replica.applied().saturating_sub(u64::from(rebuilds));
         self.is_fetching = true;
+        if let Some(Obstacle::NoRoom { shortage, found_at }) = self.obstacle {
+            let persists = shortage.persists(self.files());
+            if persists && found_at.elapsed() < SHORTAGE_PAUSE {
+                self.reporter.spawn(async move { Report::BuiltSnapshot(Err(NoSnapshotAvailable::NoRoom(shortage))) });
+                return;
+            }
+            // A later snapshot may be smaller. Until it is built, the node still counts as stalled.
+            self.obstacle = persists.then_some(Obstacle::Other);
+        }
         self.reporter.spawn(async move {
             Report::BuiltSnapshot(receive::receive(&context, &snapshot_files, &peers, above).await)
         });
@@ -92,13 +113,34 @@ impl Installer {
         match built {
             Ok(snapshot) => {
                 self.progress = InstallProgress::Built(snapshot);
+                self.obstacle = None;
                 None
             }
+            // No peer was asked.
+            Err(_) if matches!(self.obstacle, Some(Obstacle::NoRoom { .. })) => Some(now + PAUSE),
             Err(reason) => {
                 tracing::warn!(%reason, "cannot catch up yet: retrying");
+                self.obstacle = match reason {
+                    NoSnapshotAvailable::NoPeer => self.obstacle,
+                    NoSnapshotAvailable::NoRoom(shortage) => Some(Obstacle::NoRoom { shortage, found_at: now }),
+                    NoSnapshotAvailable::Incomplete | NoSnapshotAvailable::Disk(_) => Some(Obstacle::Other),
+                };
                 Some(now + PAUSE)
             }
         }
+    }
+
+    /// Returns why this node has not got the snapshot that it needs.
+    pub(super) fn stall_cause(&self) -> Option<StallCause> {
+        match self.obstacle? {
+            Obstacle::NoRoom { shortage, .. } => Some(shortage.cause()),
+            Obstacle::Other => Some(StallCause::NotCatchingUp),
+        }
+    }
+
+    /// This node has applied a round without a snapshot: a peer with a longer log may have returned.
+    pub(super) fn on_applied(&mut self) {
+        self.obstacle = None;
     }
 
     /// Whether a snapshot is ready or being installed: no flush may start.
@@ -179,7 +221,7 @@ impl Installer {
         }
         if let Some(snapshot) = self.installed_snapshot.take() {
             let context = Arc::clone(context);
-            tasks::spawn_local(async move { receive::release(&context, snapshot).await });
+            tasks::spawn_local(async move { receive::release(&context, snapshot.from, snapshot.id).await });
         }
     }
 }

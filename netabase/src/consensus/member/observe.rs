@@ -33,6 +33,9 @@ impl ConsensusTask {
         let hung = self.context.other_voters().filter(|voter| self.is_disk_hung(*voter)).collect();
         self.context.deliveries().set_hung(hung);
 
+        if self.stall_detector.is_new_round(self.context.replica.applied()) && !self.integrity.is_rebuilding() {
+            self.installer.on_applied();
+        }
         let seen = self.observation(now, pace);
         let verdict = self.stall_detector.observe(now, &seen);
         self.submitter.patience.set_step(pace.step);
@@ -105,6 +108,7 @@ impl ConsensusTask {
             has_leader: leader.is_some(),
             has_open_round: self.paxos.has_open_round(),
             is_behind: lacks_rounds && !is_catching_up,
+            snapshot_stall: self.installer.stall_cause(),
             is_disk_hung: context.log.hangs(STALL_TIME) && !context.log.is_paused(),
             absent_voters: context.other_voters().filter(is_absent).collect(),
         }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use libp2p::PeerId;
 
+use crate::cluster::StallCause;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
 use crate::consensus::message::{Envelope, SyncAnswer, SyncRequest};
@@ -49,11 +50,33 @@ pub(crate) struct BuiltSnapshot {
     pub(super) from: PeerId,
 }
 
+/// A snapshot for which the disk of this node has no room.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shortage {
+    id: SnapshotId,
+    received_bytes: u64,
+    needed_bytes: u64,
+}
+
+impl Shortage {
+    pub(super) fn cause(self) -> StallCause {
+        StallCause::NoRoom { needed_bytes: self.needed_bytes }
+    }
+
+    pub(super) fn persists(self, snapshot_files: &dyn SnapshotFiles) -> bool {
+        snapshot_files.lacks_room(self.id, self.received_bytes).is_some()
+    }
+}
+
 /// The reason why no snapshot could be fetched.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoSnapshotAvailable {
     #[error("no peer has a newer snapshot")]
     NoPeer,
+    #[error("no peer has sent a whole, valid snapshot: check the logs and the free disk space of the other nodes")]
+    Incomplete,
+    #[error("this node {}: free some space", .0.cause())]
+    NoRoom(Shortage),
     #[error("cannot store it: {0}")]
     Disk(Error),
 }
@@ -62,6 +85,7 @@ pub(crate) enum NoSnapshotAvailable {
 enum FetchError {
     /// The peer has no snapshot, does not answer, or sent an invalid one.
     Peer(String),
+    NoRoom(Shortage),
     Disk(Error),
     /// The snapshot is valid, but its rows have a version that this program no longer reads; contains the reason.
     TooEarly(String),
@@ -74,22 +98,29 @@ pub(super) async fn receive(
     peers: &[PeerId],
     above: Round,
 ) -> Result<BuiltSnapshot, NoSnapshotAvailable> {
+    let mut has_begun = false;
     for &peer in peers {
-        match (SnapshotSource { context, snapshot_files, peer, above }).fetch().await {
+        let mut source = SnapshotSource { context, snapshot_files, peer, above, has_begun: false };
+        match source.fetch().await {
             Ok(received) => return Ok(received),
+            Err(FetchError::NoRoom(shortage)) => {
+                release(context, peer, shortage.id).await;
+                return Err(NoSnapshotAvailable::NoRoom(shortage));
+            }
             Err(FetchError::Disk(error)) => return Err(NoSnapshotAvailable::Disk(error)),
             Err(FetchError::Peer(reason) | FetchError::TooEarly(reason)) => {
                 tracing::info!(%peer, reason, "no usable snapshot from this peer");
+                has_begun |= source.has_begun;
             }
         }
     }
-    Err(NoSnapshotAvailable::NoPeer)
+    Err(if has_begun { NoSnapshotAvailable::Incomplete } else { NoSnapshotAvailable::NoPeer })
 }
 
 /// Tells the peer that this node no longer needs its snapshot. Otherwise the peer notices after a timeout.
-pub(super) async fn release(context: &EpochContext, received: BuiltSnapshot) {
-    if let Ok(payload) = context.envelope(SyncRequest::Release { id: received.id }).encode() {
-        let _ = context.network.request(received.from, Channel::Sync, payload, ASK_TIMEOUT).await;
+pub(super) async fn release(context: &EpochContext, peer: PeerId, id: SnapshotId) {
+    if let Ok(payload) = context.envelope(SyncRequest::Release { id }).encode() {
+        let _ = context.network.request(peer, Channel::Sync, payload, ASK_TIMEOUT).await;
     }
 }
 
@@ -99,6 +130,8 @@ struct SnapshotSource<'a> {
     snapshot_files: &'a Arc<dyn SnapshotFiles>,
     peer: PeerId,
     above: Round,
+    /// Whether this node has asked the peer for chunks.
+    has_begun: bool,
 }
 
 impl SnapshotSource<'_> {
@@ -108,8 +141,13 @@ impl SnapshotSource<'_> {
             let id = self.offered().await?;
             let snapshot_files = Arc::clone(self.snapshot_files);
             let incoming = blocking(move || snapshot_files.receive(id)).await?.map_err(FetchError::Disk)?;
-            tracing::info!(peer = %self.peer, round = id.round, bytes = id.bytes, received_bytes = incoming.received(), "fetching a snapshot");
             let before = incoming.received();
+            if let Some(needed_bytes) = self.snapshot_files.lacks_room(id, before) {
+                return Err(FetchError::NoRoom(Shortage { id, received_bytes: before, needed_bytes }));
+            }
+
+            tracing::info!(peer = %self.peer, round = id.round, bytes = id.bytes, received_bytes = before, "fetching a snapshot");
+            self.has_begun = true;
             match self.fetch_chunks(id, incoming).await {
                 Ok(()) => match self.build(id).await {
                     Err(FetchError::TooEarly(reason)) => {

@@ -1,13 +1,14 @@
-//! Serves peers that catch up: log rows, and a snapshot if the log no longer contains the rows. There is one snapshot
-//! file, shared by all peers.
+//! Serves peers that catch up: log rows, and a snapshot if the log no longer contains the rows. There is one snapshot,
+//! shared by all peers.
 //!
 //! ```text
-//! Snapshot ─▶ no file yet: copy the synced state ─▶ Preparing … ─▶ its id        Chunk ─▶ read a chunk ─▶ answer
+//! Snapshot ─▶ none yet: hash the applied state ─▶ Preparing … ─▶ its id        Chunk ─▶ read a chunk ─▶ answer
 //! ```
 //!
 //! Invariants:
 //! - The log keeps the rows after the snapshot's round while a peer needs them, up to a limit in time and bytes.
-//! - A chunk is sent only if its hash is still the one from when it was written.
+//! - A snapshot needs no flush: each applied round is chosen, so a majority has it in their logs.
+//! - A chunk is sent only if its hash is still the one from when it was first read.
 //! - Copying and reading run on other threads, with few reads at a time.
 
 use std::ops::Range;
@@ -26,7 +27,7 @@ use crate::consensus::message::{SyncAnswer, SyncRequest};
 use crate::consensus::snapshot_files::{CHUNK_BYTES, ExportedSnapshot, SnapshotFiles};
 use crate::error::Result;
 use crate::level::Level;
-use crate::machine::SnapshotId;
+use crate::machine::{Demand, PruningRule, SnapshotId};
 use crate::network::Reply;
 use crate::tasks;
 use crate::tasks::time::Instant;
@@ -37,19 +38,19 @@ const IDLE: Duration = Duration::from_secs(60);
 const IDLE_INSTALLED: Duration = Duration::from_secs(5);
 /// Maximum time and size for which the log keeps rows for a snapshot, however slowly it is fetched.
 const PIN_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
-const PIN_BYTES_MAX: u64 = 1 << 30;
+const PIN_RULE: PruningRule = PruningRule { bytes_min: 0, bytes_max: 1 << 30 };
 /// Maximum number of chunks being read. Further requests are refused, and the peer retries.
 const READS_MAX: usize = 8;
 /// A request for rows may arrive this long, and two round trips, after the answer to their commits.
 const CROSSING_TIME: Duration = Duration::from_millis(50);
-/// Pause after writing the snapshot file failed, for example because the disk is full.
+/// Pause after reading a snapshot failed. Its peer then asks another node.
 const FAILED_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state of the snapshot server.
 pub(super) struct SnapshotServer {
     snapshot_files: Arc<dyn SnapshotFiles>,
     served: Option<ServedSnapshot>,
-    /// The round of the file that is being written. The log keeps the rows after it from the start.
+    /// The round of the snapshot that is being prepared. The log keeps the rows after it from the start.
     exporting_round: Option<Round>,
     /// Whether the old file is being deleted.
     is_deleting: bool,
@@ -159,26 +160,30 @@ impl SnapshotServer {
                 served.users.remove(&peer);
                 SyncAnswer::Preparing
             }
-            None if self.exporting_round.is_some() || self.is_deleting => SyncAnswer::Preparing,
             None if self.failed_at.is_some_and(|failed_at| now < failed_at + FAILED_PAUSE) => SyncAnswer::NoSnapshot,
+            None if self.exporting_round.is_some() || self.is_deleting => SyncAnswer::Preparing,
             None => self.export(context, peer, above),
         }
     }
 
     fn export(&mut self, context: &EpochContext, peer: PeerId, above: Round) -> SyncAnswer {
-        let state = context.replica.machine().durable_state();
-        if state.round() <= above {
-            // The peer asks again.
-            tasks::spawn_local(context.replica.flush());
+        let machine = context.replica.machine();
+        // The sessions of a failed machine may be ahead of its rows.
+        if machine.applied() <= above || machine.has_failed() {
             return SyncAnswer::NoSnapshot;
         }
-        self.exporting_round = Some(state.round());
-        tracing::info!(round = state.round(), "writing a snapshot for a peer that needs pruned log rows");
+        let state = machine.state();
+        drop(machine);
+
+        self.exporting_round = Some(state.applied());
+        tracing::info!(round = state.applied(), "writing a snapshot for a peer that needs pruned log rows");
         let snapshot_files = Arc::clone(&self.snapshot_files);
-        self.reporter.spawn(async move {
-            let export = tasks::spawn_in_background(move || snapshot_files.export(&state)).await.and_then(|it| it);
-            Report::Exported { peer, export }
-        });
+        let export = async move {
+            let source = tasks::spawn_blocking(move || state.into_archive_source()).await??;
+            snapshot_files.limit_view(&source);
+            tasks::spawn_in_background(move || snapshot_files.export(&source)).await?
+        };
+        self.reporter.spawn(async move { Report::Exported { peer, export: export.await } });
         SyncAnswer::Preparing
     }
 
@@ -210,13 +215,14 @@ impl SnapshotServer {
         }
         self.chunk_reads += 1;
         let length = usize::try_from(id.bytes - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-        let (file, context) = (Arc::clone(&served.export.file), Arc::clone(context));
+        let content = Arc::clone(&served.export.content);
+        let context = Arc::clone(context);
         self.reporter.spawn(async move {
             let encoded = tasks::spawn_blocking(move || {
                 let mut bytes = vec![0; length];
-                file.read(offset, &mut bytes).map_err(|error| error.to_string())?;
+                content.read_at(offset, &mut bytes).map_err(|error| error.to_string())?;
                 if *blake3::hash(&bytes).as_bytes() != hash {
-                    return Err("a chunk of the snapshot file has changed on disk: check the disk".to_owned());
+                    return Err("a chunk of the snapshot has changed on disk: check the disk".to_owned());
                 }
                 let answer = context.envelope(SyncAnswer::Chunk { bytes: bytes.into(), hash });
                 answer.encode().map_err(|error| error.to_string())
@@ -237,15 +243,16 @@ impl SnapshotServer {
         });
     }
 
-    /// Handles the end of a read. If it failed, the file is deleted, and the next request creates a new one.
+    /// Handles the end of a read. If it failed, the snapshot is withdrawn, and a later request creates a new one.
     pub(super) fn on_chunk_read(&mut self, bad: Option<SnapshotId>) {
         self.chunk_reads = self.chunk_reads.saturating_sub(1);
         if bad.is_some() && self.served.as_ref().map(|served| served.export.id) == bad {
+            self.failed_at = Some(Instant::now());
             self.withdraw();
         }
     }
 
-    /// Deletes the snapshot file if no peer needs it any more, or if it exceeds its limits.
+    /// Withdraws the snapshot if no peer needs it any more, or if it exceeds its limits.
     pub(super) fn withdraw_if_unused(&mut self, now: Instant, context: &EpochContext, synced_by_all_round: Round) {
         let Some(served) = &mut self.served else { return };
         // A peer that caught up by other means does not report it. But then, every member's store has synced this
@@ -253,7 +260,8 @@ impl SnapshotServer {
         let is_synced_by_all = synced_by_all_round >= served.export.id.round;
         served.users.values_mut().for_each(|user| user.installed |= is_synced_by_all);
         served.users.retain(|_, user| !user.is_idle(now));
-        let is_too_large = context.log.bytes_above(served.export.id.round) > PIN_BYTES_MAX;
+        let demand = Demand { recent_bytes: 0, needed_bytes: context.log.bytes_above(served.export.id.round) };
+        let is_too_large = PIN_RULE.bytes_to_keep(demand, context.replica.free_bytes()) < demand.needed_bytes;
         if served.users.is_empty() || now > served.exported_at + PIN_TIME_MAX || is_too_large {
             tracing::info!(round = served.export.id.round, too_much = is_too_large, "deleting the snapshot for peers");
             self.withdraw();
@@ -261,11 +269,16 @@ impl SnapshotServer {
     }
 
     fn withdraw(&mut self) {
-        self.served = None;
+        let served = self.served.take();
         self.is_deleting = true;
         let snapshot_files = Arc::clone(&self.snapshot_files);
         self.reporter.spawn(async move {
-            let _ = tasks::spawn_blocking(move || snapshot_files.withdraw()).await;
+            let withdrawn = tasks::spawn_blocking(move || {
+                // Freeing the rows of a view takes milliseconds.
+                drop(served);
+                snapshot_files.withdraw()
+            });
+            let _ = withdrawn.await;
             Report::Withdrawn
         });
     }

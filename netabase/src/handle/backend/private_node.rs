@@ -20,6 +20,14 @@ impl From<Arc<PrivateNode>> for Origin {
     }
 }
 
+#[cfg(feature = "paxos")]
+impl Origin {
+    pub(crate) fn as_private_node(&self) -> Option<&PrivateNode> {
+        let backend: &dyn Backend = &*self.0;
+        backend.downcast()
+    }
+}
+
 impl Backend for PrivateNode {
     fn records(&self, _: &RecordVtable) -> &dyn RecordSource {
         &*self.eventual

@@ -13,6 +13,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::room::limit_view;
+use crate::directory::Disk;
 use crate::machine::DurableState;
 use crate::network::ClusterId;
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
@@ -47,6 +49,14 @@ impl BackupParts<BackupSource> {
     /// Returns the round of the replicated records, or 0 if there are none.
     pub(crate) fn round(&self) -> u64 {
         self.replicated.as_ref().map_or(0, |(_, state)| state.round())
+    }
+
+    /// Makes the backup fail before it fills the disk of its running node.
+    pub(super) fn limited_by(self, disk: Arc<dyn Disk>) -> Self {
+        for (_, source) in self.replicated.iter().chain(&self.eventual) {
+            limit_view(&disk, source);
+        }
+        self
     }
 
     /// Writes the backup to an empty file, and returns its length. Calls `should_continue` from time to time, and stops

@@ -127,6 +127,18 @@ impl<S: Schema> Cluster<S> {
         self.hosts[host].machine.delay_disk(delay);
     }
 
+    /// Gives the disk of a node a size, until it loses its directory. The node then acts on its free space: it keeps less, or
+    /// refuses puts. The disk itself still takes each write, unlike with [`limit_bytes`](crate::testing::ForgetfulDisk::limit_bytes).
+    pub fn set_disk_size(&self, host: usize, bytes: u64) {
+        self.hosts[host].disks.set_size(bytes);
+    }
+
+    /// Returns how much space the files of a node take.
+    #[must_use]
+    pub fn disk_bytes_used(&self, host: usize) -> u64 {
+        self.hosts[host].disks.bytes_used()
+    }
+
     /// Runs no task of a node for this long, as if its machine were suspended. Has an effect only in a
     /// [`Simulation`](crate::testing::Simulation).
     pub fn freeze(&self, host: usize, duration: Duration) {

@@ -1,4 +1,4 @@
-//! The files of a node by their names, so that a test can damage them.
+//! The files of a node by their names, so that a test can damage them, and the space that they take.
 
 use super::{Disks, Files, Names};
 use crate::directory::{JOURNAL, LOG};
@@ -18,6 +18,20 @@ impl Files {
 }
 
 impl Disks {
+    pub(crate) fn set_size(&self, bytes: u64) {
+        self.files().size = Some(bytes);
+    }
+
+    pub(crate) fn bytes_used(&self) -> u64 {
+        let files = self.files();
+        files.folder.names.values().chain(&files.log).map(|disk| disk.bytes_used()).sum()
+    }
+
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        let size = self.files().size?;
+        Some(size.saturating_sub(self.bytes_used()))
+    }
+
     pub(crate) fn names(&self) -> Vec<&'static str> {
         let files = self.files();
         files.small.keys().copied().chain(files.disks().into_keys()).collect()

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, Random};
 
-use super::Parcel;
+use super::{MIB, Parcel};
 
 pub(super) const MBIT: u64 = 125_000;
+/// Each disk has 256 MiB, and other files take half of that.
+const DISK_BYTES: u64 = 128 * MIB;
 
 #[derive(Debug)]
 pub(super) struct Conditions {
@@ -75,6 +77,7 @@ impl Conditions {
         let Machine { bytes_per_second, fsync } = self.machines[node];
         cluster.delay_messages(self.round_trip * 9 / 10..self.round_trip);
         cluster.delay_disk(node, Some(fsync * 3 / 4..fsync));
+        cluster.set_disk_size(node, DISK_BYTES);
         // Clients have no uplink, so this always applies to them.
         cluster.limit_bandwidth(Some(self.machines[0].bytes_per_second));
         if !self.limits_connections {

@@ -45,11 +45,15 @@ impl Directory {
 
     #[cfg(feature = "sled")]
     pub fn open_sled(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
-        Ok(Arc::new(crate::storage::SledEngine::open_directory(path, self.cache_bytes)?))
+        let mut engine = crate::storage::SledEngine::open_directory(path, self.cache_bytes)?;
+        engine.disk_full_policy = Arc::clone(&self.disk_full_policy);
+        Ok(Arc::new(engine))
     }
 
     #[cfg(feature = "fjall")]
     pub fn open_fjall(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
-        Ok(Arc::new(crate::storage::FjallEngine::open_directory(path, self.cache_bytes)?))
+        let mut engine = crate::storage::FjallEngine::open_directory(path, self.cache_bytes)?;
+        engine.disk_full_policy = Arc::clone(&self.disk_full_policy);
+        Ok(Arc::new(engine))
     }
 }

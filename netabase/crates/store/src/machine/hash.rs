@@ -10,6 +10,7 @@ use std::ops::Bound;
 use super::sessions::{self, CapturedSession};
 use super::{requests, versions};
 use crate::Error;
+use crate::storage::archive::DurableState;
 use crate::storage::{Rows, View, layout};
 
 /// The blake3 hash of all replicated state.
@@ -30,6 +31,12 @@ impl HashableState {
     /// Returns the last round that this state contains.
     pub fn applied(&self) -> u64 {
         self.view.applied()
+    }
+
+    /// Returns the rows that a flush of this round would leave. The view has the sessions of an earlier flush.
+    pub fn into_archive_source(self) -> Result<DurableState, Error> {
+        let sessions = self.sessions.iter().map(sessions::row).collect::<Result<_, _>>()?;
+        Ok(self.view.with_space(layout::SPACE_SESSION, sessions)?.durable_state())
     }
 
     pub fn hash(&self) -> Result<StateHash, Error> {

@@ -5,7 +5,7 @@
 //! key length BE4 | value length BE4 | key | value …       in key order, without the meta rows of this store
 //! ff ff ff ff | rows BE8 | blake3 32                      the hash of everything before it
 //! ```
-//! A node writes it for a peer that is too far behind for the log. A backup contains one for each kind of records. It is
+//! A node sends it to a peer that is too far behind for the log. A backup contains one for each kind of records. It is
 //! read when either is installed. The code calls it an archive, because a `Snapshot` is a read view of an engine.
 //!
 //! Invariants:
@@ -14,7 +14,6 @@
 //! - The same rows give the same bytes on every node and with every engine.
 
 use std::io;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,11 +21,12 @@ use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 
 pub use self::part::FilePart;
-use super::engine::{Engine, Snapshot, StoreError};
+pub use self::source::{DurableState, HeldView};
+pub use self::writer::{IndexedArchive, WrittenArchive, write_chunk};
+use super::engine::{Engine, StoreError};
 use super::layout;
 use super::layout::{ROUND_MAX, applied_row};
 use super::sum::Sum;
-use super::view::{EngineKeepAlive, Layers, View};
 use crate::schema::codec;
 
 /// A file with reads and writes at any offset.
@@ -34,8 +34,6 @@ pub type RandomAccessFile = Arc<dyn StorageBackend>;
 
 /// The size of the chunks in which a file is written, hashed and sent. Only the last chunk is shorter.
 pub const CHUNK_BYTES: usize = 1 << 20;
-/// While a file is written, it is synced after this many bytes.
-const SYNC_BYTES: u64 = 16 << 20;
 
 pub const MAGIC: &[u8; 8] = b"netasnap";
 /// Must be raised with every change of the format above.
@@ -89,159 +87,9 @@ pub enum ArchiveError {
     Disk(#[from] io::Error),
     #[error("{0}")]
     Store(#[from] StoreError),
-}
-
-/// The rows of a store as of its last durable round.
-#[derive(Clone)]
-pub struct DurableState {
-    base: Arc<dyn Snapshot>,
-    round: u64,
-    _keep_alive: EngineKeepAlive,
-}
-
-/// The id and the chunk hashes of a file that was written.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WrittenArchive {
-    pub id: ArchiveId,
-    /// The blake3 hash of each chunk of [`CHUNK_BYTES`].
-    pub chunks: Vec<[u8; HASH_BYTES]>,
-}
-
-impl DurableState {
-    pub(super) fn new(base: Arc<dyn Snapshot>, round: u64, keep_alive: EngineKeepAlive) -> Self {
-        DurableState { base, round, _keep_alive: keep_alive }
-    }
-
-    pub fn round(&self) -> u64 {
-        self.round
-    }
-
-    /// Writes all rows to an empty file and syncs it. Calls `should_continue` before each row, and stops if it returns
-    /// `false`.
-    pub fn pack(
-        &self,
-        cluster: [u8; 16],
-        file: &dyn StorageBackend,
-        should_continue: &dyn Fn() -> bool,
-    ) -> Result<WrittenArchive, ArchiveError> {
-        self.pack_without(&[], cluster, file, should_continue)
-    }
-
-    /// The same without the rows of some key spaces. The file is that of a store which never had them.
-    pub fn pack_without(
-        &self,
-        spaces: &[u8],
-        cluster: [u8; 16],
-        file: &dyn StorageBackend,
-        should_continue: &dyn Fn() -> bool,
-    ) -> Result<WrittenArchive, ArchiveError> {
-        let descriptor = self.base.get(&layout::meta_key(layout::META_DESCRIPTOR))?.unwrap_or_default().to_vec();
-        let header =
-            Header { rows: layout::FORMAT, cluster, round: self.round, descriptor, sum: self.sum_without(spaces)? };
-        let expected = header.sum;
-        let header = codec::encode(&header).map_err(|error| ArchiveError::Foreign(error.to_string()))?;
-        let mut writer = ArchiveWriter::new(file);
-        writer.write(MAGIC)?;
-        writer.write(&FORMAT.to_be_bytes())?;
-        writer.write(&length(header.len())?.to_be_bytes())?;
-        writer.write(&header)?;
-        let (mut rows, mut sum) = (0_u64, Sum::default());
-        for row in self.base.scan(Bound::Unbounded, Bound::Unbounded, false)? {
-            let (key, value) = row?;
-            if !should_continue() {
-                return Err(ArchiveError::Stopped);
-            }
-            if layout::is_meta(&key) || key.first().is_some_and(|space| spaces.contains(space)) {
-                continue;
-            }
-            writer.write(&length(key.len())?.to_be_bytes())?;
-            writer.write(&length(value.len())?.to_be_bytes())?;
-            writer.write(&key)?;
-            writer.write(&value)?;
-            if Sum::covers(&key) {
-                sum.add(&key, &value);
-            }
-            rows += 1;
-        }
-        if sum != expected {
-            return Err(ArchiveError::Damaged(CHECKSUM_MISMATCH));
-        }
-        writer.write(&END.to_be_bytes())?;
-        writer.write(&rows.to_be_bytes())?;
-        writer.finish(self.round)
-    }
-
-    /// Returns the stored checksum, less the rows of these key spaces.
-    fn sum_without(&self, spaces: &[u8]) -> Result<Sum, StoreError> {
-        let mut sum = Sum::stored(&*self.base)?;
-        for &space in spaces.iter().filter(|space| Sum::covers(&[**space])) {
-            for row in self.base.scan(Bound::Included(&[space]), Bound::Excluded(&[space + 1]), false)? {
-                let (key, value) = row?;
-                sum.subtract(&key, &value);
-            }
-        }
-        Ok(sum)
-    }
-}
-
-fn length(bytes: usize) -> Result<u32, ArchiveError> {
-    let length = u32::try_from(bytes).ok().filter(|_| bytes <= ROW_BYTES_MAX);
-    length.ok_or_else(|| ArchiveError::Foreign(format!("a row has {bytes} bytes, more than any valid row")))
-}
-
-/// Writes a file in chunks and hashes it.
-struct ArchiveWriter<'f> {
-    file: &'f dyn StorageBackend,
-    chunk: Vec<u8>,
-    written: u64,
-    hasher: blake3::Hasher,
-    chunks: Vec<[u8; HASH_BYTES]>,
-}
-
-impl<'f> ArchiveWriter<'f> {
-    fn new(file: &'f dyn StorageBackend) -> Self {
-        let (chunk, hasher) = (Vec::with_capacity(CHUNK_BYTES), blake3::Hasher::new());
-        ArchiveWriter { file, chunk, written: 0, hasher, chunks: Vec::new() }
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
-        self.hasher.update(bytes);
-        self.put(bytes)
-    }
-
-    fn put(&mut self, mut bytes: &[u8]) -> Result<(), ArchiveError> {
-        while !bytes.is_empty() {
-            let (now, later) = bytes.split_at(bytes.len().min(CHUNK_BYTES - self.chunk.len()));
-            self.chunk.extend_from_slice(now);
-            bytes = later;
-            if self.chunk.len() == CHUNK_BYTES {
-                self.write_chunk()?;
-            }
-        }
-        Ok(())
-    }
-
-    fn write_chunk(&mut self) -> Result<(), ArchiveError> {
-        self.chunks.push(*blake3::hash(&self.chunk).as_bytes());
-        write(self.file, self.written, &self.chunk)?;
-        self.written += self.chunk.len() as u64;
-        self.chunk.clear();
-        // Syncing everything at the end would keep the disk busy for seconds, and writes to the log would have to wait.
-        if self.written.is_multiple_of(SYNC_BYTES) {
-            self.file.sync_data()?;
-        }
-        Ok(())
-    }
-
-    fn finish(mut self, round: u64) -> Result<WrittenArchive, ArchiveError> {
-        let hash = *self.hasher.finalize().as_bytes();
-        self.put(&hash)?;
-        if !self.chunk.is_empty() {
-            self.write_chunk()?;
-        }
-        self.file.sync_data()?;
-        Ok(WrittenArchive { id: ArchiveId { round, hash, bytes: self.written }, chunks: self.chunks })
-    }
+    /// The rows for a new file cannot be read.
+    #[error("{0}")]
+    Source(#[from] crate::Error),
 }
 
 /// Writes at an offset, which may be beyond the end of the file.
@@ -449,15 +297,8 @@ pub fn check(file: &dyn StorageBackend, should_continue: &dyn Fn() -> bool) -> R
 }
 
 mod part;
-
-impl View {
-    /// Returns the rows for an archive. Every round of this view must be durable.
-    pub fn durable_state(&self) -> DurableState {
-        let Layers { active, flushing, base, keep_alive, .. } = &self.layers;
-        debug_assert!(active.is_empty() && flushing.is_none(), "the archive would lack the rounds in memory");
-        DurableState::new(Arc::clone(base), self.applied, Arc::clone(keep_alive))
-    }
-}
+mod source;
+mod writer;
 
 #[cfg(test)]
 mod tests;

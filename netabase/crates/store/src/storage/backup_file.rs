@@ -7,11 +7,18 @@ use std::path::{Path, PathBuf};
 use redb::StorageBackend;
 use redb::backends::FileBackend;
 
+use super::archive::CHUNK_BYTES;
 use super::{StoreError, file_backend};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::system::access::{make_private, private_file};
 use crate::system::lock::try_lock;
+#[cfg(any(feature = "native", target_os = "linux"))]
+use crate::system::space::free_bytes;
 use crate::system::{sync_entry, sync_if_supported};
+
+/// A node may use the same disk. So a backup leaves this much of it free, or this part of the free space if that is less.
+const KEPT_BYTES_MAX: u64 = 16 << 20;
+const KEPT_PARTS: u64 = 8;
 
 /// The file under its temporary name, locked. Removed unless it is completed.
 pub struct PartialBackup {
@@ -46,7 +53,7 @@ impl PartialBackup {
     /// Empties the file, and returns it for writing.
     pub fn open(&self, path: &Path) -> Result<BackupFile> {
         let file = self.file.set_len(0).and_then(|()| self.file.try_clone()).map_err(|error| failed(path, error))?;
-        BackupFile::new(file).map_err(StoreError::into_error)
+        BackupFile::new(file, path).map_err(StoreError::into_error)
     }
 
     /// Syncs the file and gives it its final name, unless another file has that name by now.
@@ -63,6 +70,11 @@ impl Drop for PartialBackup {
         // After a success the file has another name, so only the partial file of a failed backup is removed.
         let _ = fs::remove_file(&self.path);
     }
+}
+
+#[cfg(not(any(feature = "native", target_os = "linux")))]
+fn free_bytes(_: &Path) -> Option<u64> {
+    None
 }
 
 fn check_absent(path: &Path) -> Result<()> {
@@ -92,11 +104,15 @@ pub fn failed(path: &Path, error: io::Error) -> Error {
 pub struct BackupFile {
     contents: FileBackend,
     file: File,
+    folder: PathBuf,
+    kept_bytes: u64,
 }
 
 impl BackupFile {
-    fn new(file: File) -> Result<Self, StoreError> {
-        Ok(BackupFile { contents: file_backend(file.try_clone()?)?, file })
+    fn new(file: File, path: &Path) -> Result<Self, StoreError> {
+        let folder = path.with_file_name(".");
+        let kept_bytes = KEPT_BYTES_MAX.min(free_bytes(&folder).unwrap_or(0) / KEPT_PARTS);
+        Ok(BackupFile { contents: file_backend(file.try_clone()?)?, file, folder, kept_bytes })
     }
 }
 
@@ -118,6 +134,10 @@ impl StorageBackend for BackupFile {
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        // Only for whole chunks: on a network share, each check takes a round trip.
+        if bytes.len() >= CHUNK_BYTES && free_bytes(&self.folder).is_some_and(|free| free < self.kept_bytes) {
+            return Err(ErrorKind::StorageFull.into());
+        }
         self.contents.write(at, bytes)
     }
 }
@@ -134,7 +154,7 @@ mod tests {
         let file = File::open(path).unwrap();
         assert!(file.sync_all().is_err() && sync_directory("/proc/self".as_ref()).is_err());
 
-        assert!(BackupFile::new(file).unwrap().sync_data().is_ok());
+        assert!(BackupFile::new(file, path.as_ref()).unwrap().sync_data().is_ok());
         assert!(sync_entry(path.as_ref()).is_ok());
     }
 }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -46,12 +46,13 @@ impl FailedSync {
     }
 }
 
-/// Whether a sync waits for space when the disk is full. Off by default. Also counts the open files, and keeps a lock
-/// on the directory until all of them are closed.
+/// Whether a sync waits for space when the disk is full. Off by default. Also counts the open files and their writes,
+/// and keeps a lock on the directory until all of them are closed.
 #[derive(Debug, Default)]
 pub struct DiskFullPolicy {
     state: Mutex<State>,
     changed: Condvar,
+    written_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +77,15 @@ impl DiskFullPolicy {
     fn wait(&self) -> bool {
         let waited = self.changed.wait_timeout_while(lock(&self.state), RETRY_INTERVAL, |state| state.waits);
         waited.unwrap_or_else(PoisonError::into_inner).0.waits
+    }
+
+    /// Returns how much the stores have written since the start.
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_written(&self, bytes: usize) {
+        self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Returns whether a file is open, so that they cannot be reopened yet.
@@ -239,7 +249,7 @@ impl<B: StorageBackend> StorageBackend for OverflowFile<B> {
                 {
                     tracing::error!(target: LOG_TARGET, %error, "the disk is full: the store waits for free space");
                 }
-                written => return written,
+                written => return written.map(|()| self.disk_full_policy.count_written(data.len())),
             }
         }
         self.buffer(&mut buffered, offset, data)

@@ -31,6 +31,7 @@ use bytes::Bytes;
 
 use self::long_keys::LongRows;
 use super::catch_panic::catch_panic;
+use super::disk_full::DiskFullPolicy;
 use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
 use super::layout::ROWS_TABLE;
 use super::store_directory::{self, StoreDirectory};
@@ -66,6 +67,8 @@ const THREADS: usize = 3;
 pub struct FjallEngine {
     database: Arc<OpenDatabase>,
     writer: Mutex<()>,
+    /// Counts the written bytes.
+    pub(crate) disk_full_policy: Arc<DiskFullPolicy>,
 }
 
 impl fmt::Debug for FjallEngine {
@@ -126,7 +129,7 @@ impl FjallEngine {
             Ok((rows, database))
         })?;
         let database = Arc::new(OpenDatabase { open: Some(open), directory });
-        Ok(FjallEngine { database, writer: Mutex::default() })
+        Ok(FjallEngine { database, writer: Mutex::default(), disk_full_policy: Arc::default() })
     }
 
     /// Waits until fjall has written full memtables to disk, which also limits their memory. Fails if one of fjall's
@@ -177,6 +180,7 @@ impl Engine for FjallEngine {
             }
             stored.extend(long_rows.into_values().map(|(head, value)| (head, value.map(Bytes::from))));
             let bytes: usize = stored.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
+            self.disk_full_policy.count_written(bytes);
             if bytes >= INGESTED_BYTES_MIN && keyspace.l0_table_count() < UNMERGED_TABLES_MAX {
                 return ingest(keyspace, stored).map_err(from_fjall);
             }

@@ -28,6 +28,7 @@ use bytes::Bytes;
 use self::directory::SledDirectory;
 use self::revision::{Before, Revision, comes_before};
 use super::catch_panic::catch_panic;
+use super::disk_full::DiskFullPolicy;
 use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
 use super::select::as_slice;
 use crate::sync::lock;
@@ -40,6 +41,8 @@ pub struct SledEngine {
     /// Both locks protect values that are replaced as a whole, so they are intact after a panic.
     has_failed: Mutex<bool>,
     now: RwLock<Arc<Revision>>,
+    /// Counts the written bytes.
+    pub(crate) disk_full_policy: Arc<DiskFullPolicy>,
 }
 
 impl fmt::Debug for SledEngine {
@@ -53,7 +56,12 @@ impl SledEngine {
     /// Opens the store in the directory at `path`, or creates it.
     pub fn open_directory(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let directory = Arc::new(SledDirectory::open(path, cache_bytes)?);
-        Ok(SledEngine { directory, has_failed: Mutex::default(), now: RwLock::default() })
+        Ok(SledEngine {
+            directory,
+            has_failed: Mutex::default(),
+            now: RwLock::default(),
+            disk_full_policy: Arc::default(),
+        })
     }
 
     fn now(&self) -> Arc<Revision> {
@@ -73,6 +81,7 @@ impl Engine for SledEngine {
         }
         let (mut batch, mut before) = (Batch::default(), Before::new());
         for (key, value) in rows {
+            self.disk_full_policy.count_written(key.len() + value.as_ref().map_or(0, Bytes::len));
             match value {
                 Some(value) => batch.insert(&key[..], &value[..]),
                 None => batch.remove(&key[..]),

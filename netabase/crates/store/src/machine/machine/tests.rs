@@ -255,3 +255,23 @@ fn another_schema_is_refused_and_new_records_are_remembered() {
     let refused = reopen(&fixture::OTHER_RECORDS).map(drop);
     assert!(matches!(refused, Err(Error::SchemaMismatch { .. })), "{refused:?}");
 }
+
+#[test]
+fn a_snapshot_of_the_applied_state_equals_one_after_a_flush() {
+    let pack = |source: DurableState| {
+        source.pack([7; 16], &crate::testing::ForgetfulDisk::new(), &|| true).expect("in-memory write").id
+    };
+    let mut machine = in_memory();
+    let [closed, changed] = [(); 2].map(|()| open_session(&mut machine));
+    flush(&mut machine);
+
+    apply(&mut machine, &[Command::Close { session: closed }, fixture::write(changed, 1, 1, put_note(1))]);
+    let running = machine.begin_flush().expect("something to flush");
+    let opened = open_session(&mut machine);
+    apply(&mut machine, &[fixture::write(opened, 1, 1, put_note(2))]);
+    let applied = machine.state().into_archive_source().expect("in-memory read");
+
+    drop(machine.end_flush(running.run().expect("the flush succeeds")).expect("a flush is running"));
+    flush(&mut machine);
+    assert_eq!(pack(applied), pack(machine.durable_state()));
+}

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use proptest::prelude::*;
 
@@ -20,17 +21,18 @@ fn engine_of(of: &Rows) -> MemoryEngine {
     let mut sum = Sum::default();
     let covered = |(key, _): &(&Bytes, &Bytes)| Sum::covers(key);
     of.iter().filter(covered).for_each(|(key, value)| sum.add(key, value));
-    engine.write(&mut rows.chain([meta, applied_row(9), sum.row()]), true).expect("memory takes it");
+    let format = (layout::meta_key(layout::META_FORMAT), Some(Bytes::copy_from_slice(&layout::FORMAT.to_be_bytes())));
+    engine.write(&mut rows.chain([meta, format, applied_row(9), sum.row()]), true).expect("memory takes it");
     engine
 }
 
-fn state_of(engine: &dyn Engine) -> DurableState {
-    DurableState::new(engine.snapshot().expect("a snapshot"), 9, EngineKeepAlive::default())
+fn state_of(rows: &Rows) -> DurableState {
+    Store::open_for_reading(Arc::new(engine_of(rows))).expect("a valid store").durable_state()
 }
 
 fn packed(rows: &Rows) -> (ForgetfulDisk, WrittenArchive) {
     let file = ForgetfulDisk::new();
-    let packed = state_of(&engine_of(rows)).pack(CLUSTER, &file, &ON).expect("the file is written");
+    let packed = state_of(rows).pack(CLUSTER, &file, &ON).expect("the file is written");
     (file, packed)
 }
 
@@ -136,8 +138,8 @@ fn a_malicious_file_with_a_valid_hash_is_refused() {
 #[test]
 fn a_too_large_round_is_refused() {
     let of_round = |round| {
-        let engine = engine_of(&few());
-        let state = DurableState::new(engine.snapshot().expect("a snapshot"), round, EngineKeepAlive::default());
+        let mut state = state_of(&few());
+        state.round = round;
         let file = ForgetfulDisk::new();
         state.pack(CLUSTER, &file, &ON).expect("the file is written");
         check(&file, &ON)
@@ -172,7 +174,26 @@ fn equal_rows_give_equal_bytes_and_every_chunk_has_its_hash() {
 fn a_full_disk_and_cancellation_are_not_reported_as_damage() {
     let full = ForgetfulDisk::new();
     full.limit_bytes(Some(100));
-    assert!(matches!(state_of(&engine_of(&few())).pack(CLUSTER, &full, &ON), Err(ArchiveError::Disk(_))));
-    let stopped = state_of(&engine_of(&few())).pack(CLUSTER, &ForgetfulDisk::new(), &|| false);
+    assert!(matches!(state_of(&few()).pack(CLUSTER, &full, &ON), Err(ArchiveError::Disk(_))));
+    let stopped = state_of(&few()).pack(CLUSTER, &ForgetfulDisk::new(), &|| false);
     assert!(matches!(stopped, Err(ArchiveError::Stopped)));
+}
+
+#[test]
+fn an_indexed_archive_reads_like_its_file_until_its_view_is_revoked() {
+    let sizes = [10, CHUNK_BYTES / 2, 2 * CHUNK_BYTES + 7, 0, CHUNK_BYTES];
+    let rows: Rows = (0_u8..).zip(sizes).map(|(n, size)| (vec![1, n].into(), vec![n; size].into())).collect();
+    let bytes = bytes_of(&packed(&rows).0);
+    let state = state_of(&rows);
+    let archive = state.encode(&[], CLUSTER, &mut |_, _| Ok(()), &ON).expect("the rows are intact");
+
+    for offset in (0..bytes.len()).step_by(CHUNK_BYTES).chain([5, bytes.len() - 5]).rev() {
+        let expected = &bytes[offset..bytes.len().min(offset + CHUNK_BYTES)];
+        let mut read = vec![0xff; expected.len()];
+        archive.read(offset as u64, &mut read).expect("the view is held");
+        assert!(read == expected, "at {offset}");
+    }
+
+    state.held_view().revoke();
+    assert!(matches!(archive.read(CHUNK_BYTES as u64, &mut [0]), Err(ArchiveError::Source(_))));
 }

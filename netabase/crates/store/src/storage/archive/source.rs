@@ -1,0 +1,83 @@
+//! The rows for an archive: a view, which may have rounds that are not flushed.
+//!
+//! While a view exists, its store reuses no space. So a reader borrows it only for one batch of rows, and the node can take it away
+//! from a reader that is slow or blocked.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+
+use bytes::Bytes;
+
+use crate::Error;
+use crate::storage::inline_key::InlineKey;
+use crate::storage::sum::Sum;
+use crate::storage::view::{Layers, Rows, View};
+use crate::sync::lock;
+
+/// The rows of a store as of one round.
+#[derive(Clone)]
+pub struct DurableState {
+    /// `None` after [`HeldView::revoke`].
+    layers: Arc<Mutex<Option<Layers>>>,
+    pub(super) round: u64,
+    pub(super) sum: Sum,
+}
+
+impl View {
+    /// Returns the rows for an archive.
+    pub fn durable_state(&self) -> DurableState {
+        DurableState { layers: Arc::new(Mutex::new(Some(self.layers.clone()))), round: self.applied, sum: self.sum }
+    }
+
+    /// Replaces all rows of a key space that the checksum does not cover. Other views do not change.
+    pub(crate) fn with_space(mut self, space: u8, rows: Vec<(Bytes, Option<Bytes>)>) -> Result<View, Error> {
+        debug_assert!(!Sum::covers(&[space]));
+        let removals = self.scan_prefix(&[space])?.map(|row| Ok((row?.0, None))).collect::<Result<Vec<_>, Error>>()?;
+        for (key, value) in removals.into_iter().chain(rows) {
+            self.layers.active.insert(InlineKey::new(key), value);
+        }
+        Ok(self)
+    }
+}
+
+impl DurableState {
+    pub fn round(&self) -> u64 {
+        self.round
+    }
+
+    pub fn held_view(&self) -> HeldView {
+        HeldView(Arc::downgrade(&self.layers))
+    }
+
+    /// Drop the result before anything that may block.
+    pub(super) fn layers(&self) -> Result<Layers, Error> {
+        lock(&self.layers).clone().ok_or_else(|| Error::Storage {
+            reason: "the node has stopped copying its records, since the writes during the copy would fill its disk: \
+                     free some space there, or try again with fewer writes or a faster receiver"
+                .into(),
+            source: None,
+        })
+    }
+}
+
+impl fmt::Debug for DurableState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DurableState").field("round", &self.round).finish_non_exhaustive()
+    }
+}
+
+/// Refers to the view behind an archive, and does not keep it alive.
+pub struct HeldView(Weak<Mutex<Option<Layers>>>);
+
+impl HeldView {
+    pub fn is_dropped(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+
+    /// Drops the view, which may take milliseconds. Its readers fail at their next batch.
+    pub fn revoke(self) {
+        if let Some(layers) = self.0.upgrade() {
+            lock(&layers).take();
+        }
+    }
+}

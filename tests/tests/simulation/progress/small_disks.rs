@@ -1,0 +1,113 @@
+//! Snapshots and backups, when the sender or the receiver has little free space.
+
+use netabase::StallCause;
+use netabase_tests::test_in_simulation;
+
+use super::conditions::MBIT;
+use super::*;
+
+const RECORDS: u64 = 50;
+const SECOND: Duration = Duration::from_secs(1);
+
+test_in_simulation!(
+    a_node_joins_one_without_room_for_a_copy,
+    a_sender_with_room_serves_a_copy,
+    a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender,
+    a_receiver_without_room_says_how_much_it_needs,
+    a_backup_needs_no_flush
+);
+
+/// Returns one node with this much free space, which has pruned its log.
+async fn sender(free_bytes: u64) -> Result<Cluster<Parcel>> {
+    let cluster = Cluster::start(1).tuning(Tuning::default().log_bytes_max(0)).await?;
+    cluster.node(0).put_records((0..RECORDS).map(|id| parcel(id, 30_000))).await?;
+    sleep(3 * SECOND).await;
+
+    cluster.set_disk_size(0, cluster.disk_bytes_used(0) + free_bytes);
+    sleep(SECOND).await;
+    Ok(cluster)
+}
+
+/// Starts node 1 behind a narrow link, and returns while it fetches its snapshot.
+async fn begin_slow_join(cluster: &mut Cluster<Parcel>) -> Result<()> {
+    cluster.limit_bandwidth(Some(MBIT));
+    let node = cluster.join_later(0, Role::Learner).await?;
+    cluster.restart(node).await?;
+    while !cluster.files(node).contains(&"snapshot.part") {
+        sleep(SECOND).await;
+    }
+    Ok(())
+}
+
+async fn finish_join(cluster: &Cluster<Parcel>) -> Result<()> {
+    while cluster.node(1).count(Parcel::all()).await? < RECORDS {
+        sleep(SECOND).await;
+    }
+    cluster.converged().await.map(drop)
+}
+
+/// The sender wrote the whole snapshot to its disk, and began again when that was full.
+async fn a_node_joins_one_without_room_for_a_copy() -> Result<()> {
+    let mut cluster = sender(2 * MIB).await?;
+    let used_before = cluster.disk_bytes_used(0);
+    begin_slow_join(&mut cluster).await?;
+    assert!(cluster.disk_bytes_used(0) < used_before + MIB);
+    finish_join(&cluster).await
+}
+
+async fn a_sender_with_room_serves_a_copy() -> Result<()> {
+    let mut cluster = sender(200 * MIB).await?;
+    begin_slow_join(&mut cluster).await?;
+    assert!(cluster.files(0).contains(&"snapshot.out"));
+    finish_join(&cluster).await
+}
+
+/// No put is refused, although the pages and the log rows of these writes exceed the spare space.
+async fn a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender() -> Result<()> {
+    let mut cluster = sender(90 * MIB).await?;
+    begin_slow_join(&mut cluster).await?;
+    for turn in 0..300 {
+        cluster.node(0).put_record(bulky_parcel(turn % RECORDS)).await?;
+        sleep(SECOND / 20).await;
+    }
+
+    cluster.limit_bandwidth(None);
+    finish_join(&cluster).await
+}
+
+/// Its start never returned, and the doctor found no fault.
+async fn a_receiver_without_room_says_how_much_it_needs() -> Result<()> {
+    let mut cluster = sender(200 * MIB).await?;
+    let node = cluster.join_later(0, Role::Learner).await?;
+    cluster.set_disk_size(node, 66 * MIB);
+    cluster.restart(node).await?;
+    sleep(20 * SECOND).await;
+
+    let stalls = cluster.node(0).status().await?.stalls;
+    let Some(StallCause::NoRoom { needed_bytes }) = stalls.first().map(|stall| stall.cause) else {
+        panic!("{stalls:?}")
+    };
+    let need = format!("needs {} MiB", needed_bytes.div_ceil(MIB));
+    let findings = cluster.node(0).inspector()?.overview().await?.findings;
+    assert!(findings.iter().any(|finding| finding.problem.contains(&need)), "{findings:?}");
+    assert!(!cluster.files(0).contains(&"snapshot.out"), "the sender keeps a snapshot that nobody fetches");
+
+    cluster.set_disk_size(node, cluster.disk_bytes_used(node) + needed_bytes.next_multiple_of(MIB));
+    finish_join(&cluster).await?;
+    sleep(3 * SECOND).await;
+    assert_eq!(cluster.node(0).status().await?.stalls, []);
+    Ok(())
+}
+
+/// A backup waited for a flush, which waited for free space.
+async fn a_backup_needs_no_flush() -> Result<()> {
+    let cluster = Cluster::<Parcel>::start(1).await?;
+    let record = parcel(1, 64);
+    let receipt = cluster.node(0).put_record(record.clone()).await?;
+
+    cluster.store_disk(0).fail_writes(true);
+    let (backup, bytes) = cluster.node(0).backup_to(Vec::new()).await?;
+    assert!(Some(backup.round) >= receipt.round());
+    assert!(bytes.windows(64).any(|window| window == record.content));
+    Ok(())
+}
