@@ -63,6 +63,8 @@ pub(crate) struct PrivateNode {
     pub(crate) damage: Arc<DamageReports>,
     #[cfg(feature = "paxos")]
     pub(crate) backups: super::ScheduledBackups,
+    #[cfg(feature = "paxos")]
+    pub(super) disk: std::sync::Weak<dyn Disk>,
     /// The node stops when this is dropped.
     running: Mutex<Option<oneshot::Sender<()>>>,
 }
@@ -163,6 +165,8 @@ async fn open(
         eventual,
         #[cfg(feature = "paxos")]
         backups: Default::default(),
+        #[cfg(feature = "paxos")]
+        disk: Arc::downgrade(&disk),
         running: Mutex::new(Some(stop)),
     };
     Ok((node, events))

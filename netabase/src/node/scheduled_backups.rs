@@ -208,7 +208,7 @@ impl Schedule {
                 let started = self.state.borrow().started;
                 self.node.wait_for_first_fetch(started).await?;
             }
-            self.node.parts().await
+            self.node.parts()
         };
         let parts = self.until(Phase::Cancelled, records).await??;
 

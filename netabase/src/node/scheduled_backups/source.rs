@@ -72,12 +72,11 @@ impl BackedUpNode {
         reads.wait().await.unwrap_or(Err(Error::ShutDown))
     }
 
-    pub(super) async fn parts(&self) -> Result<BackupParts<BackupSource>> {
-        if let BackedUpNode::Member(node) = self {
-            return running(node)?.backup_parts().await;
+    pub(super) fn parts(&self) -> Result<BackupParts<BackupSource>> {
+        match self {
+            BackedUpNode::Member(node) => running(node)?.backup_parts(),
+            BackedUpNode::Private { node, .. } => running(node)?.backup_parts(),
         }
-        let eventual = self.eventual()?.map(|eventual| (eventual.records.copy(), eventual.records.durable_state()));
-        Ok(BackupParts { replicated: None, eventual })
     }
 
     fn network(&self) -> Result<Network> {

@@ -50,6 +50,8 @@ fn quorum(survey: &Survey) -> Option<Finding> {
 /// Returns one finding for each stalled node, unless an earlier finding explains it.
 fn stalls(survey: &Survey, earlier: &[Finding]) -> Vec<Finding> {
     let explains = |finding: &Finding, stall: &Stall| match finding.fault {
+        // No other finding says how much space it needs.
+        _ if matches!(stall.cause, StallCause::NoRoom { .. }) => false,
         Fault::NoQuorum => matches!(stall.cause, StallCause::NoMajority | StallCause::NoLeader),
         Fault::FullDisk | Fault::LostVote | Fault::MissingMember => finding.member == Some(stall.node),
         _ => false,
@@ -74,8 +76,11 @@ fn of_stall(Stall { node, cause }: Stall) -> Finding {
         StallCause::OpenRound { .. } => {
             "Writes wait until a majority votes. Repair the voters in the other findings. If there are none, restart this node."
         }
+        StallCause::NoRoom { .. } => {
+            "Free space or enlarge its disk, and do not delete the node's own files. It then continues by itself. Keep the other voters running."
+        }
         StallCause::NotCatchingUp | StallCause::NoVotes => {
-            "Keep the other voters running. If its lag in `netabase members` does not shrink, check its disk and its link."
+            "Keep the other voters running. If its lag in `netabase members` does not shrink, check its log, its disk and its link."
         }
     };
     Finding::new(fault, Some(node), format!("Node {} {cause}.", short_id(node)), advice)
