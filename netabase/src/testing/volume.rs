@@ -49,6 +49,8 @@ struct Files {
     fuse: Option<Fuse>,
     /// How many markers were refused for lack of space. `None` if there is space.
     markers_refused: Option<u64>,
+    /// `None` if the disk does not report its free space.
+    size: Option<u64>,
 }
 
 const EVENTUAL_COMPACT: &str = "eventual.redb.compact";
@@ -87,6 +89,7 @@ impl Disks {
             folder,
             fuse: None,
             markers_refused: None,
+            size: None,
         };
         Disks(Arc::new(Mutex::new(files)))
     }
@@ -443,7 +446,7 @@ impl Disk for MountedDisks {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        None
+        self.disks.free_bytes()
     }
 
     fn reserve_file(&self) -> Option<ReserveFile> {
