@@ -28,6 +28,7 @@ use crate::command::{
 };
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
+#[cfg(any(test, feature = "testing"))]
 use crate::storage::archive::DurableState;
 use crate::storage::{
     self, ConversionPass, FlushDone, PendingRemoval, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views,
@@ -343,7 +344,13 @@ impl Machine {
         &self.attempts
     }
 
-    /// Returns the durable state, to be copied to another node.
+    /// Returns whether a round has failed, so that the machine must be reopened.
+    pub fn has_failed(&self) -> bool {
+        self.failed
+    }
+
+    /// Returns the rows as a restart would find them.
+    #[cfg(any(test, feature = "testing"))]
     pub fn durable_state(&self) -> DurableState {
         self.store.durable_state()
     }

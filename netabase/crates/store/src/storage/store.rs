@@ -299,8 +299,7 @@ impl Store {
 
     /// Returns the rows as a restart would find them.
     pub fn durable_state(&self) -> DurableState {
-        let newest = self.views.read();
-        DurableState::new(Arc::clone(&self.durable_base), self.durable, Arc::clone(&newest.layers.keep_alive))
+        self.durable_view().durable_state()
     }
 
     /// Replaces this store by another one of a later round. Existing `Views` then return views of the new store. Must
