@@ -26,6 +26,7 @@ pub(super) fn write_verified(
     let unusable = |error, problem: &str, remedy: &str| match error {
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => failed(path, error),
+        ArchiveError::Source(error) => error,
         error => Error::Storage { reason: format!("`{}` {problem} ({error}): {remedy}", path.display()), source: None },
     };
 
@@ -56,7 +57,7 @@ fn drop_cached_pages(path: &Path) {
     }
 }
 
-/// A file that does not grow into the space that the node needs.
+/// A file that does not grow into the space that the node needs. A backup on demand may take more, but these add up unattended.
 #[derive(Debug)]
 struct SparingFile {
     file: BackupFile,
