@@ -228,8 +228,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// New writes are refused immediately. Writes in progress get up to half a second. In this time, a leader hands its
     /// leadership over to another node, so that writes elsewhere continue almost without a pause. Before that, a node that
-    /// publishes records gets up to three seconds to send the last changes to the DHT. A transaction whose closure still runs
-    /// returns [`Error::ShutDown`](crate::Error::ShutDown).
+    /// publishes records gets up to three seconds to send the last changes to the DHT. So does a running scheduled backup.
+    /// A transaction whose closure still runs returns [`Error::ShutDown`](crate::Error::ShutDown).
     ///
     /// ```
     /// # use netabase::prelude::*;

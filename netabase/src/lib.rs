@@ -279,6 +279,7 @@ pub use crate::handle::{
 pub use crate::network::Discovery;
 #[cfg(feature = "paxos")]
 pub use crate::{
+    cluster::BackupStatus,
     eventual::ScopeAccess,
     handle::{AgreedRecords, Backup, ClientRules, StateHash},
     node::Recovery,

@@ -40,6 +40,7 @@ mod tests;
 mod tools;
 mod transact;
 mod transaction_run;
+mod undo;
 mod upgrading;
 mod vtables;
 mod watch;

@@ -18,6 +18,8 @@ mod role;
 mod stall;
 mod window;
 
+#[cfg(feature = "paxos")]
+mod backup_status;
 #[cfg(feature = "client")]
 mod batch_delay;
 #[cfg(feature = "client")]
@@ -53,6 +55,8 @@ pub(crate) mod tool_message;
 #[cfg(feature = "client")]
 mod turns;
 
+#[cfg(feature = "paxos")]
+pub use self::backup_status::BackupStatus;
 pub(crate) use self::network_source::NetworkSource;
 #[cfg(feature = "paxos")]
 pub(crate) use self::turns::Writer;

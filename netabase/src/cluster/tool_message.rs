@@ -1,5 +1,7 @@
 //! The requests of tools, which have no record types, and their answers. The rules of `client_message.rs` apply.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
@@ -21,7 +23,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls` and `RoundTrips`.
+    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips` and `Backups`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -45,6 +47,10 @@ pub(crate) enum ToolRequest {
     Stalls,
     /// The round trips to the other nodes: `Vec<(PeerId, Duration)>`. From protocol level 5 on.
     RoundTrips,
+    /// `Vec<BackupStatus>`, which is empty without a schedule. From protocol level 5 on.
+    Backups,
+    /// The oldest round with all its changes to a record type: `u64`. From protocol level 5 on.
+    HistoryStart { record: RecordId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +75,26 @@ pub(crate) enum AdminRequest {
     ForgetHistory,
     /// `()`. From protocol level 5 on.
     MoveLeader { to: PeerId },
+    /// `Vec<RemovalRounds>`. From protocol level 5 on.
+    Removals { removed: RemovedRecords, limit: u32 },
+    /// `UndoReport`. From protocol level 5 on.
+    Undo(UndoRequest),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RemovedRecords {
+    pub(crate) record: RecordId,
+    /// `None` for all records of the type.
+    pub(crate) key: Option<Bytes>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UndoRequest {
+    pub(crate) removed: RemovedRecords,
+    pub(crate) rounds: RangeInclusive<Round>,
+    /// Whether the history may lack a part of the removal.
+    pub(crate) accepts_part: bool,
+    pub(crate) is_plan: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

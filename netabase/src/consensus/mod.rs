@@ -86,7 +86,7 @@ pub(crate) use self::incarnations::{OwnIncarnations, incarnations_in};
 pub(crate) use self::leadership::Timing;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::log::Mirror;
-pub(crate) use self::log::{Log, LogFiles, LogOwner, LogSite, SalvagedEntry, SalvagedLog};
+pub(crate) use self::log::{Log, LogFiles, LogInUse, LogOwner, LogSite, NewLog, SalvagedEntry, SalvagedLog};
 pub(crate) use self::member::{
     ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LeaderRequest, LocalStatus, Report,
 };
@@ -95,5 +95,7 @@ pub(crate) use self::message::PaxosRequest;
 pub(crate) use self::message::{HeartbeatAnswer, HeartbeatRequest};
 pub(crate) use self::reads::ReadQueue;
 pub(crate) use self::replica::Replica;
-pub(crate) use self::snapshot_files::{ExportedSnapshot, Incoming, Installation, SnapshotError, SnapshotFiles};
+pub(crate) use self::snapshot_files::{
+    ExportedSnapshot, Incoming, Installation, Outgoing, SnapshotError, SnapshotFiles,
+};
 use crate::cluster::{genesis, id, submit};

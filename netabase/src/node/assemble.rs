@@ -30,11 +30,12 @@ use crate::consensus::{
 };
 use crate::directory::{FULL_BYTES, JOURNAL, check_store};
 use crate::error::{Error, Result, damaged_directory, lost_log_advice};
+use crate::event::Hub;
 use crate::machine::{Machine, Roster};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::rights::{Rules, Turns};
 use crate::schema::Catalog;
-use crate::storage::{Store, StoreError, StoreKind};
+use crate::storage::{Store, StoreError, StoreKind, Surroundings};
 use crate::sync::lock;
 use crate::{entropy, tasks};
 
@@ -111,7 +112,8 @@ impl NodeParts {
         if !self.rebuild.is_some_and(|round| metadata.needs_rebuild(round)) {
             check_store(&*self.volume)?;
         }
-        let store = Store::open(self.volume.open_store(self.store)?)?;
+        let mut store = Store::open(self.volume.open_store(self.store)?)?;
+        store.set_history_rule(self.tuning.history);
         consistency::check_member(&*self.volume, &store, &self.catalog)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
         let metadata = match self.rebuild {
@@ -271,6 +273,12 @@ impl NodeParts {
             write_buffer_bytes: self.tuning.cluster.write_buffer_bytes,
         };
         let context = Arc::new(EpochContext::new(config, network.clone(), log, Arc::clone(&replica)));
+        let hub = Hub::new(views.clone(), replica.follow());
+        let surroundings = {
+            let volume = Arc::clone(&self.volume);
+            let hub = Arc::clone(&hub);
+            Arc::new(move || Surroundings::now(volume.free_bytes(), hub.unread_round()))
+        };
         let parts = ConsensusTaskParts {
             context: Arc::clone(&context),
             submitter: Arc::clone(&submitter),
@@ -287,6 +295,7 @@ impl NodeParts {
             snapshot_round: kept,
             snapshot_files: Arc::new(snapshot_files),
             log_bytes_max: self.tuning.cluster.log_bytes_max,
+            surroundings,
             rebuilding,
             identity_store: Box::new(MetadataStore {
                 metadata: Mutex::new(metadata.clone()),
@@ -311,7 +320,7 @@ impl NodeParts {
             addresses,
             recovery,
         };
-        Ok(BuiltNode { member, inbox, events, temporary_networks: self.temporary_networks, shared })
+        Ok(BuiltNode { member, hub, inbox, events, temporary_networks: self.temporary_networks, shared })
     }
 
     /// Collects the addresses of the other nodes from the options and from the node metadata file.
@@ -356,6 +365,7 @@ pub(super) fn founding_roster(metadata: &NodeMetadata) -> Roster {
 /// A member that is ready to run.
 pub(super) struct BuiltNode {
     pub(super) member: ConsensusTask,
+    pub(super) hub: Arc<Hub>,
     pub(super) inbox: mpsc::Receiver<Report>,
     pub(super) events: mpsc::Receiver<NetworkEvent>,
     pub(super) temporary_networks: TemporaryNetworks,

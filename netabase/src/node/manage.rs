@@ -7,16 +7,15 @@ use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
 use super::Volume;
-use super::backup::{BackupParts, BackupSource};
+use super::backup::room::has_room_for_copy;
 use super::thread::Node;
 use super::volume::SnapshotFile;
 use crate::client_server::{ManagedNode, Spool, WriteBackup};
 use crate::clock;
 use crate::cluster::tool_message::{Health, PeerHealth, StuckRecords};
-use crate::cluster::{Invite, Role, Round};
+use crate::cluster::{BackupStatus, Invite, Role, Round};
 use crate::command::InviteHash;
-use crate::directory::LOW_WATER_BYTES;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::eventual::{ClusterNodes as _, stuck_records};
 use crate::machine::{PlannedChange, Versions};
 use crate::network::PeerConnection;
@@ -27,21 +26,6 @@ use crate::tasks::time;
 
 /// The connections to a machine that has lost its power stay open for half a minute. The doctor ignores them after this time.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-
-impl Node {
-    /// Returns all records for a backup, with every write that this node has applied.
-    pub(crate) async fn backup_parts(&self) -> Result<BackupParts<BackupSource>> {
-        let flushed = self.replica()?.flush();
-        tokio::select! {
-            biased;
-            () = flushed => {}
-            () = self.ended() => return Err(self.failure().unwrap_or(Error::ShutDown)),
-        }
-        let replicated = Some((self.cluster, self.replica()?.machine().durable_state()));
-        let eventual = self.eventual()?.map(|exchanged| (exchanged.records.copy(), exchanged.records.durable_state()));
-        Ok(BackupParts { replicated, eventual })
-    }
-}
 
 impl ManagedNode for Node {
     #[expect(clippy::disallowed_methods, reason = "reports the time, so that the doctor finds a wrong clock")]
@@ -79,6 +63,10 @@ impl ManagedNode for Node {
 
     fn connections(&self) -> Vec<PeerConnection> {
         self.network.connections()
+    }
+
+    fn scheduled_backups(&self) -> Option<BackupStatus> {
+        self.backups.status()
     }
 
     fn damaged_rows(&self) -> Option<String> {
@@ -129,7 +117,7 @@ impl ManagedNode for Node {
 
     fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>> {
         Box::pin(async {
-            let parts = self.backup_parts().await?;
+            let parts = self.backup_parts()?;
             let round = parts.round();
             let write = move |file| parts.write(&file, &|| true).map(drop).map_err(|error| error.to_string());
             Ok((round, Box::new(write) as WriteBackup))
@@ -149,7 +137,8 @@ impl Spool for BackupSpool {
     }
 
     fn has_room(&self) -> bool {
-        self.volume.upgrade().and_then(|volume| volume.free_bytes()).is_some_and(|free| free >= 2 * LOW_WATER_BYTES)
+        let Some(volume) = self.volume.upgrade() else { return false };
+        self.file.len().is_ok_and(|bytes| has_room_for_copy(&*volume, bytes))
     }
 }
 

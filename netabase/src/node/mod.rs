@@ -63,6 +63,8 @@ mod restore;
 #[cfg(feature = "paxos")]
 mod retire;
 #[cfg(feature = "paxos")]
+mod scheduled_backups;
+#[cfg(feature = "paxos")]
 mod snapshot_files;
 #[cfg(feature = "tools")]
 mod stopped;
@@ -83,6 +85,7 @@ pub(crate) use self::{
     join::apply_invite,
     recover_alone::{leave_cluster, read_used_metadata},
     restore::{RestoreSource, check_restored, restore},
+    scheduled_backups::{BackedUpNode, BackupOptions, ScheduledBackups},
     thread::Node,
     volume::Volume,
 };

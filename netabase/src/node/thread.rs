@@ -16,6 +16,7 @@ use self::run::run;
 use super::assemble::{NodeParts, SharedParts};
 use super::damage::{DamageHandler, DamageReports};
 use super::metadata::Recovery;
+use super::scheduled_backups::ScheduledBackups;
 use super::volume::Volume;
 use crate::client_server::NodeSlot;
 use crate::cluster::{Event, Round, Submitter};
@@ -51,6 +52,7 @@ pub(crate) struct Node {
     pub(super) admitted: Round,
     pub(crate) recovery: Option<Recovery>,
     pub(crate) damage: Arc<DamageReports>,
+    pub(crate) backups: ScheduledBackups,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) reads: ReadQueue,
     /// Delivers changes to watchers; closed when the node's thread ends.
@@ -127,6 +129,7 @@ impl Node {
             admitted: shared.admitted,
             recovery: shared.recovery,
             damage,
+            backups: ScheduledBackups::default(),
             submitter: shared.submitter,
             reads: shared.reads,
             removal_turns: shared.removal_turns,
@@ -268,6 +271,7 @@ impl Node {
     /// Makes everything durable and stops. Resolves when the node's thread has ended and its files are closed, so that
     /// another node can open the directory.
     pub(crate) async fn shut_down(&self) -> Result<()> {
+        self.backups.stop().await;
         self.shutting_down.send_replace(true);
         let (done, stopped) = oneshot::channel();
         let _ = self.control.send(Control::ShutDown(done)).await;

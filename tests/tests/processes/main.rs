@@ -14,4 +14,5 @@ mod net;
 mod networks;
 mod released_scopes;
 mod releases;
+mod scheduled_backups;
 mod upgrading;

@@ -47,7 +47,7 @@ use libp2p::PeerId;
 use tokio::sync::oneshot;
 
 use self::file::LogFile;
-pub(crate) use self::file::{LogFiles, LogSite, NotLogged};
+pub(crate) use self::file::{LogFiles, LogInUse, LogSite, NewLog, NotLogged};
 use self::layout::META_JOURNAL;
 pub(crate) use self::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
 pub(crate) use self::mirror::Mirror;

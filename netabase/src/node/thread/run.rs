@@ -10,7 +10,7 @@ use crate::cluster::Event;
 use crate::consensus::Control;
 use crate::directory::CLOSE_TIMEOUT;
 use crate::error::{Error, NodeFailure, Result};
-use crate::event::{EventBus, Hub};
+use crate::event::EventBus;
 use crate::eventual::{EventualParts, EventualStore, Peers, StopOnDrop};
 use crate::network::Channel;
 use crate::node::assemble::{BuiltNode, NodeParts, SharedParts};
@@ -48,9 +48,9 @@ pub(super) async fn run(
     let catalog = node_parts.catalog.clone();
     let recalled = node_parts.announces_recall_secret.then(|| node_parts.identity.clone());
     let is_trial = node_parts.tuning.upgrade_trial;
-    let history_bytes = node_parts.tuning.cluster.history_bytes_min;
-    let (me, prunes_log) =
-        (crate::consensus::member_id(&node_parts.identity.peer_id()), node_parts.is_durable(node_parts.store));
+    let history = node_parts.tuning.history;
+    let me = crate::consensus::member_id(&node_parts.identity.peer_id());
+    let store_kind = node_parts.store;
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
         Ok(arrival) => node_parts.open(arrival, &damage.reports).await,
@@ -72,7 +72,7 @@ pub(super) async fn run(
             Err(error)
         }
     };
-    let BuiltNode { member, inbox, events, temporary_networks, shared } = match built {
+    let BuiltNode { member, hub, inbox, events, temporary_networks, shared } = match built {
         Ok(built) => built,
         Err(error) => return drop(ready.send(Err(error))),
     };
@@ -114,9 +114,7 @@ pub(super) async fn run(
         crate::node::upkeep::follow_space(replica, submitter),
         Arc::clone(event_bus),
     ));
-    tasks::spawn_local(
-        crate::node::upkeep::Upkeep { replica: Arc::downgrade(replica), volume: volume.clone(), history_bytes }.run(),
-    );
+    tasks::spawn_local(crate::node::upkeep::Upkeep { replica: Arc::downgrade(replica), volume: volume.clone() }.run());
     tasks::spawn_local(node_events::publish_events(local_status.clone(), Arc::clone(event_bus)));
     tasks::spawn_local(node_events::publish_refusals(network.clone(), Arc::clone(event_bus)));
     let open_eventual = |catalog| {
@@ -128,6 +126,7 @@ pub(super) async fn run(
             record_bytes_max: limits.passed_on_bytes(),
             read_rules: rules.iter().flat_map(|rules| rules.reads.keys().copied()).collect(),
             engine,
+            history,
             disk: volume.clone(),
             network: network.clone(),
             peers: Peers::of_cluster(replica.clone(), rules.is_none()),
@@ -160,12 +159,12 @@ pub(super) async fn run(
         submitter: Arc::clone(submitter),
         eventual: exchanged,
         network: network.clone(),
-        prunes_log,
+        store: store_kind,
+        has_agreed_types: catalog.records().any(|(_, vtable)| !vtable.eventual),
     };
     tasks::spawn_local(eraser.run());
     watch_files(&**volume, scrub_interval, Arc::clone(&damage.reports));
     tasks::spawn_local(damage.scrub_replicated(Arc::downgrade(replica), scrub_interval));
-    let hub = Hub::new(views.clone(), replica.follow());
     let slot = NodeSlot::default();
     let agreed = views.clone();
     let removals = LargeRemovals::new(

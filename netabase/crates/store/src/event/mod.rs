@@ -13,6 +13,7 @@
 //! - Nothing here holds a view longer than it takes to read one page of it.
 
 mod current;
+mod ended_watchers;
 mod event_bus;
 mod filter;
 mod filter_index;

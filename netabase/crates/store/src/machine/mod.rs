@@ -35,6 +35,7 @@ mod removal;
 mod requests;
 mod roster;
 mod sessions;
+mod undo;
 
 #[cfg(test)]
 mod fixture;
@@ -68,10 +69,11 @@ pub use self::{
     requests::{Recorded, recorded},
     roster::{Roster, Voter},
     sessions::WriteReply,
+    undo::{RemovalRounds, Removals, Undo, UndoBatch, UndoGroup, UndoOutcome, UndoReport},
 };
 
 /// How a state is copied to and from other nodes: see `storage::archive`.
 pub use crate::storage::{
-    FlushDone, ROUND_MAX, RetiredRows, SpillDone, Sum, Unflushed,
+    Demand, FlushDone, PruningRule, ROUND_MAX, RetiredRows, SpillDone, Sum, Surroundings, Unflushed,
     archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState, RandomAccessFile},
 };
