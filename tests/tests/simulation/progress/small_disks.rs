@@ -1,5 +1,7 @@
 //! Snapshots and backups, when the sender or the receiver has little free space.
 
+use std::io::Read;
+
 use netabase::StallCause;
 use netabase_tests::test_in_simulation;
 
@@ -14,6 +16,7 @@ test_in_simulation!(
     a_sender_with_room_serves_a_copy,
     a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender,
     a_receiver_without_room_says_how_much_it_needs,
+    a_start_without_room_says_how_much_it_needs,
     a_backup_needs_no_flush
 );
 
@@ -75,7 +78,7 @@ async fn a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender() -> Result<()>
     finish_join(&cluster).await
 }
 
-/// Its start never returned, and the doctor found no fault.
+/// The doctor found no fault.
 async fn a_receiver_without_room_says_how_much_it_needs() -> Result<()> {
     let mut cluster = sender(200 * MIB).await?;
     let node = cluster.join_later(0, Role::Learner).await?;
@@ -99,6 +102,20 @@ async fn a_receiver_without_room_says_how_much_it_needs() -> Result<()> {
     Ok(())
 }
 
+/// The start never returned.
+async fn a_start_without_room_says_how_much_it_needs() -> Result<()> {
+    let mut cluster = Cluster::<Parcel>::start(3).await?;
+    write_and_read(&cluster.node(2)).await?;
+    cluster.stop(2).await?;
+    cluster.set_disk_size(2, 60 * MIB);
+
+    let started = cluster.rebuild(2).await;
+    assert!(matches!(&started, Err(Error::Storage { reason, .. }) if reason.contains("needs 65 MiB")), "{started:?}");
+    cluster.stop(2).await?;
+    cluster.set_disk_size(2, cluster.disk_bytes_used(2) + 65 * MIB);
+    cluster.rebuild(2).await
+}
+
 /// A backup waited for a flush, which waited for free space.
 async fn a_backup_needs_no_flush() -> Result<()> {
     let cluster = Cluster::<Parcel>::start(1).await?;
@@ -109,5 +126,32 @@ async fn a_backup_needs_no_flush() -> Result<()> {
     let (backup, bytes) = cluster.node(0).backup_to(Vec::new()).await?;
     assert!(Some(backup.round) >= receipt.round());
     assert!(bytes.windows(64).any(|window| window == record.content));
+    Ok(())
+}
+
+/// It needs threads, since the writer of the backup blocks.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_backup_fails_instead_of_filling_the_disk() -> Result<(), Box<dyn std::error::Error>> {
+    let cluster = Cluster::<Parcel>::start(1).tuning(Tuning::default().write_buffer_bytes(1 << 20)).await?;
+    let db = cluster.node(0);
+    db.put_records((0..20).map(bulky_parcel)).await?;
+    cluster.set_disk_size(0, cluster.disk_bytes_used(0) + 120 * MIB);
+
+    let (mut reader, writer) = std::io::pipe()?;
+    let source = db.clone();
+    let backup = tokio::spawn(async move { source.backup_to(writer).await.map(drop) });
+    reader.read_exact(&mut [0])?;
+    for turn in 0..30 {
+        db.put_records((0..15).map(|id| Parcel { id, ..bulky_parcel(100 + turn) })).await?;
+        sleep(SECOND / 20).await;
+    }
+
+    reader.read_to_end(&mut Vec::new())?;
+    let failed = backup.await?;
+    assert!(
+        matches!(&failed, Err(Error::Storage { reason, .. }) if reason.contains("would fill its disk")),
+        "{failed:?}"
+    );
+    db.backup_to(std::io::sink()).await?;
     Ok(())
 }
