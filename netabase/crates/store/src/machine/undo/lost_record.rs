@@ -15,7 +15,7 @@ use crate::storage::{Change, Rows, RowsExt};
 const UNCONVERTIBLE: &str = "the program of this node cannot convert the old value: take it from a backup";
 const TOO_LARGE: &str = "it exceeds `Limits::record_bytes_max`: raise that limit";
 const IN_CYCLE: &str = "it is in a cycle of references without `clear`: take one record of the cycle from `history`, and `put` it \
-                        without that reference. Then undo again, and `put` it with the reference";
+                        without its references to missing records. Then undo again, and `put` it with them";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
