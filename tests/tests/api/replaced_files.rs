@@ -147,7 +147,7 @@ async fn the_files_of_a_node_keep_their_links_and_access_lists() -> Result {
     voter.put_records(docs(0..3)).await?;
     let linked = start("linked").rebuild(1).await?;
     assert_eq!(linked.count(Doc::all()).await?, 3);
-    voter.inspector()?.forget_history().await?;
+    voter.forget_history().await?;
     linked.shutdown().await?;
 
     for (link, old, before) in links {
@@ -167,12 +167,11 @@ async fn a_node_without_free_descriptors_keeps_writing() -> Result {
     }
     let root = tempdir()?;
     let db = Netabase::<Doc>::start().data_dir(root.path()).await?;
-    let inspector = db.inspector()?;
     setrlimit(Resource::Nofile, Rlimit { current: Some(128), maximum: Some(128) })?;
     let connections = Vec::from_iter(std::iter::from_fn(|| File::open("/dev/null").ok()));
 
     // The first attempt to rewrite the log comes after two seconds.
-    let mut erasure = std::pin::pin!(inspector.forget_history());
+    let mut erasure = Box::pin(db.forget_history());
     assert!(tokio::time::timeout(std::time::Duration::from_secs(4), &mut erasure).await.is_err());
     db.put_records(docs(0..1)).await?;
 
@@ -206,7 +205,7 @@ async fn a_store_keeps_its_owner_and_a_node_works_with_files_of_its_group() -> R
     assert!(!is_compacted(&store, &path)?);
 
     let db = start().await?;
-    db.inspector()?.forget_history().await?;
+    db.forget_history().await?;
     let log = access(&root.path().join("log.redb"))?;
     assert_eq!((log.owner, log.mode & 0o777), (NOBODY, 0o660));
     Ok(db.shutdown().await?)
