@@ -152,6 +152,8 @@ async fn a_backup_under_full_load_restores_to_the_state_of_its_round() {
     done.store(true, Ordering::Relaxed);
     let written: u64 = writers.join_all().await.into_iter().sum();
     println!("{written} writes, the backup is of round {}", backup.round);
+    applied.wait_for(|applied| *applied >= backup.round).await.expect("rounds are applied");
+    cluster.replica(0).log().barrier().await.expect("the log is synced");
     let expected = expected(&cluster.replica(0).log(), backup.round);
 
     Netabase::<Item>::restore(&path, &new).await.expect("the backup is valid");

@@ -142,7 +142,7 @@ async fn a_blocked_backup_fails_instead_of_filling_the_disk() -> Result<(), Box<
     let backup = tokio::spawn(async move { source.backup_to(writer).await.map(drop) });
     reader.read_exact(&mut [0])?;
     for turn in 0..30 {
-        db.put_records((0..15).map(|id| Parcel { id, ..bulky_parcel(100 + turn) })).await?;
+        db.put_records((0..15).map(move |id| Parcel { id, ..bulky_parcel(100 + turn) })).await?;
         sleep(SECOND / 20).await;
     }
 
