@@ -193,6 +193,30 @@ async fn a_member_that_may_lag_keeps_its_backups() -> Result {
 }
 
 #[tokio::test]
+async fn a_member_with_a_lost_disk_fetches_its_records_before_its_next_backup() -> Result {
+    let machine = Machine::new()?;
+    let voter = Netabase::<Note>::start().data_dir(machine.path("voter")).listen(LOOPBACK).await?;
+    voter.put_records((0..100).map(Note::of)).await?;
+    let identity = Identity::generate();
+    let start = || machine.start::<Note>("learner", HOUR, 1).identity(identity.clone());
+    let first = run_once(start().join(voter.invite(Role::Learner).await?), None).await?;
+
+    // An old time makes the next backup due at the start.
+    let (series, _) = first.to_str().and_then(|name| name.split_once("-000001-")).ok_or("no number")?;
+    let old = PathBuf::from(format!("{series}-000001-2001-01-01T00-00-00Z.backup"));
+    fs::rename(&first, &old)?;
+    fs::remove_dir_all(machine.path("learner"))?;
+    let address = voter.network()?.listen_addresses().remove(0).to_string();
+    let next = run_once(start().peers([address]).without_waiting(), Some(&old)).await?;
+    assert!(!old.exists());
+
+    Netabase::<Note>::restore(next, machine.path("restored")).await?;
+    let restored = Netabase::<Note>::start().data_dir(machine.path("restored")).await?;
+    assert_eq!(restored.count(Note::all()).await?, 100);
+    Ok(voter.shutdown().await?)
+}
+
+#[tokio::test]
 async fn a_node_of_a_private_network_keeps_the_backups_of_its_lost_disk() -> Result {
     let machine = Machine::new()?;
     let key = NetworkKey::generate()?;

@@ -16,6 +16,8 @@ use crate::system::space::free_bytes;
 
 /// A backup leaves this much space on the disk of its node, which therefore keeps accepting writes.
 const SPARED_BYTES: u64 = LOW_WATER_BYTES + FULL_BYTES;
+/// How much two measurements of one disk may differ.
+const SAME_SPACE_BYTES: u64 = 1 << 20;
 
 pub(super) fn write_verified(
     parts: BackupParts<BackupSource>,
@@ -64,6 +66,19 @@ struct SparingFile {
     folder: Arc<Folder>,
 }
 
+impl SparingFile {
+    fn takes_space_of_node(&self, bytes: u64) -> bool {
+        let Some(free) = free_bytes(&self.folder.plan.data_dir) else { return false };
+        if free >= SPARED_BYTES + bytes {
+            return false;
+        }
+
+        // The volumes of btrfs, ZFS and APFS share their free space, although each has its own device.
+        let is_same_space = |in_folder: u64| in_folder.abs_diff(free) < SAME_SPACE_BYTES;
+        self.folder.is_on_data_disk() || free_bytes(&self.folder.plan.folder).is_some_and(is_same_space)
+    }
+}
+
 impl StorageBackend for SparingFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
@@ -82,9 +97,7 @@ impl StorageBackend for SparingFile {
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        // The device does not tell whether two folders share their space: the volumes of btrfs, ZFS and APFS have their own.
-        let is_short = |path| free_bytes(path).is_some_and(|free| free < SPARED_BYTES + bytes.len() as u64);
-        if is_short(&self.folder.plan.data_dir) && is_short(&self.folder.plan.folder) {
+        if self.takes_space_of_node(bytes.len() as u64) {
             let reason = format!("it would leave less than the {} MiB that the node needs", SPARED_BYTES >> 20);
             return Err(io::Error::new(ErrorKind::StorageFull, reason));
         }
