@@ -58,7 +58,7 @@ impl Session<'_> {
             let rows = list.iter().map(|entry| list_row(entry, &undo.record_type));
             let node = if is_eventual && undo.node.is_none() { format!(" --node {node}") } else { String::new() };
             format!(
-                "{}\n\nOne call can take several rows. To see a plan, add the rounds of the mistake, such as `{}{node}`.",
+                "{}\n\nA call can take several rows, and a row can have several calls.\nTo see a plan, add the rounds of the mistake, such as `{}{node}`.",
                 table(&["rounds", "removed", "references cleared in", "keys"], rows),
                 rounds_text(&newest.rounds),
             )

@@ -234,6 +234,7 @@ async fn edit() -> Result {
     assert_eq!(db.count(Account::all()).await?, 61);
     assert_eq!(browser.confirm("#remove").await?, "Remove this record?");
     browser.sees("#history", "Removed").await?;
+    browser.sees("#history", "These are all writes").await?;
     assert_eq!(db.count(Account::all()).await?, 60);
     Ok(())
 }

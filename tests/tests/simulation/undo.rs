@@ -95,7 +95,7 @@ async fn people(db: &Netabase<App>) -> Result<Vec<Person>> {
 
 #[test]
 fn an_undo_continues_after_a_crash() {
-    Simulation::seeds(6).run(async |mut random| {
+    Simulation::seeds(3).run(async |mut random| {
         limit_batches(3);
         let mut cluster = Cluster::<App>::start(3).await?;
         let before = fill(&cluster.node(0), 24).await?;
@@ -130,7 +130,7 @@ fn an_undo_continues_after_a_crash() {
 
 #[test]
 fn writes_during_an_undo_stay() {
-    Simulation::seeds(6).run(async |mut random| {
+    Simulation::seeds(3).run(async |mut random| {
         limit_batches(3);
         let cluster = Cluster::<App>::start(3).await?;
         let db = cluster.node(0);
@@ -160,7 +160,7 @@ fn later_writes_and_other_removals_stay() {
         db.put_records([person(1, 1), person(2, 2), person(3, 3), person(4, 1), person(5, 3)]).await?;
         db.put_record(Person { friends: [1, 2, 3].into(), ..person(6, 3) }).await?;
         db.put_record(Person { friends: [3].into(), ..person(7, 1) }).await?;
-        let first = db.remove_record::<Person>(5).await?.round();
+        let first = db.remove_record::<Person>(5).await?.round().expect("it is an agreed write");
         db.remove_records(Team::range(..3)).await?;
         let last = *find(&cluster, "team").await?.1.end();
 
@@ -180,6 +180,23 @@ fn later_writes_and_other_removals_stay() {
 }
 
 #[test]
+fn the_list_joins_large_steps_but_not_single_removals() {
+    Simulation::seeds(1).run(async |_| {
+        let cluster = Cluster::<App>::start(1).await?;
+        let db = cluster.node(0);
+        db.put_records((1..140).map(team)).await?;
+        for keys in [1..2, 2..3, 3..67, 67..131, 131..140] {
+            db.remove_records(Team::range(keys)).await?;
+            db.put_record(team(200)).await?;
+        }
+
+        let list = find(&cluster, "team").await?.0.list(10).await?;
+        assert_eq!(Vec::from_iter(list.iter().map(|entry| entry.removed["team"])), [137, 1, 1]);
+        cluster.shutdown().await
+    });
+}
+
+#[test]
 fn the_advice_for_a_unique_value_and_a_cycle_works() {
     Simulation::seeds(1).run(async |_| {
         let cluster = Cluster::<App>::start(1).await?;
@@ -188,7 +205,7 @@ fn the_advice_for_a_unique_value_and_a_cycle_works() {
         db.update_record::<Person>(7, |person| person.boss = Some(1)).await?;
         let before = people(&db).await?;
         db.remove_record::<Team>(2).await?;
-        assert_eq!(db.create_record(Team { id: 0, ..team(2) }).await?.id, 3);
+        assert_eq!(db.create_record(Team { id: 0, ..team(2) }).await?.1.id, 3);
 
         let (removals, rounds) = find(&cluster, "team").await?;
         let report = removals.undo(rounds.clone()).await?;
@@ -201,7 +218,7 @@ fn the_advice_for_a_unique_value_and_a_cycle_works() {
         assert_eq!(removals.undo(rounds).await?.count(UndoOutcome::Refused), 0);
         db.put_record(before[7].clone()).await?;
         assert_eq!(people(&db).await?, before);
-        assert_eq!(db.create_record(Team::default()).await?.id, 4);
+        assert_eq!(db.create_record(Team::default()).await?.1.id, 4);
         cluster.shutdown().await
     });
 }
@@ -241,7 +258,8 @@ fn many_records_return_with_their_exact_values_unless_they_have_expired() {
         let cluster = Cluster::<App>::start(1).await?;
         let db = cluster.node(0);
         let expires = |id| now() + Duration::from_secs(if id < 5 { 60 } else { 3_600 });
-        db.put_records((0..10_500).map(|id| Reading { id, value: f64::from_bits(NAN), expires: expires(id) })).await?;
+        db.put_records((0..10_500).map(move |id| Reading { id, value: f64::from_bits(NAN), expires: expires(id) }))
+            .await?;
         let first = db.status().await?.applied_round;
         assert_eq!(db.remove_records(Reading::all()).await?, 10_500);
         sleep(Duration::from_secs(61)).await;

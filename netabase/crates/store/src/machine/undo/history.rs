@@ -12,7 +12,7 @@ use crate::schema::{OnRemoval, RecordId};
 use crate::storage::{Change, ChangePosition, Changes, PAGE_BYTES, View};
 
 /// Up to this many rounds of other writes are assumed between two steps of a removal. It leads to hints and refusals, never to a write.
-const STEP_GAP_ROUNDS: u64 = 256;
+pub(super) const STEP_GAP_ROUNDS: u64 = 256;
 
 /// Visits the changes from a round on, as far as the history has them.
 pub(super) fn each_change(

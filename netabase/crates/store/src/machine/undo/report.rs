@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::history::Loss;
+use super::history::{Loss, STEP_GAP_ROUNDS};
 use super::values::Values;
 use crate::command::{RecordKey, Refusal};
 use crate::error::Error;
@@ -16,7 +16,10 @@ const LIST_ROWS_MAX: usize = 1_000;
 const LIST_KEYS_MAX: usize = 3;
 const GROUP_KEYS_MAX: usize = 100;
 
-/// Consecutive rounds with removals. One call can take several such entries, and one entry can have several calls.
+/// A full step of a large removal has this many records, unless they are large.
+const STEP_RECORDS: usize = 64;
+
+/// A series of rounds with removals. One call can take several such entries, and one entry can have several calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RemovalRounds {
@@ -145,6 +148,14 @@ pub(super) fn list_rounds(values: &Values, losses: Vec<&Loss>, limit: usize) -> 
         }
         entry
     };
-    let all = losses.chunk_by(|earlier, later| later.position.round - earlier.position.round <= 1);
-    all.rev().take(limit.min(LIST_ROWS_MAX)).map(describe).collect()
+    let rounds = Vec::from_iter(losses.chunk_by(|one, other| one.position.round == other.position.round));
+    let all = rounds.chunk_by(|earlier, later| share_entry(earlier, later));
+    all.rev().take(limit.min(LIST_ROWS_MAX)).map(|series| describe(&series.concat())).collect()
+}
+
+/// On a busy node, other rounds come between the steps of a large removal. Those would otherwise fill the list.
+fn share_entry(earlier: &[&Loss], later: &[&Loss]) -> bool {
+    let gap = later[0].position.round - earlier[0].position.round;
+    let is_first_step = later.len() >= STEP_RECORDS && !earlier.iter().any(|loss| loss.is_root);
+    gap == 1 || (gap <= STEP_GAP_ROUNDS && (earlier.len() >= STEP_RECORDS || is_first_step))
 }
