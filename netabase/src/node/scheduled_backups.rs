@@ -14,6 +14,8 @@ mod folder;
 mod options;
 mod source;
 
+use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
@@ -22,6 +24,7 @@ use tokio::sync::watch;
 use self::folder::{Entry, Folder};
 pub(crate) use self::options::{BackupOptions, BackupPlan};
 pub(crate) use self::source::BackedUpNode;
+use super::backup::{BackupParts, BackupSource};
 use crate::clock;
 use crate::cluster::BackupStatus;
 use crate::error::{Error, Result};
@@ -213,14 +216,26 @@ impl Schedule {
         let parts = self.until(Phase::Cancelled, records).await??;
 
         let backup = LastBackup::new(self.folder.entry_after(newest.as_ref(), now()));
-        let path = backup.entry.path.clone();
-        let phase = self.phase.clone();
-        self.in_folder(move |folder| file::write_verified(parts, folder, &path, &|| !is_cancelled(&phase))).await?;
+        self.write(parts, backup.entry.path.clone()).await?;
         tracing::info!(file = %backup.entry.path.display(), "wrote a scheduled backup");
 
         let deleted = self.in_folder(|folder| folder.delete_oldest()).await;
         self.state.send_modify(|state| state.last = Some(backup));
         deleted
+    }
+
+    async fn write(&self, parts: BackupParts<BackupSource>, path: PathBuf) -> Result<()> {
+        let views: Vec<_> = parts.replicated.iter().chain(&parts.eventual).map(|(_, rows)| rows.held_view()).collect();
+        let phase = self.phase.clone();
+        let write = move |folder| file::write_verified(parts, folder, &path, &|| !is_cancelled(&phase));
+        let mut written = pin!(self.in_folder(write));
+        if let Ok(result) = self.until(Phase::Cancelled, &mut written).await {
+            return result;
+        }
+
+        // A thread that hangs on a network share must not keep the files of the node open.
+        views.into_iter().for_each(|view| view.revoke());
+        written.await
     }
 
     /// Returns the newest backup in the folder, which may have been emptied or mounted since the last attempt.

@@ -8,7 +8,7 @@ use redb::StorageBackend;
 
 use super::folder::Folder;
 use crate::directory::{FULL_BYTES, LOW_WATER_BYTES};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
 use crate::node::backup::{BackupParts, BackupSource, PartialBackup, failed};
 use crate::storage::archive::{self, ArchiveError, RandomAccessFile};
 use crate::storage::backup_file::BackupFile;
@@ -27,6 +27,10 @@ pub(super) fn write_verified(
 ) -> Result<()> {
     let unusable = |error, problem: &str, remedy: &str| match error {
         ArchiveError::Stopped => Error::ShutDown,
+        ArchiveError::Disk(error) if is_disk_full(&error) => {
+            let remedy = "free some space, or delete the oldest backups and keep fewer";
+            Error::storage(format!("`{}` does not fit next to the earlier backups: {remedy}", path.display()), error)
+        }
         ArchiveError::Disk(error) => failed(path, error),
         ArchiveError::Source(error) => error,
         error => Error::Storage { reason: format!("`{}` {problem} ({error}): {remedy}", path.display()), source: None },
