@@ -14,6 +14,9 @@ use crate::level::Level;
 use crate::machine::{RemovalRounds, UndoReport};
 use crate::schema::RecordId;
 
+/// The answers of healthy nodes to one survey rarely differ by more rounds.
+const LAG_ROUNDS_MAX: u64 = 16;
+
 /// The removals of one record type in the history of one node. Returned by [`Inspector::removals`]. The
 /// [guide](crate::docs::recovery#undo-a-removal) has the rules.
 #[derive(Clone, Debug)]
@@ -47,10 +50,14 @@ impl Inspector {
         self.check_level("undo", Level::FIFTH)?;
         let needs_named_node = is_eventual && node.is_none() && survey.nodes.len() > 1;
 
+        let newest_round = survey.answers().map(|(_, health)| health.applied).max().unwrap_or(0);
         let mut candidates = Vec::new();
         for (other, health) in survey.answers().filter(|(other, _)| node.is_none_or(|named| named == other.peer)) {
-            let cannot_write = !health.has_leader || health.is_disk_full;
-            candidates.push((cannot_write, client.history_start_at(other.peer, removed.record).await?, other.peer));
+            let Ok(history_start) = client.history_start_at(other.peer, removed.record).await else { continue };
+            // A node that is far behind often has the oldest history, but lacks the removal.
+            let is_behind = newest_round - health.applied > LAG_ROUNDS_MAX;
+            let is_unfit = is_behind || !health.has_leader || health.is_disk_full;
+            candidates.push((is_unfit, history_start, other.peer));
         }
         let Some((_, history_start, node)) = candidates.into_iter().min() else {
             let is_down = |node| Error::Network {
