@@ -99,13 +99,15 @@ pub(super) async fn receive(
     above: Round,
 ) -> Result<BuiltSnapshot, NoSnapshotAvailable> {
     let mut has_begun = false;
+    let mut shortages = Vec::new();
     for &peer in peers {
         let mut source = SnapshotSource { context, snapshot_files, peer, above, has_begun: false };
         match source.fetch().await {
             Ok(received) => return Ok(received),
             Err(FetchError::NoRoom(shortage)) => {
                 release(context, peer, shortage.id).await;
-                return Err(NoSnapshotAvailable::NoRoom(shortage));
+                // Another peer may have a shorter history, and so a smaller snapshot.
+                shortages.push(shortage);
             }
             Err(FetchError::Disk(error)) => return Err(NoSnapshotAvailable::Disk(error)),
             Err(FetchError::Peer(reason) | FetchError::TooEarly(reason)) => {
@@ -114,7 +116,12 @@ pub(super) async fn receive(
             }
         }
     }
-    Err(if has_begun { NoSnapshotAvailable::Incomplete } else { NoSnapshotAvailable::NoPeer })
+
+    if has_begun {
+        return Err(NoSnapshotAvailable::Incomplete);
+    }
+    let least = shortages.into_iter().min_by_key(|shortage| shortage.needed_bytes);
+    Err(least.map_or(NoSnapshotAvailable::NoPeer, NoSnapshotAvailable::NoRoom))
 }
 
 /// Tells the peer that this node no longer needs its snapshot. Otherwise the peer notices after a timeout.
