@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use netabase::tools::{Inspector, restore, restore_from};
 use netabase::{Error, Netabase, NetabaseSchema, Role, Start, StoreKind};
-use netabase_tests::{Note, NoteV2};
+use netabase_tests::{DEADLINE, Note, NoteV2};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -151,8 +151,14 @@ async fn the_record_types_save_all_writes_without_the_key() -> Result {
 #[tokio::test]
 async fn a_start_and_a_shutdown_make_the_backup_complete() -> Result {
     let dir = killed(StoreKind::Redb)?;
-    assert_refused(&Inspector::open(&dir).await?, &["Start the node", "`shutdown`"]).await?;
-    start(&dir).await?.shutdown().await?;
+    assert_refused(&Inspector::open(&dir).await?, &["Start the node", "use the running node", "`shutdown`"]).await?;
+    let db = start(&dir).await?;
+    let invite = db.shared_invite(Role::Admin, 10 * DEADLINE).await?;
+    let running = Inspector::connect(&invite, DEADLINE).await?;
+    assert_restores(&running, RECORDS, RECORDS).await?;
+    running.disconnect().await;
+
+    db.shutdown().await?;
     assert_restores(&Inspector::open(&dir).await?, RECORDS, RECORDS).await
 }
 

@@ -16,9 +16,10 @@ const ACCEPT_LOSS: &str = "Back up another node, or put the right files back. If
 
 impl StoppedNode {
     /// How to get the writes that only the log has.
-    pub(crate) const APPLY_LOG: &str = "Start the node, and it applies the rest; its `shutdown` then stores them. If it \
-        cannot start, as without its key or a majority, write a backup in a program with your record types and the cargo \
-        feature `tools`: `netabase::tools::Inspector::open_as::<YourSchema>(dir).await?.backup(file, |_| ()).await?`";
+    pub(crate) const APPLY_LOG: &str = "Start the node, and it applies the rest. Then use the running node, or stop the \
+        writes and call its `shutdown`. If it cannot start, as without its key or a majority, write a backup in a program \
+        with your record types and the cargo feature `tools`: \
+        `netabase::tools::Inspector::open_as::<YourSchema>(dir).await?.backup(file, |_| ()).await?`";
 
     /// Fails if the log continues the records with further writes.
     pub(crate) fn check_log_is_applied(&self) -> Result<()> {
@@ -97,5 +98,7 @@ fn has_writes(entry: &Entry) -> bool {
         Command::Execute { action, .. } => !matches!(action, Action::MembershipChange(_) | Action::Expire { .. }),
         Command::Open { .. } | Command::OpenSecret { .. } | Command::Close { .. } | Command::Seal(_) => false,
     };
-    Batch::decode(&entry.body).unwrap_or_default().commands.iter().any(is_write)
+    // An entry that cannot be decoded may have the commands of a later release.
+    let Ok(batch) = Batch::decode(&entry.body) else { return !entry.body.is_empty() };
+    batch.commands.iter().any(is_write)
 }
