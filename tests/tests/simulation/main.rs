@@ -30,6 +30,7 @@ mod time_limits;
 mod tracker;
 mod trials;
 mod turns;
+mod undo;
 mod unseen_values;
 mod upgrade_queries;
 mod users;
