@@ -51,6 +51,8 @@ const RECORD_BYTES_MAX: usize = 1 << 30;
 const COMPACTION_STEPS: usize = 4;
 /// A program that has made this many writes will probably make enough further ones to finish a copy.
 const LONG_RUN_COMMITS: u64 = 100;
+/// No single write copies a store with more records than this.
+const WHOLE_COPY_BYTES_MAX: u64 = 256 << 20;
 
 /// The records of a schema, stored in one file and used by one process.
 ///
@@ -420,8 +422,8 @@ impl Writer {
         let Some(usage) = self.store.usage() else { return };
         // While the file has never had more records, the next writes reuse its free pages.
         let has_shrunk = usage.reusable_bytes() > usage.record_bytes / 2;
-        let is_needed = has_shrunk || usage.is_plain;
-        if !is_needed && self.commits < LONG_RUN_COMMITS {
+        let suits_short_run = (has_shrunk || usage.is_plain) && usage.record_bytes <= WHOLE_COPY_BYTES_MAX;
+        if !suits_short_run && self.commits < LONG_RUN_COMMITS {
             return;
         }
 
