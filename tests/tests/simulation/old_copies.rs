@@ -49,7 +49,8 @@ async fn a_snapshot_of_a_running_voter_is_detected_before_its_store_flushes() ->
 async fn is_lost_vote_detected(is_leader: bool, commit: Duration, delay: Duration) -> Result<bool> {
     let mut cluster = Cluster::<Note>::start(3).await?;
     (0..3).for_each(|node| cluster.delay_disk(node, Some(commit..commit + Duration::from_millis(1))));
-    for id in 0..40 {
+    // With slow disks, these writes end in the middle between two records of the progress.
+    for id in 0..20 {
         cluster.node(0).put_record(Note::of(id)).await?;
     }
     let leader = cluster.leader().await?;
@@ -58,7 +59,7 @@ async fn is_lost_vote_detected(is_leader: bool, commit: Duration, delay: Duratio
 
     let copied = if is_leader { leader } else { follower };
     let copy = cluster.copy_directory(copied);
-    cluster.node(leader).put_record(Note::of(40)).await?;
+    cluster.node(leader).put_record(Note::of(20)).await?;
     sleep(delay).await;
 
     cluster.crash_all(Unsynced::Lost).await;

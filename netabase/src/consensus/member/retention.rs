@@ -72,7 +72,7 @@ impl Retention {
         Retention {
             store_is_durable: parts.store_is_durable,
             snapshot_round: parts.snapshot_round,
-            log_rule: PruningRule { bytes_min: 0, bytes_max: parts.log_bytes_max },
+            log_rule: PruningRule::of_log(parts.log_bytes_max),
             surroundings: Arc::clone(&parts.surroundings),
             history_due: now + HISTORY_INTERVAL,
             has_pruned_history: false,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use netabase::testing::{in_own_process, skew_clock};
-use netabase::{Netabase, NetabaseSchema, Record as _, Result, Role};
+use netabase::{Netabase, NetabaseSchema, Record as _, Result, Role, Schema};
 use netabase_tests::{DEADLINE, Note};
 use serde::{Deserialize, Serialize};
 
@@ -27,8 +27,16 @@ fn text(turn: u64, bytes: usize) -> String {
     turn.to_string() + &"x".repeat(bytes)
 }
 
-async fn start(dir: &Path) -> Result<Netabase<Records>> {
-    Netabase::<Records>::start().data_dir(dir).await
+async fn start<S: Schema>(dir: &Path) -> Result<Netabase<S>> {
+    Netabase::<S>::start().data_dir(dir).await
+}
+
+async fn start_with_absent_member<S: Schema>(dir: &Path) -> Result<Netabase<S>> {
+    let other_dir = tempfile::tempdir().expect("a temporary directory can be created");
+    let node = |dir: &Path| Netabase::<S>::start().data_dir(dir).listen("/ip4/127.0.0.1/tcp/0");
+    let db = node(dir).await?;
+    node(other_dir.path()).join(db.invite(Role::Learner).await?).await?.shutdown().await?;
+    Ok(db)
 }
 
 /// `NETABASE_UPDATES=100000` makes this the long form.
@@ -37,7 +45,7 @@ async fn start(dir: &Path) -> Result<Netabase<Records>> {
 async fn a_node_on_200_mib_updates_2_mb_of_records_without_a_refusal() -> Result<()> {
     let updates = std::env::var("NETABASE_UPDATES").map_or(5_000, |count| count.parse().expect("it is a number"));
     let disk = Mounted::of(200);
-    let db = start(disk.path()).await?;
+    let db = start::<Note>(disk.path()).await?;
     let mut peak_bytes = 0;
     for turn in 0..updates {
         // The change of such a record fills little more than half of its page.
@@ -45,6 +53,34 @@ async fn a_node_on_200_mib_updates_2_mb_of_records_without_a_refusal() -> Result
         peak_bytes = peak_bytes.max(bytes_on_disk(disk.path()));
     }
     println!("the directory had up to {} MiB", peak_bytes >> 20);
+    db.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
+async fn an_absent_member_and_one_history_cause_no_refusal() -> Result<()> {
+    let disk = Mounted::of(200);
+    let db = start_with_absent_member::<Note>(disk.path()).await?;
+    for turn in 0..600 {
+        db.put_record(Note { text: text(turn, 70_000), ..Note::of(turn % 15) }).await?;
+    }
+    println!("the directory has {} MiB", bytes_on_disk(disk.path()) >> 20);
+    db.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
+async fn an_absent_member_and_two_unread_histories_cause_no_refusal() -> Result<()> {
+    let disk = Mounted::of(200);
+    let db = start_with_absent_member::<Records>(disk.path()).await?;
+    let _notes = db.watch(Note::all()).await?;
+    let _photos = db.watch(Photo::all()).await?;
+
+    for turn in 0..600 {
+        db.put_record(Note { text: text(turn, 70_000), ..Note::of(turn % 15) }).await?;
+        db.put_record(Photo { id: turn % 15, data: text(turn, 70_000) }).await?;
+    }
+    println!("the directory has {} MiB", bytes_on_disk(disk.path()) >> 20);
     db.shutdown().await
 }
 
@@ -57,6 +93,8 @@ async fn a_follower_that_lacks_12_mb_returns_on_a_small_disk() -> Result<()> {
     let first = node(0).await?;
     let second = node(1).join(first.invite(Role::Voter).await?).await?;
     let third = node(2).join(first.invite(Role::Voter).await?).await?;
+    // The history that a watch needs must leave room for the log.
+    let _unread = [first.watch(Note::all()).await?, second.watch(Note::all()).await?];
     for id in 0..160 {
         first.put_record(Note { text: text(id, 250_000), ..Note::of(id) }).await?;
     }
@@ -78,13 +116,13 @@ async fn a_follower_that_lacks_12_mb_returns_on_a_small_disk() -> Result<()> {
 #[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn the_history_has_a_whole_removal_of_20_mb_on_a_small_disk() -> Result<()> {
     let disk = Mounted::of(200);
-    let db = start(disk.path()).await?;
+    let db = start::<Note>(disk.path()).await?;
     db.put_records((0..1_300).map(|id| Note { text: text(id, 15_000), ..Note::of(id) })).await?;
     let before_removal = db.status().await?.applied_round;
     db.remove_records(Note::all()).await?;
     db.shutdown().await?;
 
-    let db = start(disk.path()).await?;
+    let db = start::<Note>(disk.path()).await?;
     drop(db.watch(Note::all()).from_round(before_removal + 1).await?);
     db.shutdown().await
 }
@@ -94,7 +132,7 @@ async fn the_history_has_a_whole_removal_of_20_mb_on_a_small_disk() -> Result<()
 #[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn removing_eventual_records_frees_a_full_disk() -> Result<()> {
     let disk = Mounted::of(120);
-    let db = start(disk.path()).await?;
+    let db = start::<Records>(disk.path()).await?;
     let mut id = 0;
     while db.put_record(Photo { id, data: text(id, 250_000) }).await.is_ok() {
         id += 1;
@@ -109,7 +147,7 @@ async fn removing_eventual_records_frees_a_full_disk() -> Result<()> {
 /// Writes 40 records of 100 KB five times, and lets a day pass.
 async fn check_size_after_a_day(put: impl AsyncFn(&Netabase<Records>, u64, String) -> Result<()>) -> Result<()> {
     let dir = tempfile::tempdir().expect("a temporary directory can be created");
-    let db = start(dir.path()).await?;
+    let db = start::<Records>(dir.path()).await?;
     for turn in 0..200 {
         put(&db, turn % 40, text(turn, 100_000)).await?;
     }

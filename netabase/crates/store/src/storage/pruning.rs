@@ -1,13 +1,15 @@
 //! The rule by which the log and both histories are pruned. It is pure: all sizes are arguments.
 //!
 //! Rows stay while they are recent, or while a member or a watch lacks them. Their size counts only at the cap, and when disk
-//! space is short. Needed rows then get more room than those that are merely recent.
+//! space is short. The log then gets more room than the histories: without it, a member needs room for a snapshot.
 //!
 //! The room depends only on the space that is still free. Pruning frees pages but does not shorten a file, so a rule that
 //! pruned until there is enough free space would drop everything.
 
 /// Below this free space, a node refuses writes that store records. It still removes records, and votes for other nodes' writes.
 pub const LOW_WATER_BYTES: u64 = 64 << 20;
+/// Free space above this is spare. A file grows for two more flushes after pruning begins, which must not cause a refusal.
+const SPARE_FROM_BYTES: u64 = LOW_WATER_BYTES + (16 << 20);
 /// However full the disk is, rows may take this part of its free space, or this size.
 const FREE_PARTS: u64 = 16;
 const ROOM_BYTES_MIN: u64 = 1 << 20;
@@ -18,6 +20,8 @@ pub struct PruningRule {
     /// This much stays whatever its age, if the disk has room.
     pub bytes_min: u64,
     pub bytes_max: u64,
+    /// The size of the rows, at most, in percent of the spare space.
+    pub(super) spare_percent: u64,
 }
 
 /// The reasons to keep rows. Both sizes count back from the newest row, so they overlap.
@@ -31,16 +35,26 @@ pub struct Demand {
 
 impl PruningRule {
     /// The default for a history.
-    pub const HISTORY: PruningRule = PruningRule { bytes_min: 4 << 20, bytes_max: 64 << 20 };
+    pub const HISTORY: PruningRule = PruningRule { bytes_min: 4 << 20, bytes_max: 64 << 20, spare_percent: 50 };
+
+    pub const fn of_log(bytes_max: u64) -> Self {
+        PruningRule { bytes_min: 0, bytes_max, spare_percent: 100 }
+    }
+
+    /// Returns the rule for each of two histories on one disk. With the whole room for each, they would fill a small one.
+    #[must_use]
+    pub fn for_each_of_two(self) -> Self {
+        PruningRule { spare_percent: self.spare_percent / 2, ..self }
+    }
 
     /// Returns how many bytes of the newest rows stay.
     pub fn bytes_to_keep(self, demand: Demand, free_bytes: u64) -> u64 {
-        let spare_bytes = free_bytes.saturating_sub(LOW_WATER_BYTES);
-        let room_min = (free_bytes / FREE_PARTS).max(ROOM_BYTES_MIN);
+        let spare_bytes = free_bytes.saturating_sub(SPARE_FROM_BYTES);
+        let share = spare_bytes.saturating_mul(self.spare_percent) / 100;
+        let room = share.max(free_bytes / FREE_PARTS).max(ROOM_BYTES_MIN);
 
-        let needed = demand.needed_bytes.min(spare_bytes.max(room_min));
-        let recent = demand.recent_bytes.max(self.bytes_min).min((spare_bytes / 2).max(room_min));
-        needed.max(recent).min(self.bytes_max)
+        let wanted = demand.recent_bytes.max(demand.needed_bytes).max(self.bytes_min);
+        wanted.min(self.bytes_max).min(room)
     }
 }
 
@@ -48,23 +62,26 @@ impl PruningRule {
 mod tests {
     use super::*;
 
-    fn kept_mib(recent: u64, needed: u64, free: u64) -> u64 {
+    fn kept_mib(recent: u64, needed: u64) -> u64 {
         let demand = Demand { recent_bytes: recent << 20, needed_bytes: needed << 20 };
-        PruningRule::HISTORY.bytes_to_keep(demand, free << 20) >> 20
+        PruningRule::HISTORY.bytes_to_keep(demand, u64::MAX) >> 20
     }
 
     #[test]
     fn age_and_need_decide_between_the_bounds() {
-        assert_eq!(kept_mib(0, 0, 1_000), 4);
-        assert_eq!(kept_mib(30, 10, 1_000), 30);
-        assert_eq!(kept_mib(10, 30, 1_000), 30);
-        assert_eq!(kept_mib(100, 100, 1_000), 64);
+        assert_eq!(kept_mib(0, 0), 4);
+        assert_eq!(kept_mib(30, 10), 30);
+        assert_eq!(kept_mib(10, 30), 30);
+        assert_eq!(kept_mib(100, 100), 64);
     }
 
     #[test]
-    fn recent_rows_give_way_before_needed_ones() {
-        let free = [192, 128, 96, 64, 32, 0];
-        assert_eq!(free.map(|free| kept_mib(64, 0, free)), [64, 32, 16, 4, 2, 1]);
-        assert_eq!(free.map(|free| kept_mib(64, 64, free)), [64, 64, 32, 4, 2, 1]);
+    fn the_histories_give_way_before_the_log() {
+        let all = Demand { recent_bytes: u64::MAX, needed_bytes: u64::MAX };
+        let rooms =
+            |rule: PruningRule| [208, 144, 112, 64, 32, 0].map(|free| rule.bytes_to_keep(all, free << 20) >> 20);
+        assert_eq!(rooms(PruningRule::of_log(256 << 20)), [128, 64, 32, 4, 2, 1]);
+        assert_eq!(rooms(PruningRule::HISTORY), [64, 32, 16, 4, 2, 1]);
+        assert_eq!(rooms(PruningRule::HISTORY.for_each_of_two()), [32, 16, 8, 4, 2, 1]);
     }
 }
