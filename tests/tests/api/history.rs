@@ -139,7 +139,7 @@ async fn nodes_that_cannot_erase_are_named_and_the_advice_works() -> netabase::R
     let restarted = start("memory").await?;
     for (name, db) in [("fjall", fjall), ("sled", sled)] {
         db.backup(path(&format!("{name}.backup"))).await?;
-        db.shutdown().await?;
+        db.clone().shutdown().await?;
         redb.remove_member(db.peer_id()).await?;
         std::fs::remove_dir_all(path(name)).expect("it is closed");
     }

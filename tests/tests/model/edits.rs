@@ -22,3 +22,8 @@ fn nothing_typed_is_lost() {
 fn an_editor_saves_the_beginning_of_a_contribution_that_a_removal_has_discarded() {
     Simulation::of_seed(2_970).time_limit(Duration::from_secs(14_400)).run(steps::run);
 }
+
+#[test]
+fn forgetting_the_history_takes_nothing_from_live_records() {
+    Simulation::seeds(6).time_limit(Duration::from_secs(14_400)).run(steps::run_with_erasures);
+}

@@ -42,6 +42,8 @@ pub(super) struct Ledger {
     syncs: Vec<u64>,
     /// How many removals came before the last restore.
     restored_after: Option<usize>,
+    /// After `forget_history`, an undo may be a copy. That has only what its app has read, and two copies add up.
+    has_forgotten: bool,
 }
 
 impl Ledger {
@@ -77,6 +79,10 @@ impl Ledger {
         self.stored_again.insert(card);
     }
 
+    pub(super) fn note_forgetting(&mut self) {
+        self.has_forgotten = true;
+    }
+
     pub(super) fn note_sync(&mut self, step: u64) {
         self.syncs.push(step);
     }
@@ -98,9 +104,9 @@ impl Ledger {
         for card in stored {
             // Each new beginning of a card can add the template.
             let headings_max = 1 + self.removals.iter().filter(|removal| removal.shown.id == card.id).count();
-            if !card.counts_each_edit_once()
-                || (self.has_own_heading(card) && card.body.matches(HEADING).count() > headings_max)
-            {
+            let is_doubled = !card.counts_each_edit_once()
+                || (self.has_own_heading(card) && card.body.matches(HEADING).count() > headings_max);
+            if is_doubled && !self.may_have_copies(card) {
                 return Err(format!("{card:?} has doubled or garbled an edit").into());
             }
             if let Some(removal) = self.removals.iter().find(|removal| self.has_returned(removal, card)) {
@@ -124,6 +130,10 @@ impl Ledger {
         Ok(())
     }
 
+    fn may_have_copies(&self, card: &Card) -> bool {
+        self.has_forgotten && (self.stored_again.contains(&card.id) || !self.has_own_heading(card))
+    }
+
     /// A moved card has the headings of its origin.
     fn has_own_heading(&self, card: &Card) -> bool {
         card.id < super::steps::FIRST_MOVED
@@ -139,7 +149,8 @@ impl Ledger {
         let between = lost_at.unwrap_or(removal.call.step)..edit.call.step;
         let was_seen = (removal.call.app == edit.call.app && !between.is_empty() && lost_at.is_none())
             || self.syncs.iter().any(|sync| between.contains(sync));
-        removal.shown.id == edit.card && removal.undo.is_none() && !was_seen
+        let is_undone = removal.undo.is_some() && (!self.has_forgotten || removal.shown.edits.contains(&edit.number));
+        removal.shown.id == edit.card && !is_undone && !was_seen
     }
 
     fn has_returned(&self, removal: &Removal, card: &Card) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use netabase::testing::{DirectoryCopy, Random, fault, note};
 use netabase::{Error, Netabase, RefusedWrite, Result};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::card::{Card, HEADING, TEAM};
 use super::ledger::{Call, Ledger};
@@ -37,6 +37,7 @@ enum Action {
     Restart,
     Sync,
     BackUpOrRestore,
+    ForgetHistory,
 }
 
 struct Run {
@@ -48,7 +49,15 @@ struct Run {
     backup: Option<(u64, DirectoryCopy)>,
 }
 
-pub(super) async fn run(mut random: Random) -> Checked {
+pub(super) async fn run(random: Random) -> Checked {
+    run_with(random, &[]).await
+}
+
+pub(super) async fn run_with_erasures(random: Random) -> Checked {
+    run_with(random, &[Action::Remove, Action::ForgetHistory, Action::ForgetHistory]).await
+}
+
+async fn run_with(mut random: Random, more_actions: &[Action]) -> Checked {
     use Action::*;
     use Kind::{Client, Device, Node};
     let kinds = [
@@ -90,6 +99,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
         Sync,
     ];
     actions.extend(optional.into_iter().filter(|_| random.happens(600)).flatten());
+    actions.extend(more_actions);
 
     let cards = pick(&mut random, &[1, 1, 2]);
     for step in 0..STEPS {
@@ -149,6 +159,11 @@ impl Run {
                     .filter(|edit| card.has_word(**edit))
                     .for_each(|edit| self.ledger.note_edit(call, FIRST_MOVED + step, *edit));
                 self.remove(call, db, card).await?;
+            }
+            (Action::ForgetHistory, _) => {
+                self.ledger.note_forgetting();
+                // While the nodes are separated, the call waits or fails, and they may continue later.
+                let _ = timeout(Duration::from_secs(4), self.world.apps[0].db.forget_history()).await;
             }
             (Action::Retry, _) => self.retry(app).await?,
             (Action::Disconnect, _) => self.world.disconnect(app),

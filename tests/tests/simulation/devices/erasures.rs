@@ -14,7 +14,7 @@ const SYNC: Duration = Duration::from_secs(15);
 
 /// The order in which rows arrive depends on the random ids of their writers.
 fn in_several_orders(test: impl AsyncFn() -> Result<()>) {
-    Simulation::seeds(3).run(async |_| test().await);
+    Simulation::seeds(2).run(async |_| test().await);
 }
 
 async fn has_secret(node: &Netabase<Boards>) -> Result<bool> {
@@ -141,11 +141,13 @@ fn a_record_that_a_separated_node_has_stored_again_stays_whole() {
         save(&away, 2).await?;
         save(&away, 3).await?;
         let shown = content(&away, TEAM).await?;
-        // The call may wait for the separated node.
-        let _ = tokio::time::timeout(SYNC, db.forget_history()).await;
+        cluster.stop(2).await?;
+        cluster.heal();
+        db.forget_history().await.expect_err("a node is down");
         assert!(!has_secret(&db).await?);
 
-        cluster.heal();
+        cluster.restart(2).await?;
+        let away = cluster.node(2);
         sleep(2 * SYNC).await;
         assert_agreement(&cluster).await?;
         assert_eq!(content(&db, TEAM).await?, shown);

@@ -9,7 +9,7 @@ use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-test_in_simulation!(a_text_that_was_read_earlier_changes_only_what_it_had);
+test_in_simulation!(a_text_that_was_read_earlier_changes_only_what_it_had, a_forgotten_text_is_in_no_backup);
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -200,5 +200,18 @@ async fn removed_texts_are_dropped_unless_a_device_that_was_away_undoes_a_remova
     for db in [desk, phone, new] {
         db.shutdown().await?;
     }
+    Ok(())
+}
+
+async fn a_forgotten_text_is_in_no_backup() -> Result {
+    let cluster = Cluster::<Note>::start(1).await?;
+    let db = cluster.node(0);
+    db.put_records([note(1, "a removed text"), note(2, "a live text")]).await?;
+    db.remove_record::<Note>(1).await?;
+    db.forget_history().await?;
+
+    let (_, backup) = db.backup_to(Vec::new()).await?;
+    let backup = String::from_utf8_lossy(&backup);
+    assert!(backup.contains("a live text") && !backup.contains("a removed text"));
     Ok(())
 }
