@@ -14,12 +14,12 @@ use crate::cluster::{Round, Submitter};
 use crate::command::{Action, ErasureStep, MemberId};
 use crate::consensus::{Replica, member_id};
 use crate::error::{Error, Result};
-use crate::eventual::{ClusterNodes as _, ExchangedRecords};
+use crate::eventual::{ClusterNodes as _, ExchangedRecords, has_removed_fields};
 use crate::level::Level;
 use crate::machine::Erasure;
 use crate::network::Network;
 use crate::storage::{StoreKind, Urgency};
-use crate::tasks::time;
+use crate::tasks::{self, time};
 
 /// In this time, running watches read the changes that are about to be dropped.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -27,6 +27,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 
+const UPDATE_ADVICE: &str =
+    "Merged fields, and engines other than redb, need this release of Netabase on every node: update them";
 const ENGINE_ADVICE: &str = "Only redb can erase them, but new backups do not have them. Restart a node that has \
     `StoreKind::Memory` with `StoreKind::Redb`. Replace a node on fjall or sled by a new one on redb, and then delete its \
     directory. Then repeat the call";
@@ -45,10 +47,11 @@ pub(super) struct Eraser {
 impl Eraser {
     pub(super) async fn run(self) -> Option<()> {
         let mut applied = self.replica.upgrade()?.follow();
+        let mut postponed = None;
         loop {
             time::sleep(PAUSE).await;
             applied.mark_unchanged();
-            if let Err(error) = self.erase_if_pending(&*self.replica.upgrade()?).await {
+            if let Err(error) = self.erase_if_pending(&*self.replica.upgrade()?, &mut postponed).await {
                 tracing::warn!(%error, "cannot forget the history yet, trying again");
                 time::sleep(RETRY_PAUSE).await;
             } else {
@@ -57,9 +60,11 @@ impl Eraser {
         }
     }
 
-    async fn erase_if_pending(&self, replica: &Replica) -> Result<()> {
+    /// `postponed` is the round of an erasure whose rest waits until all nodes have this release.
+    async fn erase_if_pending(&self, replica: &Replica, postponed: &mut Option<Round>) -> Result<()> {
         let Erasure { round, pending, .. } = last_erasure(replica)?;
-        if !pending.contains(&self.me) {
+        let has_old_nodes = replica.versions().level() < Level::FIFTH;
+        if !pending.contains(&self.me) || (has_old_nodes && *postponed == Some(round)) {
             return Ok(());
         }
 
@@ -69,7 +74,8 @@ impl Eraser {
             time::sleep(POLL_INTERVAL).await;
         }
 
-        if let Some(eventual) = &self.eventual {
+        // A node of 0.1.4 would lose the merged fields of a record that it has stored again meanwhile.
+        if !has_old_nodes && let Some(eventual) = &self.eventual {
             eventual.records.erase_removed_fields().await?;
         }
 
@@ -82,24 +88,35 @@ impl Eraser {
             compact(&records.scrubbed, Urgency::Erase).await?;
         }
 
-        let report = self.report(replica, round);
+        if has_old_nodes && (self.engine_keeps_values() || self.has_removed_fields().await?) {
+            tracing::warn!(round, "removed values remain in the files of this node. {UPDATE_ADVICE}");
+            *postponed = Some(round);
+            return Ok(());
+        }
+        let report = self.report(round);
         Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(report))).await.map(drop)
     }
 
-    fn report(&self, replica: &Replica, round: Round) -> ErasureStep {
+    /// Eventually consistent records are in redb, whatever the engine of the others is.
+    fn engine_keeps_values(&self) -> bool {
+        self.store != StoreKind::Redb && self.has_agreed_types
+    }
+
+    async fn has_removed_fields(&self) -> Result<bool> {
+        let Some(eventual) = &self.eventual else { return Ok(false) };
+        let view = eventual.records.view();
+        tasks::spawn_blocking(move || has_removed_fields(&view)).await?
+    }
+
+    fn report(&self, round: Round) -> ErasureStep {
         let node = self.me.clone();
-        // Eventually consistent records are in redb, whatever the engine of the others is.
-        if self.store == StoreKind::Redb || !self.has_agreed_types {
+        if !self.engine_keeps_values() {
             tracing::info!(round, "this node has forgotten the history");
             return ErasureStep::Done { node, round };
         }
 
         tracing::warn!(round, store = ?self.store, "removed values remain in the files of this node. {ENGINE_ADVICE}");
-        if replica.versions().level() >= Level::FIFTH {
-            ErasureStep::Incomplete { node, round }
-        } else {
-            ErasureStep::Done { node, round }
-        }
+        ErasureStep::Incomplete { node, round }
     }
 
     async fn erase_agreed(&self, replica: &Replica, round: Round) -> Result<()> {
@@ -139,7 +156,9 @@ impl Node {
             let pending = self.nodes_among(&erasure.pending)?;
             let is_running = |node: &_| *node == self.peer_id || self.network.is_connected(*node);
             if time::now() >= deadline || !pending.iter().any(is_running) {
-                return remains(&pending, &self.nodes_among(&erasure.incomplete)?).map_or(Ok(()), invalid);
+                let Some(reason) = remains(&pending, &self.nodes_among(&erasure.incomplete)?) else { return Ok(()) };
+                let has_old_nodes = self.replica()?.versions().level() < Level::FIFTH;
+                return invalid(if has_old_nodes { format!("{reason}. {UPDATE_ADVICE}") } else { reason });
             }
         }
     }

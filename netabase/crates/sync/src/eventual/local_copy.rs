@@ -90,6 +90,7 @@ pub(super) use self::device::refused::{check_retry, refused_after, to_store_agai
 use self::device::subscriber::Subscriber;
 pub(super) use self::device::subscription::{Subscription, subscriptions};
 use self::draft::{CopyDraft, Rounds};
+pub use self::erasure::has_removed_fields;
 use self::fetch::Fetching;
 pub(super) use self::fetch::{PushOutcome, Received};
 pub(super) use self::generations::revived_records;

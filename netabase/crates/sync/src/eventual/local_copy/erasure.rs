@@ -21,34 +21,58 @@ use super::fate::{Fate, Source, Verdict};
 use super::late_saves::last_save;
 use super::own_fates::{fits_into_fate, store_fate_apart_from};
 use super::parts::Parts;
-use super::stored::{contributions_to, damaged, next_rows, stored_contribution};
+use super::stored::{contributions_to, current_write, damaged, next_rows, stored_contribution};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::schema::{RecordId, codec};
+use crate::storage::Rows;
 
 /// Erases the removed contributions to the next records. Returns the row after which the next call must start, or `None` if there
 /// are no more.
 pub(super) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result<Option<Bytes>> {
-    let (rows, next) = next_rows(parts.draft.rows(), &layout::contributions_prefix(), after)?;
-    let keys = rows.iter().map(|(row_key, _)| layout::split_contribution_key(row_key).ok_or_else(damaged));
-    let mut keys = keys.collect::<Result<Vec<_>>>()?;
-    keys.dedup();
-
-    for (record, key) in keys {
-        erase_removed(parts, record, &key)?;
+    let (blanks, next) = next_blanks(parts.draft.rows(), after)?;
+    for row in blanks {
+        prepare_blank(parts, &row)?;
+        parts.own.relay(&mut parts.draft, parts.writes, row)?;
     }
     Ok(next)
 }
 
-fn erase_removed(parts: &mut Parts<'_>, record: RecordId, key: &Bytes) -> Result<()> {
-    // A contribution may arrive before its record.
-    let Some(write) = parts.draft.current(record, key)? else { return Ok(()) };
-    let verdict = Contributions::load(parts.draft.rows(), record, key)?.fate().verdict();
+/// Returns whether these eventually consistent records include merged fields that an erasure would replace.
+pub fn has_removed_fields(rows: &dyn Rows) -> Result<bool> {
+    let mut after = None;
+    loop {
+        let (blanks, next) = next_blanks(rows, after.as_ref())?;
+        if !blanks.is_empty() || next.is_none() {
+            return Ok(!blanks.is_empty());
+        }
+        after = next;
+    }
+}
 
-    for (author, sequence, contribution) in contributions_to(parts.draft.rows(), record, key)? {
+fn next_blanks(rows: &dyn Rows, after: Option<&Bytes>) -> Result<(Vec<Row>, Option<Bytes>)> {
+    let (contributions, next) = next_rows(rows, &layout::contributions_prefix(), after)?;
+    let keys = contributions.iter().map(|(row_key, _)| layout::split_contribution_key(row_key).ok_or_else(damaged));
+    let mut keys = keys.collect::<Result<Vec<_>>>()?;
+    keys.dedup();
+
+    let mut blanks = Vec::new();
+    for (record, key) in keys {
+        blanks.extend(blanks_of_record(rows, record, &key)?);
+    }
+    Ok((blanks, next))
+}
+
+fn blanks_of_record(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Vec<Row>> {
+    // A contribution may arrive before its record.
+    let Some(write) = current_write(rows, record, key)? else { return Ok(Vec::new()) };
+    let verdict = Contributions::load(rows, record, key)?.fate().verdict();
+
+    let mut blanks = Vec::new();
+    for (author, sequence, contribution) in contributions_to(rows, record, key)? {
         let blank = blank_for(&write, &verdict, author, &contribution);
-        // Only a faulty device has such a sequence. Other nodes would ignore the blank.
+        // Members of 0.1.4 take such a sequence from a faulty device. Other nodes would ignore the blank.
         if blank.erased.is_empty() || sequence >= BLANK_SEQUENCE {
             continue;
         }
@@ -56,11 +80,9 @@ fn erase_removed(parts: &mut Parts<'_>, record: RecordId, key: &Bytes) -> Result
         let changes = codec::encode(&blank).map_err(|_| damaged())?.into();
         let content = Content::Contribution(Contribution { generation: BLANK, changes });
         let timestamp = Timestamp { time: HybridTime::default(), writer: author };
-        let row = Row::new(record, key.clone(), timestamp, BLANK_SEQUENCE, content);
-        prepare_blank(parts, &row)?;
-        parts.own.relay(&mut parts.draft, parts.writes, row)?;
+        blanks.push(Row::new(record, key.clone(), timestamp, BLANK_SEQUENCE, content));
     }
-    Ok(())
+    Ok(blanks)
 }
 
 fn blank_for(write: &CurrentWrite, verdict: &Verdict, author: WriterId, contribution: &Contribution) -> Blank {

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::blank::BLANK;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::codec;
 
@@ -149,7 +150,7 @@ impl Verdict {
         // A node of 0.1.3 writes no fate. If it has created the record again, that ends all earlier generations.
         let is_replaced = generation < shown && !self.opened.contains(&shown.time);
         let is_open = generation == shown || (self.opened.contains(&generation.time) && !is_replaced);
-        is_open && generation != FATE && self.ended_at(generation, author).is_none()
+        is_open && generation != FATE && generation != BLANK && self.ended_at(generation, author).is_none()
     }
 
     pub(super) fn ended_at(&self, generation: Generation, author: WriterId) -> Option<HybridTime> {

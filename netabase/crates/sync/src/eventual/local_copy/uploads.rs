@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::blank::{BLANK, BLANK_SEQUENCE};
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::erasure::builds_on_erased;
@@ -291,6 +292,9 @@ fn check_content(draft: &CopyDraft<'_>, row: &Row, bytes_max: usize) -> Result<(
     let is_merged = program.merged_fields(row.record).is_some();
     let plain = match &row.content {
         Content::Removal => return Ok(()),
+        Content::Contribution(contribution) if contribution.generation == BLANK || row.sequence >= BLANK_SEQUENCE => {
+            return Err(invalid("only a node can erase merged fields").into());
+        }
         Content::Contribution(contribution) if is_merged => {
             return Ok(check_size(Some(&contribution.changes)).map_err(invalid)?);
         }
