@@ -35,7 +35,7 @@ use crate::machine::{Machine, Roster};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::rights::{Rules, Turns};
 use crate::schema::Catalog;
-use crate::storage::{Store, StoreError, StoreKind, Surroundings};
+use crate::storage::{PruningRule, Store, StoreError, StoreKind, Surroundings};
 use crate::sync::lock;
 use crate::{entropy, tasks};
 
@@ -79,6 +79,11 @@ pub(super) struct OpenedDirectory {
 }
 
 impl NodeParts {
+    pub(super) fn history_rule(&self) -> PruningRule {
+        let has_two_histories = self.catalog.records().any(|(_, vtable)| vtable.eventual);
+        if has_two_histories { self.tuning.history.for_each_of_two() } else { self.tuning.history }
+    }
+
     /// Opens the files. Sends nothing to other nodes.
     pub(super) async fn open(
         &self,
@@ -113,7 +118,7 @@ impl NodeParts {
             check_store(&*self.volume)?;
         }
         let mut store = Store::open(self.volume.open_store(self.store)?)?;
-        store.set_history_rule(self.tuning.history);
+        store.set_history_rule(self.history_rule());
         consistency::check_member(&*self.volume, &store, &self.catalog)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
         let metadata = match self.rebuild {

@@ -17,6 +17,7 @@ mod old_copies;
 mod operators;
 mod own_conversions;
 mod progress;
+mod pruning;
 mod purges;
 mod removals;
 mod repairs;

@@ -38,7 +38,7 @@ const IDLE: Duration = Duration::from_secs(60);
 const IDLE_INSTALLED: Duration = Duration::from_secs(5);
 /// Maximum time and size for which the log keeps rows for a snapshot, however slowly it is fetched.
 const PIN_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
-const PIN_RULE: PruningRule = PruningRule { bytes_min: 0, bytes_max: 1 << 30 };
+const PIN_RULE: PruningRule = PruningRule::of_log(1 << 30);
 /// Maximum number of chunks being read. Further requests are refused, and the peer retries.
 const READS_MAX: usize = 8;
 /// A request for rows may arrive this long, and two round trips, after the answer to their commits.

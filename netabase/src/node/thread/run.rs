@@ -48,7 +48,7 @@ pub(super) async fn run(
     let catalog = node_parts.catalog.clone();
     let recalled = node_parts.announces_recall_secret.then(|| node_parts.identity.clone());
     let is_trial = node_parts.tuning.upgrade_trial;
-    let history = node_parts.tuning.history;
+    let history = node_parts.history_rule();
     let me = crate::consensus::member_id(&node_parts.identity.peer_id());
     let store_kind = node_parts.store;
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());

@@ -71,7 +71,7 @@ pub use self::copy_status::CopyStatus;
 pub use self::events::{SyncEvent, SyncEvents};
 pub use self::local_copy::{
     MERGED_BYTES_MAX, READ_EARLIER, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck,
-    reset_pending_versions, stuck_reasons, stuck_records,
+    has_removed_fields, reset_pending_versions, stuck_reasons, stuck_records,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::{keep_tombstones, lose_records};
