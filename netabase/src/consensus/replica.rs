@@ -41,6 +41,8 @@ pub(crate) struct Replica {
     /// The number of flushes, and the round up to which the store is synced. Each receiver asks for a flush.
     flushed: watch::Sender<(u64, Round)>,
     free_bytes: AtomicU64,
+    /// The free space before the running compaction; 0 without one.
+    free_bytes_before_copy: AtomicU64,
     roster: watch::Sender<Arc<Roster>>,
     checkpoints: Mutex<Checkpoints>,
     /// The durations of the flushes of the store.
@@ -68,6 +70,7 @@ impl Replica {
             applied,
             flushed,
             free_bytes,
+            free_bytes_before_copy: AtomicU64::new(0),
             roster,
             checkpoints,
             flushes: Histogram::default(),
@@ -187,6 +190,16 @@ impl Replica {
     /// Returns the free space of the disk, as last measured.
     pub(crate) fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Includes the space that a compaction will give back. Its copy must not displace the history of the removal that caused it.
+    pub(crate) fn lasting_free_bytes(&self) -> u64 {
+        self.free_bytes().max(self.free_bytes_before_copy.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_compacting(&self, is_compacting: bool) {
+        let bytes = if is_compacting { self.free_bytes() } else { 0 };
+        self.free_bytes_before_copy.store(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn set_free_bytes(&self, bytes: u64) {

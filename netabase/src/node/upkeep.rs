@@ -50,7 +50,13 @@ impl Upkeep {
         }
 
         let engine = replica.machine().scrubbed();
-        compact(&engine, urgency).await
+        replica.set_compacting(true);
+        let compacted = compact(&engine, urgency).await;
+        // A replaced file takes its space until the next flush, so that compaction counts until the next call.
+        if !replica.machine().store().has_replaced_file() {
+            replica.set_compacting(false);
+        }
+        compacted
     }
 
     fn is_log_rewrite_due(&self, replica: &Replica, urgency: Urgency) -> bool {

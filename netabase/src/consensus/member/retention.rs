@@ -165,8 +165,9 @@ impl Retention {
     fn prune_history(&mut self, now: Instant, context: &EpochContext) {
         self.history_due = now + HISTORY_INTERVAL;
         // A fast writer can fill a small disk between two of the regular measurements.
-        let surroundings = (self.surroundings)();
+        let mut surroundings = (self.surroundings)();
         context.replica.set_free_bytes(surroundings.free_bytes);
+        surroundings.free_bytes = context.replica.lasting_free_bytes();
 
         match context.replica.machine().prune_history(surroundings) {
             Ok(has_pruned) => self.has_pruned_history |= has_pruned,
@@ -221,7 +222,7 @@ impl Retention {
     /// Returns the round up to which rows must go even if a member lacks them. Age keeps no row: only members read the log.
     fn over_limit_round(&self, context: &EpochContext) -> Round {
         let demand = Demand { recent_bytes: 0, needed_bytes: u64::MAX };
-        context.log.round_to_prune(self.log_rule.bytes_to_keep(demand, context.replica.free_bytes()))
+        context.log.round_to_prune(self.log_rule.bytes_to_keep(demand, context.replica.lasting_free_bytes()))
     }
 
     pub(super) fn is_stalled(&self, context: &EpochContext) -> bool {

@@ -1,5 +1,6 @@
 //! On a small disk, a node keeps what others need, and its history never keeps it from writing. After a day, its files are small.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use netabase::testing::{in_own_process, skew_clock};
@@ -123,6 +124,30 @@ async fn the_history_has_a_whole_removal_of_20_mb_on_a_small_disk() -> Result<()
     db.shutdown().await?;
 
     let db = start::<Note>(disk.path()).await?;
+    drop(db.watch(Note::all()).from_round(before_removal + 1).await?);
+    db.shutdown().await
+}
+
+/// A removal causes a compaction, whose copy leaves little free space for a while.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount a file system: `.ci/run` runs it"]
+async fn a_compaction_does_not_displace_the_history() -> Result<()> {
+    let disk = Mounted::of(400);
+    let db = start::<Note>(disk.path()).await?;
+    db.put_records((0..1_300).map(|id| Note { text: text(id, 15_000), ..Note::of(id) })).await?;
+    let before_removal = db.status().await?.applied_round;
+    db.remove_records(Note::all()).await?;
+    db.shutdown().await?;
+
+    disk.fill_up_to(112 << 20);
+    let db = start::<Note>(disk.path()).await?;
+    let file = || std::fs::metadata(disk.path().join("store.redb")).expect("the store exists").ino();
+    let first_file = file();
+    wait_until("the store is not compacted", async || file() != first_file).await;
+
+    // The next flush prunes, and then releases the old file.
+    let round = db.put_record(Note::of(1)).await?.round().expect("a note has a round");
+    wait_until("the store is not flushed", async || db.status().await.is_ok_and(|it| it.durable_round >= round)).await;
     drop(db.watch(Note::all()).from_round(before_removal + 1).await?);
     db.shutdown().await
 }

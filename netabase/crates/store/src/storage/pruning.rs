@@ -35,7 +35,7 @@ pub struct Demand {
 
 impl PruningRule {
     /// The default for a history.
-    pub const HISTORY: PruningRule = PruningRule { bytes_min: 4 << 20, bytes_max: 64 << 20, spare_percent: 50 };
+    pub const HISTORY: PruningRule = PruningRule { bytes_min: 4 << 20, bytes_max: 64 << 20, spare_percent: 75 };
 
     pub const fn of_log(bytes_max: u64) -> Self {
         PruningRule { bytes_min: 0, bytes_max, spare_percent: 100 }
@@ -44,7 +44,7 @@ impl PruningRule {
     /// Returns the rule for each of two histories on one disk. With the whole room for each, they would fill a small one.
     #[must_use]
     pub fn for_each_of_two(self) -> Self {
-        PruningRule { spare_percent: self.spare_percent / 2, ..self }
+        PruningRule { spare_percent: 25, ..self }
     }
 
     /// Returns how many bytes of the newest rows stay.
@@ -81,7 +81,7 @@ mod tests {
         let rooms =
             |rule: PruningRule| [208, 144, 112, 64, 32, 0].map(|free| rule.bytes_to_keep(all, free << 20) >> 20);
         assert_eq!(rooms(PruningRule::of_log(256 << 20)), [128, 64, 32, 4, 2, 1]);
-        assert_eq!(rooms(PruningRule::HISTORY), [64, 32, 16, 4, 2, 1]);
+        assert_eq!(rooms(PruningRule::HISTORY), [64, 48, 24, 4, 2, 1]);
         assert_eq!(rooms(PruningRule::HISTORY.for_each_of_two()), [32, 16, 8, 4, 2, 1]);
     }
 }

@@ -167,6 +167,8 @@ impl CommitterThread {
         let began = Instant::now();
         let is_busy = batches > QUIET_BATCHES_MAX || self.copy.is_fetching();
         if self.copy.store().compact(if is_busy { Urgency::Busy } else { Urgency::Quiet }) {
+            // The copy takes its space only for a while, which is no reason to shorten the history.
+            self.pruner.postpone();
             return Ok(Some(Compaction::after(began.elapsed())));
         }
         if self.copy.store().has_replaced_file() {
