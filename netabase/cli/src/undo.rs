@@ -106,6 +106,9 @@ fn report_text(report: &UndoReport, is_done: bool) -> String {
             paragraphs.push(format!("{} {}: {reason}.", group.record_type, keys_text(&group.keys, group.records)));
         }
     }
+    if report.count(UndoOutcome::LacksReference) + report.count(UndoOutcome::StillCleared) > 0 {
+        paragraphs.push("If you restore the missing records, repeat this command to get the references back.".into());
+    }
     if let Some(rounds) = &report.nearby_rounds {
         let rounds = rounds_text(rounds);
         paragraphs
@@ -124,6 +127,7 @@ fn outcome_text(outcome: UndoOutcome) -> &'static str {
         UndoOutcome::LacksReference => "restored, except for references to missing records",
         UndoOutcome::AlreadyRestored => "already restored",
         UndoOutcome::WrittenSince => "left alone: written since",
+        UndoOutcome::StillCleared => "left alone: the referenced records are still missing",
         UndoOutcome::Expired => "left alone: expired",
         _ => "refused",
     }

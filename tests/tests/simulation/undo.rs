@@ -1,5 +1,7 @@
 //! An admin undoes removals: large and circular ones, during other writes and crashes, and with a history that was cut.
 
+mod several_removals;
+
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
@@ -210,6 +212,7 @@ fn the_advice_for_a_unique_value_and_a_cycle_works() {
         let (removals, rounds) = find(&cluster, "team").await?;
         let report = removals.undo(rounds.clone()).await?;
         assert_eq!(report.count(UndoOutcome::Refused), 5);
+        assert_eq!([UndoOutcome::StillCleared, UndoOutcome::LacksReference].map(|it| report.count(it)), [4, 0]);
         assert!(format!("{report:?}").contains("unique index `name`"));
 
         db.put_record(team(3)).await?;

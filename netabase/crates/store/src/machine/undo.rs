@@ -19,7 +19,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use self::history::{Losses, each_change};
+use self::history::{Losses, RemovedTargets, each_change};
 use self::lost_record::LostRecord;
 use self::report::Verdict;
 pub use self::report::{RemovalRounds, UndoGroup, UndoOutcome, UndoReport};
@@ -98,12 +98,18 @@ impl Removals {
             record_bytes_max,
             nearby_rounds: losses.nearby_rounds(&rounds),
             selected: selected.iter().map(|loss| loss.position).collect(),
-            followed_round: rounds.start().saturating_sub(1),
+            followed_round: 0,
             missing_targets: HashSet::default(),
             records: Vec::new(),
             numbers: HashMap::default(),
             queue: VecDeque::new(),
         };
+        for loss in selected {
+            undo.numbers.entry(loss.key.clone()).or_insert_with(|| {
+                undo.records.push(LostRecord::new(loss.key.clone()));
+                undo.records.len() - 1
+            });
+        }
         undo.follow(&view)?;
         undo.queue = order::targets_first(&undo.values, &mut undo.records, &undo.numbers).into();
         Ok(undo)
@@ -175,7 +181,8 @@ impl Undo {
         for (number, verdict) in numbers.into_iter().zip(batch.verdicts) {
             let record = &mut self.records[number];
             // If Ada and Bob refer to each other, Ada first returns without Bob. She gets a second turn after all others.
-            if verdict.outcome == UndoOutcome::LacksReference && record.verdict.is_none() {
+            let lacks_reference = matches!(verdict.outcome, UndoOutcome::LacksReference | UndoOutcome::StillCleared);
+            if lacks_reference && record.verdict.is_none() {
                 self.queue.push_back(number);
             }
             record.verdict = Some(verdict);
@@ -191,16 +198,21 @@ impl Undo {
     /// must continue then, since only it still has the values. The round in the row of each record still shows a later write.
     fn follow(&mut self, view: &View) -> Result<()> {
         self.values.load_versions(view)?;
+        let mut removed = RemovedTargets::default();
+        each_change(view, self.followed_round + 1, |position, change| {
+            removed.on_change(&self.values, position.round, &change);
+            Ok(())
+        })?;
+
         each_change(view, self.followed_round + 1, |position, change| {
             let key = (change.record, Bytes::copy_from_slice(&change.key));
-            if self.selected.contains(&position) {
-                let number = *self.numbers.entry(key.clone()).or_insert(self.records.len());
-                match self.records.get_mut(number) {
-                    Some(record) => record.on_further_loss(position.round, &change),
-                    None => self.records.push(LostRecord::new(position.round, &change)),
+            if let Some(number) = self.numbers.get(&key) {
+                let record = &mut self.records[*number];
+                if self.selected.contains(&position) {
+                    record.on_loss(&self.values, position.round, &change);
+                } else {
+                    record.on_change(&self.values, position.round, &change, &self.missing_targets, &removed);
                 }
-            } else if let Some(number) = self.numbers.get(&key) {
-                self.records[*number].on_change(&self.values, position.round, &change, &self.missing_targets);
             }
 
             if change.after.is_some() {

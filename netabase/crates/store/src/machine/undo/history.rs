@@ -1,5 +1,6 @@
 //! Finds the changes that belong to a removal. The history does not say which call has made a change, so the user names the rounds.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -33,6 +34,24 @@ pub(super) fn each_change(
     Ok(())
 }
 
+/// The rounds in which records of referenced types were removed, oldest first.
+#[derive(Default)]
+pub(super) struct RemovedTargets(HashMap<RecordKey, Vec<u64>>);
+
+impl RemovedTargets {
+    pub(super) fn on_change(&mut self, values: &Values, round: u64, change: &Change) {
+        if change.after.is_none() && values.is_referred_to(change.record) {
+            self.0.entry((change.record, Bytes::copy_from_slice(&change.key))).or_default().push(round);
+        }
+    }
+
+    /// Returns the first removal of a record in this round or later.
+    pub(super) fn first_from(&self, target: &RecordKey, first_round: u64) -> Option<u64> {
+        let rounds = self.0.get(target)?;
+        rounds.get(rounds.partition_point(|round| *round < first_round)).copied()
+    }
+}
+
 /// A change that has removed a record, or has only cleared references in it.
 pub(super) struct Loss {
     pub(super) position: ChangePosition,
@@ -45,6 +64,19 @@ pub(super) struct Loss {
     /// The round in which the lost value was written.
     written_round: u64,
     has_expired: bool,
+    /// Whether an undo or a user has written the record since.
+    is_settled: bool,
+}
+
+impl Loss {
+    /// A comment goes with its issue or with its author, whichever is removed first. Returns whether that one has none of these types.
+    fn is_of_other_cascade(&self, removed: &RemovedTargets, types: &BTreeSet<RecordId>) -> bool {
+        let first_round = (self.written_round + 1).min(self.position.round);
+        let causes = self.causes.iter().flatten().filter(|cause| **cause != self.key);
+        let ends =
+            causes.filter_map(|cause| Some((removed.first_from(cause, first_round)?, !types.contains(&cause.0))));
+        self.is_removal && !self.is_root && ends.min().is_some_and(|(_, is_other)| is_other)
+    }
 }
 
 /// The losses in the record types that a removal can reach, oldest first.
@@ -61,28 +93,50 @@ impl Losses {
         let removed_types = values.cascading_types(root);
         let cleared_types = values.referring_types(&removed_types, OnRemoval::Clear);
 
-        let mut losses = Vec::new();
-        each_change(view, 1, |position, Change { record, key, before, after }| {
+        let mut losses: Vec<Loss> = Vec::new();
+        let mut removed = RemovedTargets::default();
+        let mut unsettled: HashMap<RecordKey, Vec<usize>> = HashMap::default();
+        each_change(view, 1, |position, change| {
             if !is_awaited() {
                 return Err(Error::ShutDown);
             }
-            let Some((written_round, before)) = before else { return Ok(()) };
-            let causes = match &after {
-                None if removed_types.contains(&record) => values.cascade_targets(record, &before),
-                Some(after) if cleared_types.contains(&record) => values.cleared_targets(record, &before, after),
-                _ => return Ok(()),
+            removed.on_change(values, position.round, &change);
+            let Change { record, key, before, after } = change;
+            let causes = match (&before, &after) {
+                (Some((_, before)), None) if removed_types.contains(&record) => values.cascade_targets(record, before),
+                (Some((_, before)), Some(after)) if cleared_types.contains(&record) => {
+                    values.cleared_targets(record, before, after)
+                }
+                _ => Some(Vec::new()),
             };
+            if after.is_some() && causes.as_ref().is_some_and(Vec::is_empty) {
+                for number in unsettled.remove(&(record, key.clone())).unwrap_or_default() {
+                    losses[number].is_settled = true;
+                }
+            }
 
+            let Some((written_round, before)) = before else { return Ok(()) };
             let is_removal = after.is_none();
             let is_root = is_removal && record == root && root_key.as_ref().is_none_or(|root_key| *root_key == key);
             if is_root || causes.as_ref().is_none_or(|causes| !causes.is_empty()) {
                 let has_expired = values.has_expired(view, record, &before)?;
                 // The key shares the memory of its whole row.
                 let key = (record, Bytes::copy_from_slice(&key));
-                losses.push(Loss { position, key, is_removal, is_root, causes, written_round, has_expired });
+                unsettled.entry(key.clone()).or_default().push(losses.len());
+                losses.push(Loss {
+                    position,
+                    key,
+                    is_removal,
+                    is_root,
+                    causes,
+                    written_round,
+                    has_expired,
+                    is_settled: false,
+                });
             }
             Ok(())
         })?;
+        losses.retain(|loss| !loss.is_of_other_cascade(&removed, &removed_types));
         Ok(Losses(losses))
     }
 
@@ -123,7 +177,9 @@ impl Losses {
 
     /// Returns wider rounds, if losses next to these may be further steps of the same removal.
     pub(super) fn nearby_rounds(&self, rounds: &RangeInclusive<u64>) -> Option<RangeInclusive<u64>> {
-        let all = Vec::from_iter(self.unexpired().iter().map(|loss| loss.position.round));
+        let open =
+            self.unexpired().into_iter().filter(|loss| !loss.is_settled || rounds.contains(&loss.position.round));
+        let all = Vec::from_iter(open.map(|loss| loss.position.round));
         let (mut first, mut last) = rounds.clone().into_inner();
         for series in all.chunk_by(|earlier, later| later - earlier <= STEP_GAP_ROUNDS) {
             if series.iter().any(|round| rounds.contains(round)) {
@@ -143,5 +199,13 @@ pub(super) fn may_lack_beginning(selected: &[&Loss], oldest_round: u64, is_event
     // all steps. Eventually consistent records have no locks, and one of them may be written between two steps.
     let has_write = |loss: &&Loss| loss.written_round >= oldest_round;
     let has_begun_later = if is_eventual { selected.iter().all(has_write) } else { selected.iter().any(has_write) };
-    oldest_round > 1 && is_near_start && !has_begun_later
+    oldest_round > 1 && is_near_start && !has_begun_later && !begins_with_single_command(selected)
+}
+
+/// A large removal clears all references before the step that removes its first record. Only a single command does both at once.
+fn begins_with_single_command(selected: &[&Loss]) -> bool {
+    let first = selected.chunk_by(|one, other| one.position.round == other.position.round).next().unwrap_or_default();
+    let removed = BTreeSet::from_iter(first.iter().filter(|loss| loss.is_removal).map(|loss| &loss.key));
+    let clears = first.iter().filter(|loss| !loss.is_removal);
+    clears.flat_map(|loss| loss.causes.iter().flatten()).any(|cause| removed.contains(cause))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::history::RemovedTargets;
 use super::report::{UndoOutcome, Verdict};
 use super::values::Values;
 use crate::collections::HashSet;
@@ -24,15 +25,21 @@ enum State {
     Stored {
         round: u64,
     },
-    /// The history shows that it has its old value again.
-    Restored,
+    /// Another removal has taken it. An undo of that one may bring it back.
+    RemovedSince,
     WrittenSince,
 }
 
 pub(super) struct LostRecord {
     pub(super) key: RecordKey,
-    /// The value before the removal.
+    /// The value before the removal, with the references that were cleared earlier. Another undo may return those, and only this
+    /// value has their places in a list.
     value: Bytes,
+    /// The references with `clear` in its last stored value.
+    held: BTreeSet<RecordKey>,
+    /// Those that the removal has taken, and that it has not had since. The undo adds no others.
+    owed: BTreeSet<RecordKey>,
+    has_regained_reference: bool,
     was_removed: bool,
     state: State,
     pub(super) is_in_cycle: bool,
@@ -41,55 +48,89 @@ pub(super) struct LostRecord {
 }
 
 impl LostRecord {
-    pub(super) fn new(round: u64, loss: &Change) -> LostRecord {
-        let Change { record, key, before, after } = loss.detached();
+    /// Follows a record from its first change in the history. It is owed nothing before its first loss.
+    pub(super) fn new(key: RecordKey) -> LostRecord {
         LostRecord {
-            key: (record, key),
-            value: before.map(|(_, value)| value).unwrap_or_default(),
-            was_removed: after.is_none(),
-            state: if after.is_none() { State::Missing } else { State::Stored { round } },
+            key,
+            value: Bytes::new(),
+            held: BTreeSet::new(),
+            owed: BTreeSet::new(),
+            has_regained_reference: false,
+            was_removed: false,
+            state: State::WrittenSince,
             is_in_cycle: false,
             verdict: None,
         }
     }
 
     /// A post can lose one tag after the other, and gets all of them back. But a write in between stays.
-    pub(super) fn on_further_loss(&mut self, round: u64, loss: &Change) {
-        let earlier = std::mem::replace(self, LostRecord::new(round, loss));
-        if earlier.state != State::WrittenSince {
-            self.value = earlier.value;
+    pub(super) fn on_loss(&mut self, values: &Values, round: u64, loss: &Change) {
+        let Some((_, before)) = &loss.before else { return };
+        if self.state == State::WrittenSince {
+            self.start_from(values, before);
+        }
+
+        self.held = values.clearable(self.key.0, before);
+        self.owed.extend(self.held.iter().cloned());
+        self.was_removed = loss.after.is_none();
+        self.state = State::Missing;
+        if let Some(after) = &loss.after {
+            self.on_stored(round, values.clearable(self.key.0, after));
         }
     }
 
     /// Follows a change that is not undone. `missing` has the records that did not exist at that moment.
-    pub(super) fn on_change(&mut self, values: &Values, round: u64, change: &Change, missing: &HashSet<RecordKey>) {
-        self.state = match self.state {
-            State::Restored | State::WrittenSince => State::WrittenSince,
-            State::Missing | State::Stored { .. } => {
-                self.state_after_undo(values, round, change, missing).unwrap_or(State::WrittenSince)
-            }
-        };
-    }
-
-    /// Returns `None` unless the change has stored exactly what an undo would have stored at that moment.
-    fn state_after_undo(
-        &self,
+    pub(super) fn on_change(
+        &mut self,
         values: &Values,
         round: u64,
         change: &Change,
         missing: &HashSet<RecordKey>,
-    ) -> Option<State> {
+        removed: &RemovedTargets,
+    ) {
         let record = self.key.0;
-        let after = change.after.as_ref()?;
-        if change.before.as_ref().is_some_and(|(_, before)| values.are_same(record, before, after)) {
-            return None;
+        let before = change.before.as_ref().map(|(_, before)| before);
+        if self.state == State::WrittenSince {
+            if let Some(before) = before {
+                self.start_from(values, before);
+            }
+            return;
         }
+        let Some(after) = &change.after else {
+            self.state = State::RemovedSince;
+            return;
+        };
 
-        let mut lacking = self.targets(values, &[OnRemoval::Clear]);
-        lacking.retain(|target| missing.contains(target));
-        let expected = values.without(record, &values.writable(record, &self.value)?, &lacking)?;
-        let state = if lacking.is_empty() { State::Restored } else { State::Stored { round } };
-        values.are_same(record, &expected, after).then_some(state)
+        // A removal clears references before their target goes. An undo inserts a record without those to missing targets.
+        let is_gone = |target: &RecordKey| {
+            missing.contains(target) || (before.is_some() && removed.first_from(target, round).is_some())
+        };
+        let held = values.clearable(record, after);
+        let is_clear_or_undo = self.held.difference(&held).all(is_gone)
+            && values.lacking_in(record, &self.value, after).is_some()
+            && before.is_none_or(|before| !values.are_same(record, before, after));
+        if is_clear_or_undo {
+            self.has_regained_reference |= !self.owed.is_disjoint(&held);
+            self.on_stored(round, held);
+        } else {
+            self.state = State::WrittenSince;
+        }
+    }
+
+    /// Forgets the earlier losses. Keeps the earlier value if it only has more references than this one.
+    fn start_from(&mut self, values: &Values, value: &Bytes) {
+        self.owed.clear();
+        self.has_regained_reference = false;
+        if self.value.is_empty() || values.lacking_in(self.key.0, &self.value, value).is_none_or(|it| it.is_empty()) {
+            // The value shares the memory of its whole row.
+            self.value = Bytes::copy_from_slice(value);
+        }
+    }
+
+    fn on_stored(&mut self, round: u64, held: BTreeSet<RecordKey>) {
+        self.owed.retain(|target| !held.contains(target));
+        self.held = held;
+        self.state = State::Stored { round };
     }
 
     pub(super) fn on_own_write(&mut self, round: u64) {
@@ -121,22 +162,29 @@ impl LostRecord {
         rows: &dyn Rows,
         bytes_max: usize,
     ) -> Result<(Verdict, Option<Write>)> {
-        if self.state == State::Restored {
-            return Ok((UndoOutcome::AlreadyRestored.into(), None));
-        }
         let record = self.key.0;
         let stored = rows.undoomed(record, &self.key.1)?;
-        if self.state == State::WrittenSince || stored.as_ref().map_or(0, |(round, _)| *round) != self.round() {
+        let is_overtaken = matches!(self.state, State::WrittenSince | State::RemovedSince);
+        if is_overtaken || stored.as_ref().map_or(0, |(round, _)| *round) != self.round() {
             return Ok((UndoOutcome::WrittenSince.into(), None));
         }
 
+        let Some(whole) = values.writable(record, &self.value) else {
+            return Ok((Verdict::refused(UNCONVERTIBLE), None));
+        };
+        if stored.is_some() && self.owed.is_empty() {
+            return Ok((UndoOutcome::AlreadyRestored.into(), None));
+        }
+
         let mut lacking = BTreeSet::new();
-        for target in self.targets(values, &[OnRemoval::Clear]) {
-            if rows.undoomed(target.0, &target.1)?.is_none() {
-                lacking.insert(target);
+        for target in &self.owed {
+            if *target != self.key && rows.undoomed(target.0, &target.1)?.is_none() {
+                lacking.insert(target.clone());
             }
         }
-        let value = values.writable(record, &self.value).and_then(|value| values.without(record, &value, &lacking));
+        let wanted = &(&self.held | &self.owed) - &lacking;
+        let left_out = &values.clearable(record, &whole) - &wanted;
+        let value = values.without(record, &whole, &left_out);
         let Some(value) = value else { return Ok((Verdict::refused(UNCONVERTIBLE), None)) };
         // A longer `ttl` in a later version must not bring an expired record back.
         if values.has_expired(rows, record, &self.value)? || values.has_expired(rows, record, &value)? {
@@ -147,6 +195,7 @@ impl LostRecord {
         }
 
         let outcome = match (lacking.is_empty(), self.was_removed) {
+            (false, false) if lacking == self.owed && !self.has_regained_reference => UndoOutcome::StillCleared,
             (false, _) => UndoOutcome::LacksReference,
             (true, true) => UndoOutcome::Restored,
             (true, false) => UndoOutcome::ReferencesRestored,

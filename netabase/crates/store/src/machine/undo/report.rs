@@ -86,6 +86,8 @@ pub enum UndoOutcome {
     Expired,
     /// The record cannot return yet.
     Refused,
+    /// The record gets none of its cleared references back, since their targets are still missing.
+    StillCleared,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

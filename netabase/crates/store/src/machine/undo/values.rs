@@ -138,6 +138,19 @@ impl Values {
         self.rules.cleared_value(&self.versions, record, value, &|target| targets.contains(target)).ok()
     }
 
+    /// Returns the records to which a value refers with `clear` in today's version.
+    pub(super) fn clearable(&self, record: RecordId, value: &Bytes) -> BTreeSet<RecordKey> {
+        let value = self.writable(record, value);
+        value.and_then(|value| self.targets(record, &value, &[OnRemoval::Clear])).unwrap_or_default()
+    }
+
+    /// Returns the references with `clear` that `part` lacks. `None` if it differs from `whole` in another way.
+    pub(super) fn lacking_in(&self, record: RecordId, whole: &Bytes, part: &Bytes) -> Option<BTreeSet<RecordKey>> {
+        let lacking = &self.clearable(record, whole) - &self.clearable(record, part);
+        let expected = self.without(record, &self.writable(record, whole)?, &lacking)?;
+        self.are_same(record, &expected, &self.writable(record, part)?).then_some(lacking)
+    }
+
     pub(super) fn are_same(&self, record: RecordId, one: &[u8], other: &[u8]) -> bool {
         self.catalog.record(record).is_some_and(|vtable| vtable.is_same_record(one, other))
     }
