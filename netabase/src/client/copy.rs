@@ -227,6 +227,7 @@ impl CopyFiles {
             read_rules: Default::default(),
             engine: self.engine,
             history: PruningRule::HISTORY,
+            history_room: crate::storage::SharedRoom::default(),
             #[cfg(feature = "native")]
             disk: self.disk,
             network: client.network(),

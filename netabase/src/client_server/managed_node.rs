@@ -19,6 +19,7 @@ pub(crate) trait ManagedNode: Send + Sync {
     fn health(&self) -> Result<Health>;
     fn stuck(&self) -> Result<Vec<StuckRecords>>;
     fn connections(&self) -> Vec<PeerConnection>;
+    fn lost_files(&self) -> Vec<String>;
     fn scheduled_backups(&self) -> Option<BackupStatus>;
     /// Returns the problem and its remedy, if the check in the background has found damaged rows.
     fn damaged_rows(&self) -> Option<String>;

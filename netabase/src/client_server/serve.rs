@@ -166,6 +166,7 @@ impl Router {
                 Ok(Request::Tool(ToolRequest::Stalls)) => return send(reply, Ok(self.tools.stalls())),
                 Ok(Request::Tool(ToolRequest::RoundTrips)) => return send(reply, Ok(self.parts.network.round_trips())),
                 Ok(Request::Tool(ToolRequest::Backups)) => return send(reply, self.tools.scheduled_backups()),
+                Ok(Request::Tool(ToolRequest::LostFiles)) => return send(reply, self.tools.lost_files()),
                 _ => {}
             }
         }

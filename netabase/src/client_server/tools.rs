@@ -66,6 +66,7 @@ impl Tools {
             ToolRequest::Connections => send(reply, self.connections()),
             ToolRequest::Stalls => send(reply, Ok(self.stalls())),
             ToolRequest::RoundTrips => send(reply, Ok(self.parts.network.round_trips())),
+            ToolRequest::LostFiles => send(reply, self.lost_files()),
             ToolRequest::Backups => send(reply, self.scheduled_backups()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client, &*node, request, reply).await,
@@ -142,6 +143,10 @@ impl Tools {
 
     pub(super) fn scheduled_backups(&self) -> Result<Vec<BackupStatus>, ServerError> {
         Ok(Vec::from_iter(self.node()?.scheduled_backups()))
+    }
+
+    pub(super) fn lost_files(&self) -> Result<Vec<String>, ServerError> {
+        Ok(self.node()?.lost_files())
     }
 
     pub(super) fn stalls(&self) -> Vec<Stall> {

@@ -23,7 +23,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips` and `Backups`.
+    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups` and `LostFiles`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -51,6 +51,8 @@ pub(crate) enum ToolRequest {
     Backups,
     /// The oldest round with all its changes to a record type: `u64`. From protocol level 5 on.
     HistoryStart { record: RecordId },
+    /// The names of the files that were deleted or replaced: `Vec<String>`. From protocol level 5 on.
+    LostFiles,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::id::{Ballot, Epoch, Round};
 use crate::error::Error;
-use crate::machine::{DurableState, Machine, SnapshotId};
+use crate::machine::{ArchiveSource, Machine, SnapshotId};
 
 /// The size of a chunk. Only the last chunk of a snapshot is shorter.
 pub(crate) use crate::machine::CHUNK_BYTES;
@@ -83,11 +83,11 @@ pub(crate) enum SnapshotError {
 /// The snapshot files of this node.
 pub(crate) trait SnapshotFiles: Debug + Send + Sync {
     /// Makes the reads of this state fail before holding it fills the disk. Does not block.
-    fn limit_view(&self, state: &DurableState);
+    fn limit_view(&self, state: &ArchiveSource);
 
     /// Reads a state once, for its hashes. It may be copied to a file. There is only one such file, so the previous export must be
     /// withdrawn first.
-    fn export(&self, state: &DurableState) -> Result<ExportedSnapshot, Error>;
+    fn export(&self, state: &ArchiveSource) -> Result<ExportedSnapshot, Error>;
 
     /// Removes that file.
     fn withdraw(&self) -> Result<(), Error>;

@@ -35,7 +35,7 @@ use crate::machine::{Machine, Roster};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::rights::{Rules, Turns};
 use crate::schema::Catalog;
-use crate::storage::{PruningRule, Store, StoreError, StoreKind, Surroundings};
+use crate::storage::{Store, StoreError, StoreKind, Surroundings};
 use crate::sync::lock;
 use crate::{entropy, tasks};
 
@@ -79,11 +79,6 @@ pub(super) struct OpenedDirectory {
 }
 
 impl NodeParts {
-    pub(super) fn history_rule(&self) -> PruningRule {
-        let has_two_histories = self.catalog.records().any(|(_, vtable)| vtable.eventual);
-        if has_two_histories { self.tuning.history.for_each_of_two() } else { self.tuning.history }
-    }
-
     /// Opens the files. Sends nothing to other nodes.
     pub(super) async fn open(
         &self,
@@ -118,7 +113,7 @@ impl NodeParts {
             check_store(&*self.volume)?;
         }
         let mut store = Store::open(self.volume.open_store(self.store)?)?;
-        store.set_history_rule(self.history_rule());
+        store.set_history_rule(self.tuning.history);
         consistency::check_member(&*self.volume, &store, &self.catalog)?;
         let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
         let metadata = match self.rebuild {
@@ -284,6 +279,7 @@ impl NodeParts {
             let hub = Arc::clone(&hub);
             Arc::new(move || Surroundings::now(volume.free_bytes(), hub.unread_round()))
         };
+        let watched = self.volume.watched_files();
         let parts = ConsensusTaskParts {
             context: Arc::clone(&context),
             submitter: Arc::clone(&submitter),
@@ -301,6 +297,7 @@ impl NodeParts {
             snapshot_files: Arc::new(snapshot_files),
             log_bytes_max: self.tuning.cluster.log_bytes_max,
             surroundings,
+            has_lost_store: Arc::new(move || watched.as_ref().is_some_and(|files| files.has_lost_store())),
             rebuilding,
             identity_store: Box::new(MetadataStore {
                 metadata: Mutex::new(metadata.clone()),
@@ -312,6 +309,7 @@ impl NodeParts {
         let (member, inbox, local_status) = ConsensusTask::new(parts);
         let (volume, genesis, recovery) = (self.volume, metadata.genesis, metadata.recovery);
         let shared = SharedParts {
+            erasure_failure: Arc::default(),
             removal_turns: Turns::new(1),
             local_status,
             submitter,
@@ -382,6 +380,7 @@ pub(super) struct SharedParts {
     pub(super) local_status: tokio::sync::watch::Receiver<crate::consensus::LocalStatus>,
     pub(super) submitter: Arc<Submitter>,
     pub(super) reads: ReadQueue,
+    pub(super) erasure_failure: super::eraser::ErasureFailure,
     pub(super) removal_turns: Arc<Turns>,
     pub(super) replica: Arc<Replica>,
     pub(super) views: crate::storage::Views,

@@ -27,7 +27,7 @@ impl Node {
     pub(crate) fn backup_parts(&self) -> Result<BackupParts<BackupSource>> {
         self.failure().map_or(Ok(()), Err)?;
         // The sessions in a view are outdated, but a backup leaves them out.
-        let replicated = Some((self.cluster, self.view()?.durable_state()));
+        let replicated = Some((self.cluster, self.view()?.archive_source()));
         let eventual = self.eventual()?.map(|exchanged| (exchanged.records.copy(), exchanged.records.durable_state()));
         Ok(BackupParts { replicated, eventual }.limited_by(self.volume()?))
     }

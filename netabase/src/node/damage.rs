@@ -30,7 +30,7 @@ const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const REPORTS_MAX: usize = 16;
 
-const SAVE_RECORDS: &str = "Stop the writes to this node and take a backup before you stop it, since it can still read its open \
+pub(crate) const SAVE_RECORDS: &str = "Stop the writes to this node and take a backup before you stop it, since it can still read its open \
     files. Then stop it, and run `netabase --dir DIR doctor`";
 
 /// The damage that a node has found in its files since it started.

@@ -2,11 +2,12 @@
 //!
 //! Invariant: a node reports that it is done only after all of that is durable. After a crash, it starts over.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::damage::SAVE_RECORDS;
 use super::thread::Node;
 use super::upkeep::compact;
 use super::volume::{SnapshotFile, Volume};
@@ -19,6 +20,7 @@ use crate::level::Level;
 use crate::machine::Erasure;
 use crate::network::Network;
 use crate::storage::{StoreKind, Urgency};
+use crate::sync::lock;
 use crate::tasks::{self, time};
 
 /// In this time, running watches read the changes that are about to be dropped.
@@ -26,12 +28,17 @@ const PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// A single attempt may fail because a reader or a snapshot is using a file.
+const FAILURES_MAX: u32 = 3;
 
 const UPDATE_ADVICE: &str =
     "Merged fields, and engines other than redb, need this release of Netabase on every node: update them";
 const ENGINE_ADVICE: &str = "Only redb can erase them, but new backups do not have them. Restart a node that has \
     `StoreKind::Memory` with `StoreKind::Redb`. Replace a node on fjall or sled by a new one on redb, and then delete its \
     directory. Then repeat the call";
+
+/// Why the attempts of this node keep failing.
+pub(super) type ErasureFailure = Arc<Mutex<Option<String>>>;
 
 pub(super) struct Eraser {
     pub(super) me: MemberId,
@@ -40,6 +47,7 @@ pub(super) struct Eraser {
     pub(super) submitter: Arc<Submitter>,
     pub(super) eventual: Option<ExchangedRecords>,
     pub(super) network: Network,
+    pub(super) failure: ErasureFailure,
     pub(super) store: StoreKind,
     pub(super) has_agreed_types: bool,
 }
@@ -48,13 +56,17 @@ impl Eraser {
     pub(super) async fn run(self) -> Option<()> {
         let mut applied = self.replica.upgrade()?.follow();
         let mut postponed = None;
+        let mut failures = 0;
         loop {
             time::sleep(PAUSE).await;
             applied.mark_unchanged();
             if let Err(error) = self.erase_if_pending(&*self.replica.upgrade()?, &mut postponed).await {
                 tracing::warn!(%error, "cannot forget the history yet, trying again");
+                failures += u32::from(matches!(error, Error::Storage { .. }));
+                *lock(&self.failure) = (failures >= FAILURES_MAX).then(|| error.to_string());
                 time::sleep(RETRY_PAUSE).await;
             } else {
+                failures = 0;
                 applied.changed().await.ok()?;
             }
         }
@@ -120,6 +132,12 @@ impl Eraser {
     }
 
     async fn erase_agreed(&self, replica: &Replica, round: Round) -> Result<()> {
+        // Only the log would have the last writes at the next start.
+        if self.volume.watched_files().is_some_and(|files| files.has_lost_store()) {
+            let reason = format!("the store was deleted or replaced while the node ran. {SAVE_RECORDS}");
+            return Err(Error::Storage { reason, source: None });
+        }
+
         let engine = replica.machine().scrubbed();
         replica.machine().trim_history(0, round)?;
         replica.flush().await;
@@ -149,11 +167,16 @@ impl Node {
         }
         Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(ErasureStep::Begin))).await?;
 
+        *lock(&self.erasure_failure) = None;
         let deadline = time::now() + CALL_TIMEOUT;
         loop {
             time::sleep(POLL_INTERVAL).await;
             let erasure = last_erasure(&*self.replica()?)?;
             let pending = self.nodes_among(&erasure.pending)?;
+            if let Some(cause) = lock(&self.erasure_failure).clone() {
+                return invalid(format!("node {} cannot erase its history, and keeps trying: {cause}", self.peer_id));
+            }
+
             let is_running = |node: &_| *node == self.peer_id || self.network.is_connected(*node);
             if time::now() >= deadline || !pending.iter().any(is_running) {
                 let Some(reason) = remains(&pending, &self.nodes_among(&erasure.incomplete)?) else { return Ok(()) };

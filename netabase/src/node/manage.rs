@@ -65,6 +65,11 @@ impl ManagedNode for Node {
         self.network.connections()
     }
 
+    fn lost_files(&self) -> Vec<String> {
+        let files = self.volume().ok().and_then(|volume| volume.watched_files());
+        files.iter().flat_map(|files| files.lost()).map(|name| name.display().to_string()).collect()
+    }
+
     fn scheduled_backups(&self) -> Option<BackupStatus> {
         self.backups.status()
     }

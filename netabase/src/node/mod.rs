@@ -100,6 +100,7 @@ pub(crate) use self::{
 };
 #[cfg(feature = "tools")]
 pub(crate) use self::{
+    damage::SAVE_RECORDS,
     eventual_starts::{EVENTUAL_IS_OLDER, REFETCH_EVENTUAL},
     restore::unusable as unusable_backup,
     stopped::{LockedDirectory, StoppedNode},

@@ -138,6 +138,7 @@ async fn open(
         read_rules: Default::default(),
         engine: disk.open_eventual_store()?,
         history,
+        history_room: crate::storage::SharedRoom::default(),
         disk: Arc::clone(&disk),
         network: network.clone(),
         peers: Peers::all(),

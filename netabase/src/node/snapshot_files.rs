@@ -21,7 +21,7 @@ use super::volume::{ReplacedStore, SnapshotFile, Volume};
 use crate::consensus::{ExportedSnapshot, Incoming, Installation, Outgoing, SnapshotError, SnapshotFiles};
 use crate::directory::{Disk, LOW_WATER_BYTES};
 use crate::error::{Error, ErrorInternal as _, Result, damaged_directory};
-use crate::machine::{CHUNK_BYTES, DurableState, Machine, Roster, RoundSource, SnapshotId, Versions};
+use crate::machine::{ArchiveSource, CHUNK_BYTES, Machine, Roster, RoundSource, SnapshotId, Versions};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{self, ArchiveError, ArchiveReader, IndexedArchive, RandomAccessFile, WrittenArchive};
@@ -93,12 +93,12 @@ impl NodeSnapshotFiles {
 }
 
 impl SnapshotFiles for NodeSnapshotFiles {
-    fn limit_view(&self, state: &DurableState) {
+    fn limit_view(&self, state: &ArchiveSource) {
         let disk: Arc<dyn Disk> = self.volume.clone();
         limit_view(&disk, state);
     }
 
-    fn export(&self, state: &DurableState) -> Result<ExportedSnapshot> {
+    fn export(&self, state: &ArchiveSource) -> Result<ExportedSnapshot> {
         let mut copy = self.begin_copy();
         let mut copy_chunk = |at: u64, chunk: &[u8]| -> std::io::Result<()> {
             let Some(file) = &copy else { return Ok(()) };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::{join5, try_join_all};
+use futures::future::try_join_all;
 use libp2p::{Multiaddr, PeerId};
 
 use crate::client::{Shared, ask_health, ask_list};
@@ -37,6 +37,7 @@ pub(super) struct SurveyedNode {
     pub(super) connections: Vec<PeerConnection>,
     pub(super) stalls: Vec<Stall>,
     pub(super) round_trips: Vec<(PeerId, Duration)>,
+    pub(super) lost_files: Vec<String>,
     pub(super) backups: Option<BackupStatus>,
     /// How far its clock is ahead of that of this machine.
     pub(super) clock_offset_ms: i128,
@@ -59,6 +60,7 @@ impl Survey {
             this_node.connections = node.connections();
             this_node.stalls = node.local_status().stalls.to_vec();
             this_node.round_trips = node.network.round_trips();
+            this_node.lost_files = node.lost_files();
             this_node.backups = node.scheduled_backups();
         }
         Ok(Survey { cluster: node.cluster, nodes, connections: node.connections() })
@@ -92,15 +94,15 @@ async fn ask_all(
         let clock_offset_ms = answer.as_ref().map_or(0, |(health, round_trip)| {
             i128::from(health.clock_ms) + (round_trip.as_millis() / 2) as i128 - i128::from(clock::now_ms())
         });
-        let (stuck, connections, stalls, round_trips, backups) = if answer.is_some() {
-            join5(
+        let (stuck, connections, stalls, round_trips, backups, lost_files) = if answer.is_some() {
+            futures::join!(
                 ask_list(network, peer, Level::THIRD, ToolRequest::Stuck),
                 ask_list(network, peer, Level::THIRD, ToolRequest::Connections),
                 ask_list(network, peer, Level::FIFTH, ToolRequest::Stalls),
                 ask_list(network, peer, Level::FIFTH, ToolRequest::RoundTrips),
                 ask_list(network, peer, Level::FIFTH, ToolRequest::Backups),
+                ask_list(network, peer, Level::FIFTH, ToolRequest::LostFiles),
             )
-            .await
         } else {
             Default::default()
         };
@@ -113,6 +115,7 @@ async fn ask_all(
             connections,
             stalls,
             round_trips,
+            lost_files,
             backups: backups.into_iter().next(),
             clock_offset_ms,
         })

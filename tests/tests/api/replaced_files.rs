@@ -210,3 +210,27 @@ async fn a_store_keeps_its_owner_and_a_node_works_with_files_of_its_group() -> R
     assert_eq!((log.owner, log.mode & 0o777), (NOBODY, 0o660));
     Ok(db.shutdown().await?)
 }
+
+/// The node pruned the rounds that only its open store had, and the doctor found no fault.
+#[tokio::test]
+async fn a_node_with_a_replaced_store_says_so_and_keeps_its_log() -> Result {
+    let dir = tempdir()?;
+    let store = dir.path().join("store.redb");
+    let copy = dir.path().join("copy");
+    let start = || Netabase::<Doc>::start().data_dir(dir.path());
+    start().await?.shutdown().await?;
+    fs::copy(&store, &copy)?;
+
+    let db = start().await?;
+    fs::rename(&copy, &store)?;
+    db.put_records(docs(0..50)).await?;
+    let findings = db.inspector()?.overview().await?.findings;
+    assert!(findings.iter().any(|finding| finding.problem.contains("`store.redb`")), "{findings:?}");
+    let error = db.forget_history().await.expect_err("the log must stay").to_string();
+    assert!(error.contains("take a backup before you stop it"), "{error}");
+    db.shutdown().await?;
+
+    let db = start().await?;
+    assert_eq!(db.count(Doc::all()).await?, 50);
+    Ok(db.shutdown().await?)
+}

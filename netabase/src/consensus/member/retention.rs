@@ -45,6 +45,7 @@ pub(super) struct Retention {
     snapshot_round: Round,
     log_rule: PruningRule,
     surroundings: MeasureSurroundings,
+    has_lost_store: Arc<dyn Fn() -> bool + Send + Sync>,
     history_due: Instant,
     /// Whether pruned changes take disk space until the next flush.
     has_pruned_history: bool,
@@ -74,6 +75,7 @@ impl Retention {
             snapshot_round: parts.snapshot_round,
             log_rule: PruningRule::of_log(parts.log_bytes_max),
             surroundings: Arc::clone(&parts.surroundings),
+            has_lost_store: Arc::clone(&parts.has_lost_store),
             history_due: now + HISTORY_INTERVAL,
             has_pruned_history: false,
             synced_by_all_round: 0,
@@ -213,6 +215,9 @@ impl Retention {
         {
             return;
         }
+
+        // The next start finds another store than the one that has these rounds.
+        let wanted = if (self.has_lost_store)() { wanted.min(over_limit_round) } else { wanted };
         let through = context.log.prune_step(wanted);
         if through > self.pruned_round && context.log.prune(through).is_ok() {
             self.pruned_round = through;

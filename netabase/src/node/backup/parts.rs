@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::room::limit_view;
 use crate::directory::Disk;
-use crate::machine::DurableState;
+use crate::machine::ArchiveSource;
 use crate::network::ClusterId;
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::layout;
@@ -43,7 +43,7 @@ pub(crate) struct BackupParts<T> {
 }
 
 /// The rows for an archive, and the id of the cluster or the copy that they come from.
-pub(crate) type BackupSource = (ClusterId, DurableState);
+pub(crate) type BackupSource = (ClusterId, ArchiveSource);
 
 impl BackupParts<BackupSource> {
     /// Returns the round of the replicated records, or 0 if there are none.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::directory::{Disk, LOW_WATER_BYTES};
-use crate::machine::DurableState;
+use crate::machine::ArchiveSource;
 use crate::tasks::{self, time};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ pub(in crate::node) fn has_room_for_copy(disk: &dyn Disk, bytes: u64) -> bool {
 }
 
 /// Revokes the view of `source` before it fills the disk.
-pub(in crate::node) fn limit_view(disk: &Arc<dyn Disk>, source: &DurableState) {
+pub(in crate::node) fn limit_view(disk: &Arc<dyn Disk>, source: &ArchiveSource) {
     let Some(limit) = disk.free_bytes().map(ViewLimit::new) else { return };
     let view = source.held_view();
     let written_before = disk.disk_full_policy().written_bytes();

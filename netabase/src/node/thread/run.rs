@@ -48,7 +48,7 @@ pub(super) async fn run(
     let catalog = node_parts.catalog.clone();
     let recalled = node_parts.announces_recall_secret.then(|| node_parts.identity.clone());
     let is_trial = node_parts.tuning.upgrade_trial;
-    let history = node_parts.history_rule();
+    let history = node_parts.tuning.history;
     let me = crate::consensus::member_id(&node_parts.identity.peer_id());
     let store_kind = node_parts.store;
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
@@ -120,6 +120,7 @@ pub(super) async fn run(
     let open_eventual = |catalog| {
         let engine = volume.open_eventual_store()?;
         crate::eventual::reset_pending_versions(Arc::clone(&engine), &catalog, &replica.versions(), is_trial)?;
+        let history_room = replica.machine().store().history_room().other_side();
         let eventual = EventualStore::open(EventualParts {
             cluster,
             catalog,
@@ -127,6 +128,7 @@ pub(super) async fn run(
             read_rules: rules.iter().flat_map(|rules| rules.reads.keys().copied()).collect(),
             engine,
             history,
+            history_room,
             disk: volume.clone(),
             network: network.clone(),
             peers: Peers::of_cluster(replica.clone(), rules.is_none()),
@@ -159,6 +161,7 @@ pub(super) async fn run(
         submitter: Arc::clone(submitter),
         eventual: exchanged,
         network: network.clone(),
+        failure: Arc::clone(&shared.erasure_failure),
         store: store_kind,
         has_agreed_types: catalog.records().any(|(_, vtable)| !vtable.eventual),
     };

@@ -7,6 +7,7 @@ use crate::cluster::{BackupStatus, Stall, StallCause};
 use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
 use crate::network::{Reach, describe_addresses};
+use crate::node::SAVE_RECORDS;
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::{Survey, SurveyedNode};
 
@@ -18,6 +19,7 @@ pub(in crate::tools) fn of_cluster(survey: &Survey) -> Vec<Finding> {
     for node in &survey.nodes {
         findings.extend(connections(survey, node));
         findings.extend(node.health.iter().flat_map(|health| of_node(node, health)));
+        findings.extend(node.lost_files.iter().map(|name| lost_file(node.peer, name)));
         findings.extend(node.backups.as_ref().and_then(|backups| failed_backup(node.peer, backups)));
     }
     findings.extend(conversions(survey));
@@ -150,6 +152,11 @@ fn of_node(node: &SurveyedNode, health: &Health) -> Vec<Finding> {
         findings.push(Finding::new(Fault::RecordsDiffer, member, problem, advice));
     }
     findings
+}
+
+fn lost_file(node: PeerId, name: &str) -> Finding {
+    let problem = format!("The file `{name}` of node {} was deleted or replaced while the node ran.", short_id(node));
+    Finding::new(Fault::DamagedFile, Some(node), problem, format!("{SAVE_RECORDS}."))
 }
 
 pub(in crate::tools) fn failed_backup(node: PeerId, backups: &BackupStatus) -> Option<Finding> {

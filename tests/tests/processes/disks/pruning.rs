@@ -117,13 +117,14 @@ async fn a_follower_that_lacks_12_mb_returns_on_a_small_disk() -> Result<()> {
 #[ignore = "needs root to mount a file system: `.ci/run` runs it"]
 async fn the_history_has_a_whole_removal_of_20_mb_on_a_small_disk() -> Result<()> {
     let disk = Mounted::of(200);
-    let db = start::<Note>(disk.path()).await?;
+    // The empty history of the photos must take no room away.
+    let db = start::<Records>(disk.path()).await?;
     db.put_records((0..1_300).map(|id| Note { text: text(id, 15_000), ..Note::of(id) })).await?;
     let before_removal = db.status().await?.applied_round;
     db.remove_records(Note::all()).await?;
     db.shutdown().await?;
 
-    let db = start::<Note>(disk.path()).await?;
+    let db = start::<Records>(disk.path()).await?;
     drop(db.watch(Note::all()).from_round(before_removal + 1).await?);
     db.shutdown().await
 }

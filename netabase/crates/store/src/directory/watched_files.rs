@@ -77,15 +77,28 @@ impl WatchedFiles {
     pub fn take_lost(&self) -> Vec<PathBuf> {
         let mut lost = Vec::new();
         for (name, watched) in lock(&self.files).iter_mut().filter(|(_, watched)| !watched.is_reported) {
-            let is_lost = match file_id(&self.directory.join(name)) {
-                Ok(id) => matches!(watched.file, OldFile::Open(opened) if opened != id),
-                Err(error) => error.kind() == ErrorKind::NotFound,
-            };
-            if is_lost {
+            if self.is_lost(name, watched) {
                 watched.is_reported = true;
                 lost.push(name.clone());
             }
         }
         lost
+    }
+
+    /// Returns all files that are deleted or replaced now.
+    pub fn lost(&self) -> Vec<PathBuf> {
+        let files = lock(&self.files);
+        files.iter().filter(|(name, watched)| self.is_lost(name, watched)).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub fn has_lost_store(&self) -> bool {
+        self.lost().iter().any(|name| name.to_string_lossy().starts_with("store."))
+    }
+
+    fn is_lost(&self, name: &Path, watched: &Watched) -> bool {
+        match file_id(&self.directory.join(name)) {
+            Ok(id) => matches!(watched.file, OldFile::Open(opened) if opened != id),
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        }
     }
 }

@@ -10,7 +10,7 @@ use std::ops::Bound;
 use super::sessions::{self, CapturedSession};
 use super::{requests, versions};
 use crate::Error;
-use crate::storage::archive::DurableState;
+use crate::storage::archive::ArchiveSource;
 use crate::storage::{Rows, View, layout};
 
 /// The blake3 hash of all replicated state.
@@ -34,9 +34,9 @@ impl HashableState {
     }
 
     /// Returns the rows that a flush of this round would leave. The view has the sessions of an earlier flush.
-    pub fn into_archive_source(self) -> Result<DurableState, Error> {
+    pub fn into_archive_source(self) -> Result<ArchiveSource, Error> {
         let sessions = self.sessions.iter().map(sessions::row).collect::<Result<_, _>>()?;
-        Ok(self.view.with_space(layout::SPACE_SESSION, sessions)?.durable_state())
+        Ok(self.view.with_space(layout::SPACE_SESSION, sessions)?.archive_source())
     }
 
     pub fn hash(&self) -> Result<StateHash, Error> {

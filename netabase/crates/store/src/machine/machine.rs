@@ -29,7 +29,7 @@ use crate::command::{
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 #[cfg(any(test, feature = "testing"))]
-use crate::storage::archive::DurableState;
+use crate::storage::archive::ArchiveSource;
 use crate::storage::{
     self, ConversionPass, FlushDone, PendingRemoval, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views,
 };
@@ -351,7 +351,7 @@ impl Machine {
 
     /// Returns the rows as a restart would find them.
     #[cfg(any(test, feature = "testing"))]
-    pub fn durable_state(&self) -> DurableState {
+    pub fn durable_state(&self) -> ArchiveSource {
         self.store.durable_state()
     }
 

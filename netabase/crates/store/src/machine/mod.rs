@@ -75,5 +75,5 @@ pub use self::{
 /// How a state is copied to and from other nodes: see `storage::archive`.
 pub use crate::storage::{
     Demand, FlushDone, PruningRule, ROUND_MAX, RetiredRows, SpillDone, Sum, Surroundings, Unflushed,
-    archive::{ArchiveId as SnapshotId, CHUNK_BYTES, DurableState, RandomAccessFile},
+    archive::{ArchiveId as SnapshotId, ArchiveSource, CHUNK_BYTES, RandomAccessFile},
 };

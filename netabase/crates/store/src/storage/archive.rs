@@ -21,7 +21,7 @@ use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 
 pub use self::part::FilePart;
-pub use self::source::{DurableState, HeldView};
+pub use self::source::{ArchiveSource, HeldView};
 pub use self::writer::{IndexedArchive, WrittenArchive, write_chunk};
 use super::engine::{Engine, StoreError};
 use super::layout;

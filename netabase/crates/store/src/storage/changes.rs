@@ -16,7 +16,7 @@ use super::change_ages::ChangeAges;
 use super::engine::{Snapshot, StoreError};
 use super::inline_key::InlineKey;
 use super::layout;
-use super::pruning::{Demand, PruningRule};
+use super::pruning::{Demand, PruningRule, SharedRoom};
 use super::scan::Scan;
 use super::view::{Layers, Pending, Rows, View};
 use crate::schema::RecordId;
@@ -150,9 +150,15 @@ impl ChangeTable {
     }
 
     /// Returns the rows that drop what the rule does not keep, and that mark the age of the new changes.
-    pub(super) fn apply_rule(&mut self, surroundings: Surroundings, below: &Layers) -> Result<Pending, Error> {
+    pub(super) fn apply_rule(
+        &mut self,
+        surroundings: Surroundings,
+        room: &SharedRoom,
+        below: &Layers,
+    ) -> Result<Pending, Error> {
         let Surroundings { now_ms, free_bytes, unread_round } = surroundings;
-        if self.bytes() <= self.rule.bytes_to_keep(Demand { recent_bytes: 0, needed_bytes: 0 }, free_bytes) {
+        let rule = self.rule.next_to(room.exchange(self.bytes()), free_bytes);
+        if self.bytes() <= rule.bytes_to_keep(Demand { recent_bytes: 0, needed_bytes: 0 }, free_bytes) {
             return Ok(Pending::new());
         }
 
@@ -162,7 +168,7 @@ impl ChangeTable {
             recent_bytes: self.written.saturating_sub(ages.old_bytes(now_ms)),
             needed_bytes: unread_round.map_or(Ok(0), |round| self.bytes_from(round, below))?,
         };
-        let surplus = self.bytes().saturating_sub(self.rule.bytes_to_keep(demand, free_bytes));
+        let surplus = self.bytes().saturating_sub(rule.bytes_to_keep(demand, free_bytes));
 
         let mut rows = Pending::new();
         if surplus >= HISTORY_STEP_BYTES {

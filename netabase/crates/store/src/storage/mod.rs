@@ -95,7 +95,7 @@ pub use self::numbers::{KEPT_NUMBER_MAX, as_number};
 pub use self::patch::{Base, Patch};
 pub use self::patched::PatchedEngine;
 pub use self::preparation::Preparation;
-pub use self::pruning::{Demand, LOW_WATER_BYTES, PruningRule};
+pub use self::pruning::{Demand, LOW_WATER_BYTES, PruningRule, SharedRoom};
 pub use self::read_only::ReadOnlyFile;
 #[cfg(feature = "native")]
 pub use self::read_only::{check_small_file, read_file};

@@ -1,10 +1,13 @@
-//! The rule by which the log and both histories are pruned. It is pure: all sizes are arguments.
+//! The rule by which the log and both histories are pruned.
 //!
 //! Rows stay while they are recent, or while a member or a watch lacks them. Their size counts only at the cap, and when disk
 //! space is short. The log then gets more room than the histories: without it, a member needs room for a snapshot.
 //!
 //! The room depends only on the space that is still free. Pruning frees pages but does not shorten a file, so a rule that
 //! pruned until there is enough free space would drop everything.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Below this free space, a node refuses writes that store records. It still removes records, and votes for other nodes' writes.
 pub const LOW_WATER_BYTES: u64 = 64 << 20;
@@ -13,6 +16,8 @@ const SPARE_FROM_BYTES: u64 = LOW_WATER_BYTES + (16 << 20);
 /// However full the disk is, rows may take this part of its free space, or this size.
 const FREE_PARTS: u64 = 16;
 const ROOM_BYTES_MIN: u64 = 1 << 20;
+/// Next to a long history, another one still gets this share of the spare space.
+const SPARE_PERCENT_MIN: u64 = 25;
 
 /// The configured bounds of a log or a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,6 +38,26 @@ pub struct Demand {
     pub needed_bytes: u64,
 }
 
+/// Connects the two histories of a member. With the whole room for each, they would fill a small disk.
+#[derive(Debug, Default)]
+pub struct SharedRoom {
+    own_bytes: Arc<AtomicU64>,
+    other_bytes: Arc<AtomicU64>,
+}
+
+impl SharedRoom {
+    #[must_use]
+    pub fn other_side(&self) -> SharedRoom {
+        SharedRoom { own_bytes: Arc::clone(&self.other_bytes), other_bytes: Arc::clone(&self.own_bytes) }
+    }
+
+    /// Publishes the size of this history, and returns that of the other one.
+    pub(super) fn exchange(&self, own_bytes: u64) -> u64 {
+        self.own_bytes.store(own_bytes, Ordering::Relaxed);
+        self.other_bytes.load(Ordering::Relaxed)
+    }
+}
+
 impl PruningRule {
     /// The default for a history.
     pub const HISTORY: PruningRule = PruningRule { bytes_min: 4 << 20, bytes_max: 64 << 20, spare_percent: 75 };
@@ -41,10 +66,10 @@ impl PruningRule {
         PruningRule { bytes_min: 0, bytes_max, spare_percent: 100 }
     }
 
-    /// Returns the rule for each of two histories on one disk. With the whole room for each, they would fill a small one.
-    #[must_use]
-    pub fn for_each_of_two(self) -> Self {
-        PruningRule { spare_percent: 25, ..self }
+    /// Returns the rule next to another history. Its rows count twice, since they may fill only half of their pages.
+    pub(super) fn next_to(self, other_bytes: u64, free_bytes: u64) -> Self {
+        let taken_percent = 2 * other_bytes * 100 / free_bytes.saturating_sub(SPARE_FROM_BYTES).max(1);
+        PruningRule { spare_percent: self.spare_percent.saturating_sub(taken_percent).max(SPARE_PERCENT_MIN), ..self }
     }
 
     /// Returns how many bytes of the newest rows stay.
@@ -82,6 +107,6 @@ mod tests {
             |rule: PruningRule| [208, 144, 112, 64, 32, 0].map(|free| rule.bytes_to_keep(all, free << 20) >> 20);
         assert_eq!(rooms(PruningRule::of_log(256 << 20)), [128, 64, 32, 4, 2, 1]);
         assert_eq!(rooms(PruningRule::HISTORY), [64, 48, 24, 4, 2, 1]);
-        assert_eq!(rooms(PruningRule::HISTORY.for_each_of_two()), [32, 16, 8, 4, 2, 1]);
+        assert_eq!(rooms(PruningRule::HISTORY.next_to(64 << 20, 208 << 20)), [32, 16, 8, 4, 2, 1]);
     }
 }

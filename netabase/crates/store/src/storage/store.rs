@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use super::archive::DurableState;
+use super::archive::ArchiveSource;
 use super::changes::{ChangeTable, Surroundings};
 use super::counts::RecordCounts;
 use super::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed};
@@ -19,7 +19,7 @@ use super::flush::{Spill, SpillDone};
 use super::gaps::Gaps;
 use super::inline_key::InlineKey;
 use super::layout::{ROUND_MAX, applied_row};
-use super::pruning::PruningRule;
+use super::pruning::{PruningRule, SharedRoom};
 use super::scrub::ScrubbedEngine;
 use super::sum::Sum;
 use super::view::{EngineKeepAlive, Layers, Overlay, Pending, Rows, View, Views};
@@ -31,6 +31,7 @@ pub struct Store {
     engine: Arc<ScrubbedEngine>,
     views: Views,
     changes: ChangeTable,
+    history_room: SharedRoom,
     unflushed: Unflushed,
     flushing_bytes: usize,
     durable: u64,
@@ -92,6 +93,7 @@ impl Store {
             engine: ScrubbedEngine::new(engine),
             views,
             changes: ChangeTable::default(),
+            history_room: SharedRoom::default(),
             unflushed,
             flushing_bytes: 0,
             durable: applied,
@@ -176,10 +178,18 @@ impl Store {
         self.changes.rule = rule;
     }
 
+    pub fn history_room(&self) -> &SharedRoom {
+        &self.history_room
+    }
+
+    pub fn set_history_room(&mut self, room: SharedRoom) {
+        self.history_room = room;
+    }
+
     /// Drops the changes that the rule does not keep, and returns whether there were any. The next flush stores that.
     pub fn prune_history(&mut self, surroundings: Surroundings) -> Result<bool, Error> {
         let bytes_before = self.history_bytes();
-        let rows = self.changes.apply_rule(surroundings, &self.views.read().layers)?;
+        let rows = self.changes.apply_rule(surroundings, &self.history_room, &self.views.read().layers)?;
         self.add_unflushed(rows);
         Ok(self.history_bytes() < bytes_before)
     }
@@ -298,8 +308,8 @@ impl Store {
     }
 
     /// Returns the rows as a restart would find them.
-    pub fn durable_state(&self) -> DurableState {
-        self.durable_view().durable_state()
+    pub fn durable_state(&self) -> ArchiveSource {
+        self.durable_view().archive_source()
     }
 
     /// Replaces this store by another one of a later round. Existing `Views` then return views of the new store. Must
@@ -312,7 +322,7 @@ impl Store {
         // Views of the old store stay readable, and the last of them closes its files.
         let _ = before.layers.keep_alive.set(self.engine.clone());
         next.set_history_rule(self.changes.rule);
-        *self = Store { views, ..next };
+        *self = Store { views, history_room: std::mem::take(&mut self.history_room), ..next };
         before
     }
 

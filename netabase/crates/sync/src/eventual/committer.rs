@@ -26,7 +26,7 @@ use super::scopes::{Served, Waiters};
 use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
-use crate::machine::DurableState;
+use crate::machine::ArchiveSource;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{Engine, View, Views};
@@ -285,8 +285,8 @@ impl EventualRecords {
     }
 
     /// Returns the durable rows, for a backup.
-    pub fn durable_state(&self) -> DurableState {
-        self.durable_view().durable_state()
+    pub fn durable_state(&self) -> ArchiveSource {
+        self.durable_view().archive_source()
     }
 
     /// Opens the records of a restored backup once, so that an error shows before a node uses them.

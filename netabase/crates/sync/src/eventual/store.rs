@@ -30,7 +30,7 @@ use crate::network::{ClusterId, Network};
 use crate::schema::{Catalog, RecordId, RecordVtable};
 #[cfg(feature = "native")]
 use crate::storage::DiskFullPolicy;
-use crate::storage::{Engine, PruningRule, View};
+use crate::storage::{Engine, PruningRule, SharedRoom, View};
 use crate::tasks::{self, time::Instant};
 
 /// The size of a message that fits the largest record that any node can write, with its key and the rest of a page.
@@ -48,6 +48,7 @@ pub struct EventualParts {
     pub read_rules: BTreeSet<RecordId>,
     pub engine: Arc<dyn Engine>,
     pub history: PruningRule,
+    pub history_room: SharedRoom,
     /// The disk that has the engine's file.
     #[cfg(feature = "native")]
     pub disk: Arc<dyn Disk>,
@@ -204,6 +205,7 @@ impl EventualStore {
         let (audits, audit_requests) = mpsc::channel(1);
         let mut copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role).with_read_rules(read_rules);
         copy.store().set_history_rule(history);
+        copy.store().set_history_room(parts.history_room);
         let (committer, own_rows) = Committer::open(copy, refusal, free_bytes, catalog)?;
         let mut exchanged = ExchangedRecords {
             records: committer.records().clone(),

@@ -47,7 +47,9 @@ async fn a_write_after_a_gap_is_reported_if_other_voters_may_have_chosen_it() {
 async fn a_void_write_after_a_seal_is_not_missing() {
     let survivor = Survivors::of(3, StoreKind::Redb);
     let me = member_id(&survivor.me);
-    let voters = survivor.metadata.genesis.founders.iter().map(|founder| member_id(&founder.peer)).collect();
+    let mut voters = Vec::from_iter(survivor.metadata.genesis.founders.iter().map(|founder| member_id(&founder.peer)));
+    // A seal with another order is invalid.
+    voters.sort_unstable();
     let seal = Seal { epoch: 0, voters, first: me };
     let seal = entry_of(CHOSEN + 1, &Command::Seal(Arc::new(seal)));
     let accepted = [(CHOSEN + 1, seal), (CHOSEN + 2, entry(CHOSEN + 2))];

@@ -258,7 +258,7 @@ fn another_schema_is_refused_and_new_records_are_remembered() {
 
 #[test]
 fn a_snapshot_of_the_applied_state_equals_one_after_a_flush() {
-    let pack = |source: DurableState| {
+    let pack = |source: ArchiveSource| {
         source.pack([7; 16], &crate::testing::ForgetfulDisk::new(), &|| true).expect("in-memory write").id
     };
     let mut machine = in_memory();

@@ -16,7 +16,7 @@ use crate::sync::lock;
 
 /// The rows of a store as of one round.
 #[derive(Clone)]
-pub struct DurableState {
+pub struct ArchiveSource {
     /// `None` after [`HeldView::revoke`].
     layers: Arc<Mutex<Option<Layers>>>,
     pub(super) round: u64,
@@ -25,8 +25,8 @@ pub struct DurableState {
 
 impl View {
     /// Returns the rows for an archive.
-    pub fn durable_state(&self) -> DurableState {
-        DurableState { layers: Arc::new(Mutex::new(Some(self.layers.clone()))), round: self.applied, sum: self.sum }
+    pub fn archive_source(&self) -> ArchiveSource {
+        ArchiveSource { layers: Arc::new(Mutex::new(Some(self.layers.clone()))), round: self.applied, sum: self.sum }
     }
 
     /// Replaces all rows of a key space that the checksum does not cover. Other views do not change.
@@ -40,7 +40,7 @@ impl View {
     }
 }
 
-impl DurableState {
+impl ArchiveSource {
     pub fn round(&self) -> u64 {
         self.round
     }
@@ -60,9 +60,9 @@ impl DurableState {
     }
 }
 
-impl fmt::Debug for DurableState {
+impl fmt::Debug for ArchiveSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DurableState").field("round", &self.round).finish_non_exhaustive()
+        f.debug_struct("ArchiveSource").field("round", &self.round).finish_non_exhaustive()
     }
 }
 

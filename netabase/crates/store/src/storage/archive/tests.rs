@@ -26,7 +26,7 @@ fn engine_of(of: &Rows) -> MemoryEngine {
     engine
 }
 
-fn state_of(rows: &Rows) -> DurableState {
+fn state_of(rows: &Rows) -> ArchiveSource {
     Store::open_for_reading(Arc::new(engine_of(rows))).expect("a valid store").durable_state()
 }
 

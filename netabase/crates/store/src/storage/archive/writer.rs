@@ -12,7 +12,7 @@ use bytes::Bytes;
 use redb::StorageBackend;
 
 use super::{
-    ArchiveError, ArchiveId, CHECKSUM_MISMATCH, CHUNK_BYTES, DurableState, END, FORMAT, HASH_BYTES, Header, MAGIC,
+    ArchiveError, ArchiveId, ArchiveSource, CHECKSUM_MISMATCH, CHUNK_BYTES, END, FORMAT, HASH_BYTES, Header, MAGIC,
     ROW_BYTES_MAX,
 };
 use crate::schema::codec;
@@ -38,7 +38,7 @@ pub struct WrittenArchive {
 #[derive(Debug)]
 pub struct IndexedArchive {
     pub written: WrittenArchive,
-    source: DurableState,
+    source: ArchiveSource,
     left_out: Vec<u8>,
     head: Vec<u8>,
     batches: Vec<BatchStart>,
@@ -58,7 +58,7 @@ struct Batch {
     next: Option<Bound<Bytes>>,
 }
 
-impl DurableState {
+impl ArchiveSource {
     /// Writes all rows to an empty file and syncs it. Calls `should_continue` before each row, and stops if it returns
     /// `false`.
     pub fn pack(

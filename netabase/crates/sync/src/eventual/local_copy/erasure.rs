@@ -28,6 +28,8 @@ use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, Hybr
 use crate::schema::{RecordId, codec};
 use crate::storage::Rows;
 
+const LOG_TARGET: &str = "netabase::eventual::local_copy::erasure";
+
 /// Erases the removed contributions to the next records. Returns the row after which the next call must start, or `None` if there
 /// are no more.
 pub(super) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result<Option<Bytes>> {
@@ -130,6 +132,7 @@ pub(super) fn prepare_blank(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
 
     if !fits_into_fate(&kept) {
         tracing::warn!(
+            target: LOG_TARGET,
             "a record has returned after its erasure, but lacks changes of 4 MiB: store its merged fields again"
         );
         return Ok(());

@@ -266,6 +266,7 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
         read_rules: Default::default(),
         engine: Arc::new(MemoryEngine::default()),
         history: crate::storage::PruningRule::HISTORY,
+        history_room: crate::storage::SharedRoom::default(),
         disk: Arc::new(Directory::open(directory.path(), crate::storage::CACHE_BYTES)?),
         network: network.clone(),
         peers: Peers::all(),
