@@ -127,6 +127,7 @@ fn outcome_text(outcome: UndoOutcome) -> &'static str {
         UndoOutcome::LacksReference => "restored, except for references to missing records",
         UndoOutcome::AlreadyRestored => "already restored",
         UndoOutcome::WrittenSince => "left alone: written since",
+        UndoOutcome::RemovedSince => "removed since: if you restore them, repeat this command",
         UndoOutcome::StillCleared => "left alone: the referenced records are still missing",
         UndoOutcome::Expired => "left alone: expired",
         _ => "refused",

@@ -60,6 +60,22 @@ async fn undo(cluster: &Cluster<Tracker>, record_type: &str, round: Option<u64>)
 }
 
 #[test]
+fn a_record_that_was_removed_since_gets_its_references_from_a_repetition() {
+    Simulation::seeds(1).run(async |_| {
+        let cluster = start().await?;
+        let db = cluster.node(0);
+        let first = db.remove_record::<User>(1).await?.round();
+        let second = db.remove_record::<Issue>(1).await?.round();
+        assert_eq!(undo(&cluster, "user", first).await?.count(UndoOutcome::RemovedSince), 1);
+
+        undo(&cluster, "issue", second).await?;
+        undo(&cluster, "user", first).await?;
+        assert_eq!(db.get_record::<Issue>(1).await?, Some(issue(&[1, 2, 3])));
+        cluster.shutdown().await
+    });
+}
+
+#[test]
 fn cleared_references_return_in_any_order() {
     Simulation::seeds(1).run(async |_| {
         let cluster = start().await?;

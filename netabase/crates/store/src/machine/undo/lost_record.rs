@@ -164,6 +164,9 @@ impl LostRecord {
     ) -> Result<(Verdict, Option<Write>)> {
         let record = self.key.0;
         let stored = rows.undoomed(record, &self.key.1)?;
+        if self.state == State::RemovedSince && !self.was_removed {
+            return Ok((UndoOutcome::RemovedSince.into(), None));
+        }
         let is_overtaken = matches!(self.state, State::WrittenSince | State::RemovedSince);
         if is_overtaken || stored.as_ref().map_or(0, |(round, _)| *round) != self.round() {
             return Ok((UndoOutcome::WrittenSince.into(), None));

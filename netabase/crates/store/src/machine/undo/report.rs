@@ -88,6 +88,8 @@ pub enum UndoOutcome {
     Refused,
     /// The record gets none of its cleared references back, since their targets are still missing.
     StillCleared,
+    /// The record had only lost references, and another removal has taken it since. Repeat this undo if you undo that one.
+    RemovedSince,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
