@@ -161,7 +161,7 @@ impl Run {
         let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &write, &mut state.write_names, catalog);
 
         let kept = KeptWrite { key: write.key(catalog), write, predicted: refusal.clone() };
-        state.known_values.on_write(&kept);
+        state.known_values.on_write(&kept, self.shared.may_have_rules());
         state.writes.push(kept);
         refusal.map_or(Ok(()), |refusal| Err(refusal.into_error(catalog)))
     }

@@ -1,6 +1,6 @@
 //! The state that the handle and the client's thread share: the current member, and what the client has seen.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -68,6 +68,7 @@ pub(crate) struct Shared {
     /// Resolves when the member has ended the last backup of this client.
     pub(super) backup_release: Mutex<Option<BoxFuture<'static, ()>>>,
     record_bytes_max: AtomicUsize,
+    may_have_rules: AtomicBool,
     /// The version in which each record type is written, as last reported by the member.
     active: Mutex<SortedMap<RecordId, u8>>,
     /// The version in which the member returns each type of eventually consistent records.
@@ -112,6 +113,7 @@ impl Shared {
             seen: AtomicU64::new(0),
             session_member: Mutex::default(),
             record_bytes_max: AtomicUsize::new(0),
+            may_have_rules: AtomicBool::new(true),
             active: Mutex::default(),
             eventual: Mutex::default(),
             members: Mutex::default(),
@@ -159,6 +161,11 @@ impl Shared {
     /// Returns whether this client has a copy of the records of a type.
     pub(crate) fn stores(&self, record: RecordId) -> bool {
         self.copy.get().zip(self.catalog.record(record)).is_some_and(|(copy, vtable)| copy.stores(vtable))
+    }
+
+    /// Whether a read rule may hide a record from this client, even one that it has just written.
+    pub(crate) fn may_have_rules(&self) -> bool {
+        self.may_have_rules.load(Ordering::Relaxed)
     }
 
     /// Returns the size of the largest record that the cluster accepts.
@@ -267,6 +274,7 @@ impl Shared {
         lock(&self.closed_connections).clear();
         let bytes_max = usize::try_from(welcome.record_bytes_max).unwrap_or(usize::MAX);
         self.record_bytes_max.store(bytes_max, Ordering::Relaxed);
+        self.may_have_rules.store(!welcome.may_copy && welcome.permission != Permission::Admin, Ordering::Relaxed);
         lock(&self.active).clone_from(&welcome.active);
         lock(&self.eventual).clone_from(&welcome.eventual);
         self.submitter.set_unavailable_error(self.mismatch());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::KeptWrite;
 use super::waiting_reads::{Found, Wanted};
-use crate::collections::HashMap;
+use crate::collections::{HashMap, HashSet};
 use crate::command::RecordKey;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 
@@ -18,6 +18,8 @@ pub(super) struct KnownValues {
     by_key: HashMap<RecordKey, Option<Bytes>>,
     /// The results of queries. Their keys cost a decoding each, and most runs never need them.
     selected: HashMap<RecordId, Vec<Bytes>>,
+    /// Written under rules. Only the member can tell whether the client may still read them.
+    maybe_hidden: HashSet<RecordKey>,
     bytes: usize,
 }
 
@@ -40,11 +42,12 @@ impl KnownValues {
         }
     }
 
-    pub(super) fn on_write(&mut self, KeptWrite { write, key, predicted }: &KeptWrite) {
+    pub(super) fn on_write(&mut self, KeptWrite { write, key, predicted }: &KeptWrite, may_have_rules: bool) {
         if predicted.is_some() {
             return;
         }
         match (key, write.value()) {
+            (Some(key), Some(_)) if may_have_rules => _ = self.maybe_hidden.insert((write.record(), key.clone())),
             (Some(key), Some(_)) => {
                 _ = self.by_key.insert((write.record(), key.clone()), Some(write.payload().clone()))
             }
@@ -58,6 +61,9 @@ impl KnownValues {
         let Wanted::Values { record, keys } = wanted else { return None };
         // Only the member can tell whether a write has made a record expire.
         let vtable = catalog.record(*record).filter(|vtable| !vtable.expires())?;
+        if keys.iter().any(|key| self.maybe_hidden.contains(&(*record, key.clone()))) {
+            return None;
+        }
         self.add_selected(*record, vtable);
 
         // The member may convert a value of another version.

@@ -170,6 +170,10 @@ impl InCluster for ClientBackend {
         &self.number_pool
     }
 
+    fn may_have_rules(&self) -> bool {
+        self.client.shared.may_have_rules()
+    }
+
     fn is_member(&self) -> bool {
         false
     }

@@ -30,6 +30,9 @@ pub(crate) trait InCluster: Send + Sync {
 
     fn is_member(&self) -> bool;
 
+    /// Whether a read rule may hide records from this backend.
+    fn may_have_rules(&self) -> bool;
+
     /// Returns the record types.
     fn catalog(&self) -> &Catalog;
 

@@ -141,6 +141,10 @@ impl InCluster for MemberBackend {
         &self.number_pool
     }
 
+    fn may_have_rules(&self) -> bool {
+        false
+    }
+
     fn is_member(&self) -> bool {
         true
     }

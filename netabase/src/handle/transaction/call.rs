@@ -102,10 +102,10 @@ impl<'c> TransactionCall<'c> {
             Grouping::Never
         } else if cluster.is_member() || options.updated.is_some() {
             Grouping::Joins
-        } else if cluster.catalog().records().next().is_some() {
+        } else if cluster.catalog().records().next().is_some() && !cluster.may_have_rules() {
             Grouping::OnOneRecord
         } else {
-            // Without record types, a tool cannot tell which record a write replaces.
+            // Without record types, a tool cannot tell which record a write replaces. And a rule may hide the new value.
             Grouping::Never
         };
         Ok(TransactionCall {
