@@ -67,7 +67,7 @@ async fn a_sender_with_room_serves_a_copy() -> Result<()> {
 
 /// No put is refused, although the pages and the log rows of these writes exceed the spare space.
 async fn a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender() -> Result<()> {
-    let mut cluster = sender(120 * MIB).await?;
+    let mut cluster = sender(90 * MIB).await?;
     begin_slow_join(&mut cluster).await?;
     for turn in 0..300 {
         cluster.node(0).put_record(bulky_parcel(turn % RECORDS)).await?;
