@@ -33,6 +33,7 @@ use crate::error::{Error, Result};
 use crate::event::ReadItem;
 use crate::handle::Netabase;
 use crate::handle::Origin;
+use crate::level::Level;
 use crate::network::{Identity, NetworkLimits};
 use crate::node::{
     BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
@@ -363,6 +364,7 @@ impl<S: Schema> Cluster<S> {
 
     /// Returns the arguments with which a node starts.
     async fn node_parts(&mut self, host: usize, rebuild: Option<u64>) -> Result<NodeParts> {
+        self.hosts[host].machine.set_level(Level::of_program().number());
         let volume = self.hosts[host].disks.mount();
         self.hosts[host].older_disks = self.hosts[host].disks.duplicate();
         let has_run = std::mem::replace(&mut self.hosts[host].has_run, true);

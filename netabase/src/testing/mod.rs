@@ -43,7 +43,7 @@ pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};
 pub use netabase_base::testing::in_own_process;
 pub use netabase_network::testing::Traffic;
 pub use netabase_store::testing::{ForgetfulDisk, Unsynced};
-pub use simulation::{Run, Simulation, fault, limit_batches, note, now, spawn};
+pub use simulation::{Run, Simulation, fault, limit_batches, note, now, set_protocol_level, spawn};
 pub use slow_link::SlowLink;
 
 pub use crate::clock::skew_clock;

@@ -202,6 +202,17 @@ pub fn limit_batches(records: usize) {
     }
 }
 
+/// Gives this protocol level to the nodes and clients that start from now on in the running [`Simulation`]. They run the code of
+/// this release, but they and their peers take the branches for that level.
+#[doc(hidden)]
+pub fn set_protocol_level(level: u8) {
+    if let Some(world) = World::current()
+        && world.level.replace(Some(level)) != Some(level)
+    {
+        world.note(format!("programs start with protocol level {level}"));
+    }
+}
+
 /// Starts a task in the running [`Simulation`], or else with `tokio::spawn`. Resolves with `None` if that task has panicked.
 pub fn spawn<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,

@@ -45,6 +45,10 @@ impl Level {
 
     /// Returns the highest level that this program supports.
     pub fn of_program() -> Level {
+        #[cfg(feature = "testing")]
+        if let Some(number) = crate::simulated::Host::level() {
+            return Level::new(number);
+        }
         Level(Level::NEWEST.0.saturating_add(PRETENDED.load(Ordering::Relaxed)))
     }
 

@@ -42,6 +42,8 @@ pub struct World {
     random: RefCell<Random>,
     pub scheduler: Scheduler,
     pub batch_size_max: Cell<usize>,
+    /// The protocol level of the programs that start from now on, if the test has chosen one.
+    pub level: Cell<Option<u8>>,
     /// A hash of everything that has happened.
     trace: RefCell<SipHasher13>,
     timeline: RefCell<Vec<(Duration, String)>>,
@@ -60,6 +62,7 @@ impl World {
                 scheduler: Scheduler::new(Random::new(random.next_number())),
                 random: RefCell::new(random),
                 batch_size_max: Cell::new(usize::MAX),
+                level: Cell::default(),
                 trace: RefCell::default(),
                 timeline: RefCell::default(),
             });

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::World;
+
 thread_local! {
     static CURRENT: RefCell<Host> = RefCell::default();
 }
@@ -22,9 +24,11 @@ pub struct Host(Arc<Mutex<Faults>>);
 struct Faults {
     /// The seconds by which the clock is wrong.
     skew_s: i64,
-    /// Only in a simulation, like the next field.
+    /// Only in a simulation, like the next fields.
     disk_delay: Option<Range<Duration>>,
     frozen_until: Option<Instant>,
+    /// The protocol level with which the node has started.
+    level: Option<u8>,
 }
 
 impl Host {
@@ -43,6 +47,16 @@ impl Host {
 
     pub fn skew(&self, seconds: i64) {
         self.faults().skew_s = seconds;
+    }
+
+    /// Returns the protocol level that a simulation has chosen for the program of this task.
+    pub(crate) fn level() -> Option<u8> {
+        let world = World::current()?;
+        Host::current().faults().level.or(world.level.get())
+    }
+
+    pub fn set_level(&self, level: u8) {
+        self.faults().level = Some(level);
     }
 
     pub(super) fn disk_delay(&self) -> Range<Duration> {

@@ -40,7 +40,8 @@ impl Transport for FabricLink {
         payload: Bytes,
         _deadline: Instant,
     ) -> Result<oneshot::Receiver<RequestResult>, RequestError> {
-        let is_narrow = channel.carries_log() && self.meter(to).is_some_and(|it| lock(&it).estimate().is_narrow());
+        let can_compress = channel.carries_log() && self.level_with(to) >= Some(Level::FIFTH);
+        let is_narrow = can_compress && self.meter(to).is_some_and(|it| lock(&it).estimate().is_narrow());
         let (requester, response) = oneshot::channel();
         let pending = Pending { from: self.peer, to, channel, is_narrow, requester };
         self.fabric.lock().request(self.incarnation, pending, payload)?;
@@ -76,7 +77,8 @@ impl Transport for FabricLink {
     fn dial_soon(&self) {}
 
     fn level_with(&self, peer: PeerId) -> Option<Level> {
-        self.is_connected(peer).then(Level::of_program)
+        let state = self.fabric.lock();
+        if state.connected(self.peer, peer) { state.common_level(self.peer, peer) } else { None }
     }
 
     fn connected_peers(&self) -> Vec<PeerId> {

@@ -34,6 +34,7 @@ pub(super) struct QueuedRequest {
 
 pub(super) struct Port {
     pub(super) incarnation: u64,
+    pub(super) level: Level,
     requests: mpsc::Sender<QueuedRequest>,
     connected: Arc<Connected>,
     peers: PortNumbers,
@@ -77,6 +78,7 @@ impl Port {
         drop(crate::tasks::spawn(delivery.run()));
         Port {
             incarnation,
+            level: Level::of_program(),
             requests,
             connected,
             peers: PortNumbers::new(),
@@ -200,7 +202,8 @@ impl Delivery {
             if !self.fabric.still_carries(id) {
                 continue;
             }
-            let reply = Reply::new(AnswerPath { id, fabric: self.fabric.clone() });
+            let Some(level) = self.fabric.lock().common_level(from, self.peer) else { continue };
+            let reply = Reply::new(AnswerPath { id, level, fabric: self.fabric.clone() });
             let connection = self.announced.get(&from).copied().unwrap_or_default();
             let request =
                 NetworkEvent::Request(Inbound { from, connection, delayed_requests: 0, channel, payload, reply });
@@ -222,12 +225,13 @@ struct Closed;
 /// Returns the answer of one request to the fabric.
 struct AnswerPath {
     id: u64,
+    level: Level,
     fabric: Fabric,
 }
 
 impl ReplyPath for AnswerPath {
     fn level(&self) -> Level {
-        Level::of_program()
+        self.level
     }
 
     fn send_answer(self: Box<Self>, answer: Answer) {
