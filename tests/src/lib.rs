@@ -14,6 +14,7 @@ mod port;
 mod processes;
 pub mod random_schema;
 pub mod tracker;
+mod versions;
 mod waiting;
 pub mod words;
 
@@ -25,6 +26,7 @@ use netabase::{Netabase, Schema};
 pub use note::{Note, NoteV2, StoredNote};
 pub use port::free_port;
 pub use processes::{Processes, Program, VERSION, cpu_time_of_this_thread};
+pub use versions::{deploy, open_app};
 pub use waiting::{DEADLINE, next_change, wait_until, write_until_accepted};
 
 /// The kind of handle that a test uses.
