@@ -210,7 +210,7 @@ impl Authorizer<'_> {
             let forbidden = seen.forbidden(&self.parts.write_rules, vtable, &write)?;
             if let Some(refusal) = forbidden.map(|record| Refusal::NotAllowed { record }).or(unwritable) {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
-                if self.parts.replica.machine().has_outcome(*session, *number) {
+                if self.parts.replica.has_outcome(*session, *number) {
                     return Ok(Ok(with_transaction(Transaction::default())));
                 }
                 // A repetition must get its first outcome, also if the user has lost the right since.

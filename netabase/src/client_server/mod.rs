@@ -31,6 +31,7 @@ mod parts;
 mod quota;
 mod read;
 mod recent_writes;
+mod replica_status;
 mod scopes;
 mod serve;
 mod submission;
@@ -51,4 +52,5 @@ pub(crate) use self::managed_node::{ManagedNode, NodeSlot, Spool, WriteBackup};
 #[cfg(feature = "http")]
 pub(crate) use self::parts::CATCH_UP_TIMEOUT;
 pub(crate) use self::parts::ClientServerParts;
+pub(crate) use self::replica_status::ReplicaStatus;
 pub(crate) use self::serve::ClientServer;

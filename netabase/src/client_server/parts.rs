@@ -8,10 +8,11 @@ use tokio::sync::watch;
 
 use super::client::Client;
 use super::managed_node::NodeSlot;
+use super::replica_status::ReplicaStatus;
 use crate::cluster::client_message::{Confirmed, ServerError};
 use crate::cluster::{Invite, Round, Submitter};
 use crate::command::{Refusal, Write};
-use crate::consensus::{Addresses, LocalStatus, ReadQueue, Replica, invite_of, member_id};
+use crate::consensus::{Addresses, LocalStatus, ReadQueue, invite_of, member_id};
 use crate::level::Level;
 use crate::machine::WriteRules;
 use crate::network::{ClusterId, Network, Reply};
@@ -33,7 +34,7 @@ pub(crate) struct ClientServerParts {
     pub(crate) gate: Gate,
     pub(crate) removals: LargeRemovals,
     pub(crate) write_rules: WriteRules,
-    pub(crate) replica: Arc<Replica>,
+    pub(crate) replica: ReplicaStatus,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) reads: ReadQueue,
     pub(crate) local_status: watch::Receiver<LocalStatus>,

@@ -292,11 +292,8 @@ impl Reads {
     async fn hash(&self, client: &Client, seen: Round) -> Result<Hash, ServerError> {
         let turn = self.long_reads.take(&client.access).await;
         let view = self.parts.reader_since(&client.access, seen).await?;
-        view.clone().into_unlimited()?;
-
-        let state = self.parts.replica.machine().state();
-        let applied = state.applied();
-        Ok(Hash { applied, hash: view.patiently(turn, move |_| state.hash()).await?.into() })
+        let (applied, hash) = self.parts.replica.hasher(view.clone())?;
+        Ok(Hash { applied, hash: view.patiently(turn, move |_| hash()).await?.into() })
     }
 }
 

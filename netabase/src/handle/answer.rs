@@ -12,6 +12,9 @@ type Boxed<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// The result of a read or a write, as a future. It borrows nothing, so you can spawn it.
 ///
+/// A read sees the records at some moment between the call and its result. A node or a copy usually reads during the call, while a
+/// client asks its member when the future is first polled. So to see a write, await the write before you *call* the read.
+///
 /// # Cancel safety
 ///
 /// Nothing is written before the future is first polled. Dropping it frees what it holds, also at the member of a client. A
@@ -38,7 +41,7 @@ type Boxed<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 /// # db.shutdown().await
 /// # }
 /// ```
-#[must_use = "nothing happens until you await this"]
+#[must_use = "await this to get its result; a write does not start before that"]
 pub struct Answer<T>(Inner<T>);
 
 enum Inner<T> {

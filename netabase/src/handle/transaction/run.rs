@@ -44,16 +44,16 @@ pub(crate) trait Snapshot: Reads {
     /// Whether a new snapshot could have rounds that this one lacks.
     fn may_be_stale(&self) -> Result<bool>;
 
-    /// Returns the type of a record that this write may not change. A member decides that for a client.
+    /// Returns the type of a record that this write may not change.
+    ///
+    /// A client cannot run the rules, so it refuses each limited `access`. Its member checks the rights of the client itself.
     #[cfg(feature = "http")]
     fn forbidden(
         &self,
-        _access: &crate::rights::Access,
-        _vtable: &RecordVtable,
-        _write: &Write,
-    ) -> Result<Option<RecordId>> {
-        Ok(None)
-    }
+        access: &crate::rights::Access,
+        vtable: &RecordVtable,
+        write: &Write,
+    ) -> Result<Option<RecordId>>;
 }
 
 /// The records after a run, on which the next run of its group begins.

@@ -188,7 +188,7 @@ pub(super) async fn run(
         addresses: addresses.clone(),
         network: network.clone(),
         gate: Gate::new(rules, views.clone(), Arc::clone(&hub), eventual_records),
-        replica: Arc::clone(replica),
+        replica: client_server::ReplicaStatus::new(Arc::clone(replica)),
         submitter: Arc::clone(submitter),
         reads: shared.reads.clone(),
         local_status: local_status.clone(),
