@@ -8,11 +8,9 @@ use std::cell::Cell;
 use std::path::Path;
 
 use netabase::NetworkKey;
-use netabase_tests::{Host, Processes, Program, TestError};
+use netabase_tests::{Host, LEVEL, Processes, Program, TestError};
 
 const THIS_RELEASE: &str = env!("CARGO_BIN_EXE_netabase-release-node");
-/// The protocol level of this release.
-const LEVEL: u8 = 5;
 const NODES: usize = 3;
 /// How many writes each running process must make after each step.
 const WRITES: usize = 10;

@@ -18,7 +18,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("collections", &["simulated"]),
     ("entropy", &["simulated"]),
     ("error", &[]),
-    ("level", &[]),
+    ("level", &["simulated"]),
     ("new_uuid", &["clock", "entropy"]),
     ("simulated", &[]),
     ("sync", &[]),
