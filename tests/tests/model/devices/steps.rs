@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use netabase::ScopeAccess;
-use netabase::testing::Random;
+use netabase::testing::{Random, set_protocol_level};
+use netabase_tests::{LEVEL, draw_level};
 
 use super::programs::{READ_ONLY, Write};
 use super::world::{Author, BUSY, DEVICES, Shape, Step, World};
@@ -14,6 +15,8 @@ const STEPS: u64 = 60;
 
 pub(super) async fn run(mut random: Random) -> Checked {
     let random = &mut random;
+    // Below level 3, a device sees no record with a field that it lacks.
+    draw_level(random, 3);
     let shape = Shape {
         members: pick(random, &[1, 1, 3]),
         scopes: pick(random, &[BUSY, BUSY, 40]),
@@ -22,6 +25,9 @@ pub(super) async fn run(mut random: Random) -> Checked {
     let mut world = Box::pin(World::start(shape)).await?;
 
     for number in 1..=STEPS {
+        if number == STEPS / 2 {
+            set_protocol_level(LEVEL);
+        }
         let steps = match random.below(100) {
             0..30 => Vec::from_iter(disturbance(random, &world)),
             30..38 if shape.has_rules => vec![change_of_access(random)],

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netabase::testing::{DirectoryCopy, Random, fault, note};
+use netabase::testing::{DirectoryCopy, Random, fault, note, set_protocol_level};
 use netabase::{Error, Netabase, RefusedWrite, Result};
+use netabase_tests::LEVEL;
 use tokio::time::{sleep, timeout};
 
 use super::card::{Card, HEADING, TEAM};
@@ -71,6 +72,8 @@ async fn run_with(mut random: Random, more_actions: &[Action]) -> Checked {
     let mut run = Run { world, ledger: Ledger::default(), editors: BTreeMap::new(), backup: None };
     run.world.apps[0].db.put_record(Card { body: HEADING.into(), ..Card::new(TEMPLATE) }).await?;
     run.world.settle().await?;
+    // Each restart now upgrades Netabase.
+    set_protocol_level(LEVEL);
 
     // Each seed leaves some actions out. Otherwise a removal would excuse most edits, and an undo each return.
     let optional: [&[Action]; 9] = [

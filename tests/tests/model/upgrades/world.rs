@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use netabase::testing::{Cluster, note};
+use netabase::testing::{Cluster, note, set_protocol_level};
 use netabase::{Error, RecordStatus};
 use netabase_tests::chain::{App, By, Call, LiveUsers, MistakenRelease3, Release1, Release2Client, Reply, Table, User};
 use netabase_tests::with_release;
@@ -25,6 +25,9 @@ pub(super) struct World {
     pub(super) cluster: Cluster<Release1>,
     /// The release that each node runs.
     pub(super) releases: Vec<u8>,
+    /// The protocol level of each node.
+    pub(super) levels: Vec<u8>,
+    pub(super) client_level: u8,
     /// The nodes that run the mistaken form of their release.
     pub(super) mistaken: Vec<usize>,
     /// The newest release to which the operator allows a switch.
@@ -34,9 +37,19 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(cluster: Cluster<Release1>, approved: u8) -> World {
+    pub(super) fn new(cluster: Cluster<Release1>, level: u8, approved: u8) -> World {
         let releases = vec![1; cluster.len()];
-        World { cluster, releases, mistaken: Vec::new(), approved, clients: Vec::new(), model: Model::new() }
+        let levels = vec![level; cluster.len()];
+        World {
+            cluster,
+            releases,
+            levels,
+            client_level: level,
+            mistaken: Vec::new(),
+            approved,
+            clients: Vec::new(),
+            model: Model::new(),
+        }
     }
 
     pub(super) fn model(&self) -> &Model {
@@ -61,6 +74,12 @@ impl World {
         Ok(records.into_iter().find(|it| it.name == record).ok_or("the status lacks a record type")?)
     }
 
+    pub(super) async fn active_level(&self) -> Checked<u8> {
+        let active = self.app(0).current_status().await?.protocol_level;
+        assert!(self.levels.iter().all(|level| *level >= active), "level {active} is active too early");
+        Ok(active)
+    }
+
     /// Returns whether the programs and the operator allow the next switch.
     pub(super) fn may_switch(&self) -> bool {
         self.mistaken.is_empty()
@@ -69,6 +88,7 @@ impl World {
 
     pub(super) async fn connect(&mut self, release: u8, by: By) -> Checked {
         note(format!("a client of release {release} connects, with a live query for {by:?}"));
+        set_protocol_level(self.client_level);
         let app: Arc<dyn App> = match release {
             2 => Arc::new(self.cluster.client_with::<Release2Client>().await?),
             _ => with_release!(release, S => Arc::new(self.cluster.client_with::<S>().await?)),
@@ -179,6 +199,9 @@ impl World {
     fn excuses(&self, caller: usize, call: &Call, error: &Error, is_outdated: bool) -> bool {
         match (error, call) {
             (Error::SchemaMismatch { .. }, _) => is_outdated,
+            (Error::InvalidCall { reason, .. }, Call::RemoveAll(_)) if self.client_level == 1 => {
+                reason.contains("update the nodes first")
+            }
             (Error::InvalidCall { reason, .. }, _) => is_outdated && reason.contains("update the program"),
             (Error::Codec { reason, .. }, _) => is_outdated && reason.contains("which this program cannot read"),
             // Only a client can reach a node that lacks its index.
