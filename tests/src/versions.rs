@@ -3,11 +3,16 @@
 use netabase::testing::{Cluster, Device};
 use netabase::{Netabase, Result, Schema};
 
+/// Declares types with the usual derives.
+#[macro_export]
+macro_rules! plain {
+    ($($item:item)*) => { $(#[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)] $item)* };
+}
+
 /// Declares a record type with these `netabase` attributes, the key `id: u64`, and further fields.
 #[macro_export]
 macro_rules! record {
-    ($(#[$meta:meta])* $name:ident($($attributes:tt)*) { $($fields:tt)* }) => {
-        $(#[$meta])*
+    ($name:ident($($attributes:tt)*) { $($fields:tt)* }) => {
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, netabase::NetabaseSchema)]
         #[netabase($($attributes)*)]
         struct $name { #[netabase(key)] id: u64, $($fields)* }
