@@ -5,6 +5,7 @@ pub mod boards;
 pub mod chain;
 mod error;
 mod host;
+mod levels;
 pub mod library;
 pub mod machine;
 #[cfg(target_os = "linux")]
@@ -20,6 +21,7 @@ pub mod words;
 
 pub use error::TestError;
 pub use host::{Host, apply_environment};
+pub use levels::{LEVEL, draw_level};
 use netabase::testing::Cluster;
 pub use netabase::testing::Random;
 use netabase::{Netabase, Schema};
