@@ -34,6 +34,7 @@ mod turns;
 mod undo;
 mod unseen_values;
 mod upgrade_queries;
+mod upgrade_writes;
 mod users;
 
 /// Held by each test that keeps all cores busy. Several of them at once would make healthy nodes time out.
