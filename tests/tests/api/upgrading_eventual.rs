@@ -6,33 +6,17 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
 use netabase::{NetworkKey, Schema};
-use netabase_tests::wait_until;
+use netabase_tests::{impl_from, record, wait_until};
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Task {
-    #[netabase(key)]
-    id: u64,
-    text: String,
-}
+record!(Task(consistency = "eventual") { text: String });
 
-/// Version 2 of the task.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", version = 2, from = Task, consistency = "eventual")]
-struct TaskV2 {
-    #[netabase(key)]
-    id: u64,
+// Version 2 of the task.
+record!(TaskV2(name = "task", version = 2, from = Task, consistency = "eventual") {
     text: String,
-    #[netabase(index)]
-    is_done: bool,
-}
-
-impl From<Task> for TaskV2 {
-    fn from(Task { id, text }: Task) -> Self {
-        TaskV2 { id, text, is_done: false }
-    }
-}
+    #[netabase(index)] is_done: bool,
+});
+impl_from!(Task => TaskV2, |Task { id, text }| TaskV2 { id, text, is_done: false });
 
 /// A record type that only the new program has.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
@@ -119,32 +103,10 @@ async fn old_and_new_programs_share_a_private_network() -> netabase::Result<()> 
 /// The old members read a record with `into` during the upgrade, and the others after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_node_by_node() -> netabase::Result<()> {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(consistency = "eventual")]
-    struct Place {
-        #[netabase(key)]
-        id: u64,
-    }
-
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "place", version = 2, from = Place, into = Place, consistency = "eventual")]
-    struct PlaceV2 {
-        #[netabase(key)]
-        id: u64,
-        floor: u8,
-    }
-
-    impl From<Place> for PlaceV2 {
-        fn from(Place { id }: Place) -> Self {
-            PlaceV2 { id, floor: 0 }
-        }
-    }
-
-    impl From<PlaceV2> for Place {
-        fn from(PlaceV2 { id, .. }: PlaceV2) -> Self {
-            Place { id }
-        }
-    }
+    record!(Place(consistency = "eventual") {});
+    record!(PlaceV2(name = "place", version = 2, from = Place, into = Place, consistency = "eventual") { floor: u8 });
+    impl_from!(Place => PlaceV2, |Place { id }| PlaceV2 { id, floor: 0 });
+    impl_from!(PlaceV2 => Place, |PlaceV2 { id, .. }| Place { id });
 
     #[derive(NetabaseSchema)]
     #[allow(dead_code, reason = "only its record types are used")]
@@ -195,25 +157,11 @@ async fn a_cluster_is_upgraded_node_by_node() -> netabase::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_with_merged_fields_gets_a_new_field() -> netabase::Result<()> {
-    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(consistency = "eventual")]
-    struct Post {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(merge)]
-        likes: netabase::Counter,
-    }
-
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "post", consistency = "eventual")]
-    struct NewPost {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(since = 2, index)]
-        is_pinned: bool,
-        #[netabase(merge)]
-        likes: netabase::Counter,
-    }
+    record!(Post(consistency = "eventual") { #[netabase(merge)] likes: netabase::Counter });
+    record!(NewPost(name = "post", consistency = "eventual") {
+        #[netabase(since = 2, index)] is_pinned: bool,
+        #[netabase(merge)] likes: netabase::Counter,
+    });
 
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (dir, key) = (|name: &str| directory.path().join(name), NetworkKey::generate()?);
@@ -243,29 +191,16 @@ async fn a_record_with_merged_fields_gets_a_new_field() -> netabase::Result<()> 
 /// Regression: such a record had no versions, and copying it on two devices doubled its counter and its text.
 #[tokio::test(flavor = "multi_thread")]
 async fn merged_fields_count_once_after_two_devices_have_upgraded_apart() -> netabase::Result<()> {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(consistency = "eventual")]
-    struct Post {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(merge)]
-        likes: netabase::Counter,
-        #[netabase(merge)]
-        body: netabase::Text,
-    }
+    record!(Post(consistency = "eventual") {
+        #[netabase(merge)] likes: netabase::Counter,
+        #[netabase(merge)] body: netabase::Text,
+    });
 
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "post", consistency = "eventual")]
-    struct PinnedPost {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(since = 2)]
-        is_pinned: bool,
-        #[netabase(merge)]
-        likes: netabase::Counter,
-        #[netabase(merge)]
-        body: netabase::Text,
-    }
+    record!(PinnedPost(name = "post", consistency = "eventual") {
+        #[netabase(since = 2)] is_pinned: bool,
+        #[netabase(merge)] likes: netabase::Counter,
+        #[netabase(merge)] body: netabase::Text,
+    });
 
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (dir, key) = (|name: &str| directory.path().join(name), NetworkKey::generate()?);
