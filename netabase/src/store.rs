@@ -38,6 +38,7 @@ pub use crate::machine::Verified;
 use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, stored_descriptor, verify};
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
+use crate::schema::evolution::{self, Choice, Phase, Upgrade};
 use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
     TotalsPlan, assert_no_merged_fields,
@@ -447,20 +448,25 @@ impl Writer {
 
 fn encode<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R) -> Result<Bytes> {
     let active = inner.versions.active(RecordId::of_member::<S, R>());
-    let violations = inner.versions.preparation().and_then(|preparation| preparation.violations.first());
-    // After a failed check, the old version stays for an unknown time. So an `into` must not drop values.
-    let whole = violations.map(|_| record.__encode()).transpose()?;
-    let is_whole = |value: &Vec<u8>| whole.is_none_or(|whole| !R::__VTABLE.has_lost_values(&whole, value));
-    let Some(value) = active.map(|active| record.__encode_as(active)).transpose()?.flatten().filter(is_whole) else {
-        return Err(
-            violations.map_or(Error::UpgradePending { record: R::__NAME.to_owned(), active }, |it| it.to_error())
-        );
-    };
-    if value.len() > RECORD_BYTES_MAX {
-        let (record, bytes) = (R::NAME.to_owned(), value.len());
-        return Err(Error::RecordTooLarge { record, bytes, bytes_max: RECORD_BYTES_MAX });
+    // A store switches when it opens, unless any of its types fails the check.
+    let violations = inner.versions.preparation().map_or(&[][..], |preparation| &preparation.violations);
+    let failure = violations.iter().find(|it| it.name == R::__NAME).or(violations.first());
+    let phase = if failure.is_some() { Phase::FailedCheck } else { Phase::Pending };
+
+    match evolution::encode_for_writing(record, Upgrade { active, phase, record_bytes_max: RECORD_BYTES_MAX })? {
+        Choice::AsWritten(value) | Choice::InActive(value) => within_limit(R::NAME, value),
+        Choice::RefuseLoss | Choice::RefuseUntilSwitch => {
+            Err(failure.map_or(Error::UpgradePending { record: R::__NAME.to_owned(), active }, |it| it.to_error()))
+        }
     }
-    Ok(Bytes::from(value))
+}
+
+fn within_limit(record: &str, value: Bytes) -> Result<Bytes> {
+    let bytes = value.len();
+    if bytes > RECORD_BYTES_MAX {
+        return Err(Error::RecordTooLarge { record: record.to_owned(), bytes, bytes_max: RECORD_BYTES_MAX });
+    }
+    Ok(value)
 }
 
 impl<S: Schema> Clone for Store<S> {

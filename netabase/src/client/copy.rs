@@ -23,9 +23,10 @@ use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
 use crate::directory::{Directory, Disk, wait_until_unlocked};
 use crate::error::{Error, Result};
-use crate::eventual::{EventualParts, EventualStore, Peers, Rollout};
+use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
 use crate::network::{ClusterId, Identity};
+use crate::schema::evolution::{Phase, Upgrade};
 use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Engine, PruningRule, Store, layout};
 
@@ -244,14 +245,12 @@ impl CopyFiles {
         let client = Arc::downgrade(client);
         store.exchanged()?.records.follow_rollout(move |record| {
             let client = client.upgrade()?;
-            // A device can keep a later version until its member takes it, unless that would drop retired fields.
-            let can_wait = is_scoped && !client.catalog.record(record)?.has_retired_fields;
-            Some(Rollout {
-                active: client.active(record),
-                refuses_later: client.is_in_trial() && !can_wait,
-                is_current: false,
-                record_bytes_max: client.record_bytes_max(),
-            })
+            let phase = match client.is_in_trial() {
+                true if is_scoped => Phase::TrialOnDevice,
+                true => Phase::TrialOnCopy,
+                false => Phase::MaybeSwitched,
+            };
+            Some(Upgrade { active: client.active(record), phase, record_bytes_max: client.record_bytes_max() })
         });
         Ok(store)
     }

@@ -16,7 +16,7 @@ use crate::command::{
 };
 use crate::level::Level;
 use crate::rights::{Access, Completion, GuardedTransaction};
-use crate::schema::RecordId;
+use crate::schema::{RecordId, ValueVersion};
 use crate::storage::KEPT_NUMBER_MAX;
 
 pub(super) struct Authorizer<'a> {
@@ -156,7 +156,7 @@ impl Authorizer<'_> {
 
     /// Returns whether [`authorize`](Self::authorize) may change this write even for a client without rules.
     fn may_change(&self, write: &Write) -> bool {
-        let Some(version) = write.value().and_then(|value| value.first().copied()) else {
+        let Some(version) = write.value().and_then(|value| ValueVersion::of(value).number()) else {
             return self.parts.write_rules.may_clear(write);
         };
         self.parts.catalog.record(write.record()).is_some_and(|newest| version < newest.version)

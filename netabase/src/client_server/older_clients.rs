@@ -23,6 +23,7 @@ use crate::collections::{HashMap, SortedMap};
 use crate::command::Write;
 use crate::level::Level;
 use crate::rights::{Completion, GuardedTransaction};
+use crate::schema::evolution::for_reader;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
 use crate::tasks::time::Instant;
 
@@ -77,7 +78,7 @@ impl OlderClients {
 
     /// Returns the answer to a get of this version.
     pub(super) fn convert(&mut self, newest: &RecordVtable, written: &Bytes, version: u8) -> Option<Bytes> {
-        let seen = newest.seen_in(written, version)?;
+        let seen = for_reader(newest, written, version)?;
         if seen != *written {
             if self.converted.len() == CONVERTED_MAX {
                 self.converted.pop_front();
@@ -96,7 +97,7 @@ impl OlderClients {
         version: u8,
     ) -> bool {
         self.converted.contains(&(seen, hash(written)))
-            || newest.seen_in(written, version).is_some_and(|again| hash(&again) == seen)
+            || for_reader(newest, written, version).is_some_and(|again| hash(&again) == seen)
     }
 }
 

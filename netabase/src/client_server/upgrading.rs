@@ -6,11 +6,11 @@ use super::client::Client;
 use crate::cluster::client_message::{ServerError, WatchedChange};
 use crate::level::Level;
 use crate::rights::RowVersions;
+use crate::schema::evolution::{for_reader, raise_to_active};
 use crate::schema::{Plan, RecordId, RecordVtable};
 use crate::storage::{EarlierReader, PAGE_BYTES};
 
-/// Converts the values of an answer to the version in which records are written. A tool cannot, and would write an old value back
-/// with its new meaning. A value stays as it is if its `From` fails, or if the answer would outgrow its frame.
+/// Converts the values of an answer to the version in which records are written.
 ///
 /// An older client gets no later version than its own, unless a value has no form in it. It then reports that value.
 pub(super) fn convert_answer<'v>(
@@ -23,7 +23,7 @@ pub(super) fn convert_answer<'v>(
     let mut values = Vec::from_iter(values);
     if let Some(version) = older_version {
         for value in &mut values {
-            **value = newest.seen_in(value, version).unwrap_or_else(|| value.clone());
+            **value = for_reader(newest, value, version).unwrap_or_else(|| value.clone());
         }
     }
     let stays = if newest.eventual { older_version.is_some() } else { client.level < Level::THIRD };
@@ -32,16 +32,7 @@ pub(super) fn convert_answer<'v>(
     }
     let active = rows.versions_of(record)?.map(|(_, active)| active.min(older_version.unwrap_or(active)));
     let Some(active) = active.and_then(|active| newest.at(active)) else { return Ok(()) };
-
-    let mut spare_bytes = PAGE_BYTES;
-    for value in values.into_iter().filter(|value| value.first() < Some(&active.version)) {
-        if let Ok(converted) = (active.convert)(value)
-            && let Some(rest) = (spare_bytes + value.len()).checked_sub(converted.len())
-        {
-            spare_bytes = rest;
-            *value = converted.into();
-        }
-    }
+    raise_to_active(active, values, PAGE_BYTES);
     Ok(())
 }
 
@@ -73,8 +64,8 @@ pub(super) fn convert_changes(
     if let Some(version) = older_version.filter(|_| newest.eventual) {
         changes.retain_mut(|change| {
             change.before =
-                change.before.take().and_then(|(round, value)| Some((round, newest.seen_in(&value, version)?)));
-            change.after = change.after.take().and_then(|value| newest.seen_in(&value, version));
+                change.before.take().and_then(|(round, value)| Some((round, for_reader(newest, &value, version)?)));
+            change.after = change.after.take().and_then(|value| for_reader(newest, &value, version));
             change.before.is_some() || change.after.is_some()
         });
         return Ok(());

@@ -24,7 +24,7 @@ use crate::command::{Refusal, RequestId, Write};
 use crate::error::Error;
 use crate::eventual::{READ_EARLIER, REMOVAL_KEYS_MAX};
 use crate::rights::{Access, ValueForm};
-use crate::schema::{Plan, merge};
+use crate::schema::{Plan, ValueVersion, merge};
 use crate::tasks::time::Instant;
 
 pub(super) struct EventualWrites {
@@ -111,7 +111,7 @@ impl EventualWrites {
         }
         let record = write.record();
         if let Some(newest) = self.parts.catalog.record(record).map(|vtable| vtable.version)
-            && write.value().and_then(|value| value.first()) > Some(&newest)
+            && write.value().is_some_and(|value| ValueVersion::of(value) > newest)
         {
             return Ok(Some(Err(Refusal::NotActive { record, active: newest })));
         }

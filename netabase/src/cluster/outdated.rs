@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::command::{Action, Refusal, Transaction, Write, entry_bytes_max};
 use crate::error::{Error, Result};
 use crate::machine::WriteRules;
-use crate::schema::Catalog;
+use crate::schema::{Catalog, ValueVersion};
 
 /// Returns the action with all values of the refused record type in the active version. `None` if the refusal has another cause,
 /// if this program lacks that version, or if no value is older.
@@ -23,7 +23,7 @@ pub(super) fn convert_writes(
         let mut write = write.clone();
         if let Write::Put { record: of, value } | Write::Insert { record: of, value } = &mut write
             && *of == record
-            && value.first() < Some(&active)
+            && ValueVersion::of(value) < active
         {
             let converted = write_rules.convert(record, active, value);
             *value = converted.map_err(|reason| Error::Codec { record: name.to_owned(), reason })?;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::origin::Origin;
 use crate::error::{Error, Result};
 use crate::machine::Versions;
+use crate::schema::evolution::{self, Choice, Phase, Upgrade};
 use crate::schema::{RecordId, RecordOf, RecordVtable, Schema, merge};
 
 /// Returns the stored value of a record. Fails if it is too large.
@@ -20,48 +21,55 @@ pub(super) fn encode_update<S: Schema, R: RecordOf<S>>(
     stored: Option<&[u8]>,
 ) -> Result<Bytes> {
     let value = encode::<S, R>(origin, record)?;
-    let Some(kept) = stored.and_then(|stored| R::__VTABLE.with_dropped_values(&value, stored)) else {
-        return Ok(value);
-    };
-    check_size(origin, R::NAME, kept.len())?;
-    Ok(kept.into())
+    let Some(stored) = stored else { return Ok(value) };
+    within_limit(origin, &R::__VTABLE, evolution::complete_update(&R::__VTABLE, value, stored))
 }
 
 /// Like `encode`, without marking the texts of the record as written.
 pub(super) fn encode_unmarked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
     let value = match R::__VTABLE.before {
-        None => record.__encode()?,
-        Some(_) => encode_as_active::<S, R>(origin, record)?,
+        None => record.__encode()?.into(),
+        Some(_) => {
+            let active = origin.active(RecordId::of_member::<S, R>())?;
+            in_phase(origin, &R::__VTABLE, R::__NAME, active, |upgrade| evolution::encode_for_writing(record, upgrade))?
+        }
     };
-    let value = Bytes::from(value);
+    within_limit(origin, &R::__VTABLE, value)
+}
+
+fn within_limit(origin: &Origin, vtable: &RecordVtable, value: Bytes) -> Result<Bytes> {
     // The changes to merged fields have a limit of their own.
-    let limited = R::__VTABLE.merged.and_then(|_| merge::plain(&value));
-    check_size(origin, R::NAME, limited.as_ref().unwrap_or(&value).len())?;
+    check_size(origin, vtable.name, vtable.plain(&value).len())?;
     Ok(value)
 }
 
-/// Returns the stored value in the version that every member can read. An eventually consistent record without such a
-/// version is written in the newest one: the other members pass it on, and read it after their upgrade.
-fn encode_as_active<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Vec<u8>> {
-    let active = origin.active(RecordId::of_member::<S, R>())?;
-    match active.map(|active| record.__encode_as(active)).transpose()?.flatten() {
-        // The copy of a client may not have learned of the switch, so it loses no value to an `into`.
-        Some(value) if origin.is_client() && origin.records(&R::__VTABLE).local().is_some() => {
-            let whole = record.__encode()?;
-            Ok(if R::__VTABLE.has_lost_values(&whole, &value) { whole } else { value })
-        }
-        Some(value) => match failed_check(origin, &R::__VTABLE, active)? {
-            // The old version then stays for an unknown time. So an `into` must not drop values.
-            Some(error) if R::__VTABLE.has_lost_values(&record.__encode()?, &value) => Err(error),
-            _ => Ok(value),
-        },
-        None if R::__VTABLE.eventual => record.__encode(),
-        None => Err(Error::UpgradePending { record: R::__NAME.to_owned(), active }),
+/// Passes the phase of this handle to `choose`, and turns a refusal into an error.
+pub(super) fn in_phase(
+    origin: &Origin,
+    vtable: &RecordVtable,
+    name: &str,
+    active: Option<u8>,
+    choose: impl FnOnce(Upgrade) -> Result<Choice>,
+) -> Result<Bytes> {
+    let has_copy = origin.is_client() && origin.records(vtable).local().is_some();
+    let failure = if has_copy { None } else { failed_check(origin, vtable, active)? };
+    // A trial only matters for eventual types, and the copy that stores the write supplies it.
+    let phase = match failure {
+        Some(_) => Phase::FailedCheck,
+        None if has_copy => Phase::MaybeSwitched,
+        None => Phase::Pending,
+    };
+
+    let pending = || Error::UpgradePending { record: name.to_owned(), active };
+    match choose(Upgrade { active, phase, record_bytes_max: origin.record_bytes_max() })? {
+        Choice::AsWritten(value) | Choice::InActive(value) => Ok(value),
+        Choice::RefuseLoss => Err(failure.unwrap_or_else(pending)),
+        Choice::RefuseUntilSwitch => Err(pending()),
     }
 }
 
 /// Returns why a record type cannot switch to the version of this program. Only a node has the details.
-pub(super) fn failed_check(origin: &Origin, vtable: &RecordVtable, active: Option<u8>) -> Result<Option<Error>> {
+fn failed_check(origin: &Origin, vtable: &RecordVtable, active: Option<u8>) -> Result<Option<Error>> {
     let uses_into = vtable.versions().any(|it| it.has_own_from && Some(it.version) > active);
     if !uses_into {
         return Ok(None);

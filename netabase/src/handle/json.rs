@@ -34,8 +34,8 @@ use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
 use crate::schema::{
-    self, Catalog, Descriptor, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, VersionDescriptor,
-    key_from_json, key_to_json, unreadable_value,
+    self, Catalog, Descriptor, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, ValueVersion,
+    VersionDescriptor, key_from_json, key_to_json, unreadable_value,
 };
 use crate::tasks;
 
@@ -388,7 +388,7 @@ struct ShownVersion(Option<&'static RecordVtable>);
 impl ShownVersion {
     /// Leaves the value as it is if it cannot be converted, so that the caller can still see and correct it.
     fn convert(self, value: &[u8]) -> Cow<'_, [u8]> {
-        let later = self.0.filter(|shown| value.first() < Some(&shown.version));
+        let later = self.0.filter(|shown| ValueVersion::of(value) < shown.version);
         later.and_then(|shown| (shown.convert)(value).ok()).map_or(Cow::Borrowed(value), Cow::Owned)
     }
 }
@@ -455,7 +455,7 @@ impl<'s> RecordType<'s> {
 
     /// Whether the result of `encode` is only a draft, which the Rust type must complete.
     fn is_draft(&self, value: &[u8]) -> bool {
-        let is_it = |known: &VersionDescriptor| value.first() == Some(&known.version);
+        let is_it = |known: &VersionDescriptor| ValueVersion::of(value) == known.version;
         self.descriptor.versions.iter().any(|known| is_it(known) && known.writes_drafts())
     }
 

@@ -7,9 +7,10 @@ use super::thread::Node;
 use crate::command::{Action, PrepareCommand, PrepareStep};
 use crate::consensus::{Replica, member_id};
 use crate::error::{Error, Result};
-use crate::eventual::{EventualRecords, Rollout, stuck_reasons, stuck_records};
+use crate::eventual::{EventualRecords, stuck_reasons, stuck_records};
 use crate::machine::{PlannedChange, VIOLATIONS_MAX, awaits_unchecked, planned_changes, upgrade_plan};
 use crate::read::long::patiently;
+use crate::schema::evolution::{Phase, Upgrade};
 use crate::schema::{Plan, RecordId};
 use crate::storage::RowsExt;
 use crate::tasks::time;
@@ -33,7 +34,8 @@ pub(super) fn follow_rollout(
         // Most writes need not wait for the lock of the machine.
         catalog.record(record).filter(|vtable| is_trial || vtable.before.is_some())?;
         let active = replica.upgrade()?.machine().versions().active(record);
-        Some(Rollout { active, refuses_later: is_trial, is_current: true, record_bytes_max })
+        let phase = if is_trial { Phase::Trial } else { Phase::Pending };
+        Some(Upgrade { active, phase, record_bytes_max })
     });
 }
 

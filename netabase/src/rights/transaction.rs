@@ -10,6 +10,7 @@ use crate::batch_size::batch_size;
 use crate::command::{Read, Refusal, Write};
 use crate::error::Result;
 use crate::machine::{Affected, Extent, OpenTransaction, RefusedWrite, WriteRules};
+use crate::schema::evolution::{self, Writer};
 use crate::schema::{After, Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{PAGE_BYTES, PAGE_ROWS, RowsExt};
 
@@ -135,10 +136,12 @@ impl GuardedTransaction {
 
         let is_put = matches!(write, Write::Put { .. });
         let stored = if is_put { transaction.get(record, newest, &key)? } else { None };
-        let complete = match stored.filter(|stored| stored.first() > Some(&version)) {
-            Some(stored) => newest.completed(value, &stored, version, record_bytes_max),
+        let writer = Writer::OlderProgram(version);
+        let complete = match stored {
+            Some(stored) => evolution::complete(newest, value, &stored, writer, record_bytes_max),
             None => Ok(value.clone()),
         };
+        let complete = complete.map_err(|reason| reason.to_string());
         Ok(match complete.and_then(|value| write_rules.convert(record, active, &value)) {
             Ok(value) if is_put => Completion::Complete(Write::Put { record, value }),
             Ok(value) => Completion::Complete(Write::Insert { record, value }),

@@ -7,7 +7,7 @@ use std::ops::RangeFull;
 
 use bytes::Bytes;
 
-use super::{Inner, Store, encode};
+use super::{Inner, Store, encode, within_limit};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::machine::take_number;
@@ -15,7 +15,7 @@ use crate::new_uuid::new_uuid;
 use crate::read::{Loaded, Page, PageToken, typed};
 use crate::schema::{
     Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals, TotalsPlan,
-    apply_change, with_key,
+    apply_change, evolution, with_key,
 };
 use crate::storage::{Draft, RowsExt};
 
@@ -168,9 +168,13 @@ impl<S: Schema> StoreTx<'_, S> {
         key: impl IntoKey<R::Key>,
         change: impl FnOnce(&mut R),
     ) -> Result<Option<R>> {
-        let Some(record) = self.get_record::<R>(key)? else { return Ok(None) };
-        let record = apply_change(record, change)?;
-        self.put_record(record.__clone())?;
+        let id = RecordId::of_member::<S, R>();
+        let key = key.into_key().to_bytes();
+        let Some((_, stored)) = self.draft.borrow().record(id, &R::__VTABLE, &key)? else { return Ok(None) };
+        let record = apply_change(R::__decode(&stored)?, change)?;
+
+        let value = evolution::complete_update(&R::__VTABLE, encode::<S, R>(self.inner, &record)?, &stored);
+        self.write(&Write::Put { record: id, value: within_limit(R::NAME, value)? })?;
         Ok(Some(record))
     }
 

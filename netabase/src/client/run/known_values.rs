@@ -8,7 +8,7 @@ use super::KeptWrite;
 use super::waiting_reads::{Found, Wanted};
 use crate::collections::{HashMap, HashSet};
 use crate::command::RecordKey;
-use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion};
 
 /// Beyond this size, no further answer is kept.
 const BYTES_MAX: usize = 16 << 20;
@@ -68,7 +68,7 @@ impl KnownValues {
 
         // The member may convert a value of another version.
         let is_current =
-            |value: &Option<Bytes>| value.as_ref().is_none_or(|value| value.first() == Some(&vtable.version));
+            |value: &Option<Bytes>| value.as_ref().is_none_or(|value| ValueVersion::of(value) == vtable.version);
         let values = keys.iter().map(|key| self.by_key.get(&(*record, key.clone())).cloned().filter(is_current));
         values.collect::<Option<_>>().map(Found::Values)
     }

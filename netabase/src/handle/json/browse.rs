@@ -11,7 +11,7 @@ use crate::Netabase;
 use crate::error::Result;
 use crate::handle::{Page, PageToken, QueryPlan};
 use crate::read::PagePlan;
-use crate::schema::{After, EXPIRY, IndexDescriptor, KeyForm, Plan, key_from_text, key_to_json};
+use crate::schema::{After, EXPIRY, IndexDescriptor, KeyForm, Plan, ValueVersion, key_from_text, key_to_json};
 use crate::storage::{Change, ChangePosition};
 
 /// A record type. Returned by [`JsonRecords::types`].
@@ -317,7 +317,7 @@ impl RecordType<'_> {
         }
         let records = rows.iter().map(|(After::Key(key) | After::Row { key, .. }, value)| {
             let value = &self.shown.convert(value);
-            let version = value.first().copied().unwrap_or(0);
+            let version = ValueVersion::of(value).number().unwrap_or(0);
             Ok(JsonEntry { key: self.key_to_json(key)?, version, record: self.descriptor.to_json(value) })
         });
         Ok(Page {

@@ -7,7 +7,7 @@
 
 use crate::clock;
 use crate::error::{Error, Result};
-use crate::schema::{Catalog, Fingerprint, RecordVtable};
+use crate::schema::{Catalog, Fingerprint, RecordVtable, ValueVersion};
 
 /// Returns the name of a record among those of its publisher.
 pub(super) fn name(record: &str, key: &[u8]) -> [u8; 32] {
@@ -18,7 +18,7 @@ pub(super) fn name(record: &str, key: &[u8]) -> [u8; 32] {
 
 /// Returns `None` if this program does not support the version of the value.
 pub(super) fn encode(catalog: &Catalog, record: &str, value: &[u8]) -> Option<Vec<u8>> {
-    let fingerprint = catalog.version_fingerprint(record, *value.first()?)?;
+    let fingerprint = catalog.version_fingerprint(record, ValueVersion::of(value).number()?)?;
     Some([&fingerprint.0, value].concat())
 }
 

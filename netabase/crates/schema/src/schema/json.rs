@@ -57,6 +57,7 @@ use super::codec::Encoding;
 use super::descriptor::{Descriptor, RecordDescriptor, VersionDescriptor};
 use super::merge;
 use super::value::{computed, draft, json as stored};
+use crate::schema::ValueVersion;
 
 impl Descriptor {
     /// Returns the descriptor whose versions in bincode show UUIDs and network addresses as text, also in their keys.
@@ -75,7 +76,7 @@ impl Descriptor {
 impl RecordDescriptor {
     /// Returns a stored value as JSON. If that is impossible, returns an object with the reason and the bytes.
     pub fn to_json(&self, value: &[u8]) -> Value {
-        let version = value.first().and_then(|version| self.versions.iter().find(|known| known.version == *version));
+        let version = self.versions.iter().find(|known| ValueVersion::of(value) == known.version);
         let json = match version {
             Some(version) => version.to_json(value),
             None => Err("it was written in a version that this program does not know".to_owned()),

@@ -5,12 +5,12 @@
 
 use std::slice::from_ref;
 
+use super::evolution::invisible_in;
 use super::ids::IndexId;
 use super::index::{IndexKeys, IndexVtable, check_rows};
 use super::plain_field::PlainField;
 use super::plan::Plan;
 use super::record::{RecordVtable, unknown_version};
-use super::value::invisible_in;
 
 /// An index or a filter as one version declares it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,7 +120,7 @@ impl<'v> LazyKeys<'v> {
     pub fn get(&mut self, lookup: Lookup) -> Result<&mut IndexKeys, String> {
         let newest = self.newest;
         let slot = lookup.slot.ok_or(NO_INDEX)?;
-        let stored = self.value.first().and_then(|version| newest.at(*version)).unwrap_or(newest);
+        let stored = newest.of_value(self.value).unwrap_or(newest);
         if stored.version == lookup.version {
             return self.stored(stored, slot);
         }
@@ -154,11 +154,7 @@ impl<'v> LazyKeys<'v> {
     #[cfg(feature = "search")]
     pub(super) fn has_phrase(&self, lookup: Lookup, phrase: &str) -> Result<bool, String> {
         // The type of the query cannot decode a later version.
-        let later = self
-            .value
-            .first()
-            .filter(|version| **version > lookup.version)
-            .and_then(|version| self.newest.at(*version));
+        let later = self.newest.of_value(self.value).filter(|stored| stored.version > lookup.version);
         let index = later.map_or_else(|| lookup.declared(self.newest), |later| later.index_or_filter(lookup.id));
         let Some(texts) = index.and_then(|index| index.texts) else { return Ok(true) };
 

@@ -15,6 +15,7 @@ pub mod codec;
 mod compared;
 mod condition;
 mod descriptor;
+pub mod evolution;
 mod expiry;
 mod fingerprint;
 mod generated;
@@ -59,6 +60,7 @@ pub use self::condition::{Condition, ReferrerType, Target};
 pub use self::descriptor::{Descriptor, Effects, describe, missing_version_remedy};
 #[cfg(any(test, feature = "json", feature = "testing"))]
 pub use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+pub use self::evolution::{ValueVersion, VersionGap, encode_without_loss, invisible_in};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
 pub use self::generated::{Generated, Generator, with_key};
@@ -107,10 +109,10 @@ pub use self::sort_key::{SortDirection, ThenBy};
 pub use self::summary::Summary;
 pub use self::totals::{EncodedTotals, Sum, Summable, Summand, Totals};
 pub use self::value::{
-    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, VersionGap, Writer,
-    decode, encode, encode_with_loss, invisible_in,
+    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, Writer, decode,
+    encode, encode_with_loss,
 };
-pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, encode_without_loss, with_same_key};
+pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, with_same_key};
 
 #[cfg(test)]
 mod tests;

@@ -2,26 +2,13 @@
 //!
 //! Two values are the same to Netabase if their outlines are. This needs no `PartialEq`, and finds the field that differs.
 
-mod combine;
-mod counterparts;
-mod made_up;
-mod nested;
 mod omit;
-mod origins;
-mod probe;
-mod real_ids;
-mod replaced;
 mod serializer;
-mod sight;
-mod unedited;
-mod varied;
 
 use serde::ser::{SerializeStruct, SerializeTuple};
 use serde::{Serialize, Serializer};
 
 use self::serializer::Outliner;
-pub(super) use self::unedited::Unedited;
-pub(super) use self::varied::varied_in;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outline {
@@ -91,6 +78,17 @@ impl Outline {
                 fields.iter().filter_map(|(name, value)| Some((Some(*name), value.as_ref()?))).collect()
             }
             Outline::Variant(variant) => variant.fields.iter().map(|fields| (Some(variant.name), fields)).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn parts_mut(&mut self) -> Vec<&mut Outline> {
+        match self {
+            Outline::Option(Some(inner)) | Outline::Newtype(inner) => vec![inner],
+            Outline::Seq(elements) | Outline::Tuple(elements) => elements.iter_mut().collect(),
+            Outline::Map(entries) => entries.iter_mut().flat_map(|(key, value)| [key, value]).collect(),
+            Outline::Struct(_, fields) => fields.iter_mut().flat_map(|(_, value)| value).collect(),
+            Outline::Variant(variant) => variant.fields.iter_mut().collect(),
             _ => Vec::new(),
         }
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::record::{RecordVtable, unknown_version};
 use super::value::draft;
+use crate::schema::ValueVersion;
 
 /// A `HashSet` of two elements has the same order this often in a row once in 16 million cases.
 const ORDER_PROBES: usize = 24;
@@ -46,7 +47,7 @@ impl RecordVtable {
         }
 
         let (omitted, value) = draft::split(draft)?;
-        let version = *value.first().ok_or("the stored value is empty")?;
+        let version = ValueVersion::of(value).number().ok_or("the stored value is empty")?;
         let vtable = self.at(version).ok_or_else(|| unknown_version(version))?;
         let value = if omitted.is_empty() {
             value.to_vec()

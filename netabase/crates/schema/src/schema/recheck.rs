@@ -47,13 +47,13 @@ impl RecordVtable {
     /// The same for the plain fields of a value of any version, if another program has written them in JSON. The write rules
     /// take the keys of such a value without a look at its text.
     pub fn check_foreign(&self, plain: &[u8]) -> Result<(), String> {
-        let format = plain.first().and_then(|version| (self.at(*version)?.format)().ok());
+        let format = self.of_value(plain).and_then(|stored| (stored.format)().ok());
         format.filter(|format| format.encoding == Encoding::Json).map_or(Ok(()), |it| it.check_is_read_whole(plain))
     }
 
     /// Fails if the computed index keys in a value differ from those that this program computes.
     pub fn check_computed_keys(&self, value: &[u8]) -> Result<(), String> {
-        let stored = value.first().and_then(|version| self.at(*version));
+        let stored = self.of_value(value);
         let Some(stored) = stored.filter(|stored| stored.indexes.iter().any(|index| index.is_computed)) else {
             return Ok(());
         };

@@ -17,6 +17,7 @@ use super::selection::{IntoPrefix, IntoRange};
 use super::value::{AnyRecord, Reader, RecordRows, ValueFormat, Writer, computed};
 use crate::error::Error;
 use crate::schema::QueryInternal as _;
+use crate::schema::ValueVersion;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
 #[diagnostic::on_unimplemented(
@@ -248,8 +249,8 @@ impl RecordVtable {
 
     /// Returns the vtable of the version in which a value is stored, and the value's rows as of that version.
     pub fn stored_rows(&self, value: &[u8]) -> Result<(&RecordVtable, RecordRows), String> {
-        let version = value.first().ok_or("the stored value is empty")?;
-        let vtable = self.at(*version).ok_or_else(|| unknown_version(*version))?;
+        let version = ValueVersion::of(value).number().ok_or("the stored value is empty")?;
+        let vtable = self.at(version).ok_or_else(|| unknown_version(version))?;
         let rows = (vtable.rows)(value)?;
         if rows.index_keys.len() != vtable.indexes.len() {
             return Err("the record type returned a different number of index keys than it has indexes".to_owned());
@@ -462,7 +463,7 @@ const fn bytes_equal(a: &[u8], b: &[u8]) -> bool {
 #[doc(hidden)]
 #[must_use]
 pub fn is_version(bytes: &[u8], version: u8) -> bool {
-    bytes.first() == Some(&version)
+    ValueVersion::of(bytes) == version
 }
 
 /// Adds the merged fields to the vtable of a record type, for the generated `__VTABLE`.

@@ -12,29 +12,24 @@
 
 mod adjust;
 pub(super) mod computed;
-mod corrected;
 pub(super) mod draft;
 mod field_notes;
 mod fits;
 mod format;
 pub(super) mod json;
 mod loss;
-pub(super) mod present;
 mod refusal;
 mod serde_code;
-mod unseen;
-mod version_gap;
-mod versions;
 
+use self::adjust::{Deviation, adjust};
 pub(crate) use self::field_notes::FieldNotes;
-pub(super) use self::format::AnyRecord;
 pub use self::format::RecordRows;
+pub(super) use self::format::{AnyRecord, attempt};
 pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
-pub use self::version_gap::VersionGap;
-pub use self::versions::{encode_with_loss, invisible_in};
 use super::codec::Encoding;
 use super::index::check_rows_of;
+use super::outline::Outline;
 use super::record::{Record, unknown_version};
 use crate::error::Error;
 
@@ -57,6 +52,22 @@ pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, Error> {
         Ok(value)
     };
     write().map_err(|reason| codec_error(R::NAME, reason))
+}
+
+/// Encodes a record without the nested fields that later versions have added. `None` if it has a variant of a later version.
+#[doc(hidden)]
+pub fn encode_with_loss<R: Record>(record: &R) -> Option<Vec<u8>> {
+    if let Ok(value) = record.__encode() {
+        return Some(value);
+    }
+
+    let format = R::__format().ok()?;
+    let mut outline = record.outline(format.encoding).ok()?;
+    if let Some((Deviation::AddedLater, _)) = adjust(&mut outline, format) {
+        return None;
+    }
+    let payload = format.payload(&outline).ok()?;
+    (R::__reader().read)(format.encoding, &format.gaps, &payload).ok()?.__encode().ok()
 }
 
 /// Decodes a stored value of the version of `R`, for the generated `__decode`.
@@ -89,6 +100,11 @@ impl ValueFormat {
             Some(_) => json::split(value),
             None => Err("the stored value is empty".to_owned()),
         }
+    }
+
+    /// Returns the stored value of an outline, if the user's types accept it.
+    pub(super) fn value_of(&self, outline: &Outline) -> Option<Vec<u8>> {
+        attempt(|| self.round_trip(outline).ok())
     }
 
     fn write(&self, value: &dyn AnyRecord) -> Result<Vec<u8>, String> {

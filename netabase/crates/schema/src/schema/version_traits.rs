@@ -5,7 +5,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::key::Key;
 use super::record::Record;
-use super::value::present::drops_present_time;
 use crate::error::{Error, Result};
 
 /// Requires `From<Before>`, to read records that were stored in the previous version.
@@ -69,18 +68,4 @@ pub fn with_same_key<R: Record>(converted: Result<R>, stored: &[u8]) -> Result<R
         return Err(Error::Codec { record: R::NAME.to_owned(), reason: "its `From` changes the key".to_owned() });
     }
     Ok(converted)
-}
-
-/// Encodes `earlier`, which is `record` without its newest fields, in this version. Returns `None` if that would lose a value.
-#[doc(hidden)]
-pub fn encode_without_loss<R: Record + From<E>, E: Record>(
-    record: &R,
-    earlier: E,
-    version: u8,
-) -> Result<Option<Vec<u8>>> {
-    let whole = record.__encode()?;
-    // The record itself can be stored, so an error is about a variant or a nested field that the earlier version lacks.
-    let value = earlier.__encode_as(version).ok().flatten();
-    let is_complete = !drops_present_time(record, &earlier) && R::from(earlier).__encode()? == whole;
-    Ok(value.filter(|_| is_complete))
 }

@@ -21,7 +21,7 @@ use crate::Error;
 use crate::batch_size::batch_size;
 use crate::command::truncate_reason;
 use crate::command::{Action, Conversion, ConvertedValue};
-use crate::schema::RecordId;
+use crate::schema::{RecordId, ValueVersion};
 use crate::storage::{ConversionPass, ProposedPass, Rows, Scan, StuckRow, WriteSet, as_slice, layout};
 
 const LOG_TARGET: &str = "netabase::machine::convert";
@@ -62,7 +62,7 @@ pub(super) fn step(
         let key = layout::split_record_key(&row_key).unwrap_or_default();
         let converted = match layout::split_record_value(&row) {
             None => Err(Obstacle::Unconvertible("its row is too short".to_owned())),
-            Some((_, value)) if value.first() == Some(&stored.active) => Ok(None),
+            Some((_, value)) if ValueVersion::of(&value) == stored.active => Ok(None),
             Some((round, value)) => {
                 let new = match proposed.map(|proposed| proposed(&value)) {
                     None => write_rules.convert(record, stored.active, &value),
@@ -118,7 +118,7 @@ pub(super) fn prepare(
         let (_, row) = row?;
         read_bytes += row.len();
         let Some((_, old)) = layout::split_record_value(&row) else { continue };
-        if old.first() == Some(&stored.active) {
+        if ValueVersion::of(&old) == stored.active {
             continue;
         }
         let new = write_rules.convert(record, stored.active, &old).map_err(truncate_reason);

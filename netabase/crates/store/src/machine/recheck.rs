@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::versions::RoundSource;
 use crate::Error;
-use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, shown};
+use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, ValueVersion, shown};
 use crate::storage::{Rows, Store, View, layout};
 
 /// How many rows are searched for one in an earlier version.
@@ -72,7 +72,7 @@ fn read_all(
     versions.iter().for_each(|known| known.warn_if_unchecked());
     for row in records(view, record)? {
         let (key, value) = row?;
-        let Some(vtable) = versions.iter().find(|known| value.first() == Some(&known.version)) else { continue };
+        let Some(vtable) = versions.iter().find(|known| ValueVersion::of(&value) == known.version) else { continue };
         if let Err(reason) = vtable.check_is_read_whole(&value) {
             let described = catalog.descriptor().version(newest.name, vtable.version);
             let key = described.map(|described| shown(&described.key, &key)).unwrap_or_default();
@@ -93,7 +93,7 @@ fn check_conversion(view: &View, record: RecordId, vtable: &RecordVtable) -> Res
     if vtable.before.is_none() {
         return Ok(());
     }
-    let is_earlier = |value: &Bytes| value.first().is_some_and(|version| *version < vtable.version);
+    let is_earlier = |value: &Bytes| ValueVersion::of(value).number().is_some_and(|version| version < vtable.version);
     let mut values = records(view, record)?.take(SEARCHED_ROWS).map(|row| row.map(|(_, value)| value));
     let stored = values.find(|value| value.as_ref().map_or(true, is_earlier)).transpose()?;
     // Another device may send a record of an earlier version at any time.

@@ -22,7 +22,7 @@ use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{Applied, Outcome, RecordKey, Refusal, Write, truncate_reason};
-use crate::schema::{Catalog, Descriptor, IndexId, KeyForm, OnRemoval, RecordId, RecordVtable, shown};
+use crate::schema::{Catalog, Descriptor, IndexId, KeyForm, OnRemoval, RecordId, RecordVtable, ValueVersion, shown};
 use crate::storage::{PendingRemoval, RemovalPhase, Rows, RowsExt, WriteSet};
 
 /// The write rules of one schema, with the ids of its record types and indexes precomputed.
@@ -297,7 +297,8 @@ impl WriteRules {
     /// Returns the write in the active version, if it is a put that would be refused for its older one. Runs the user's code.
     pub(super) fn updated(&self, versions: &Versions, write: &Write) -> Option<Write> {
         let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return None };
-        let stored = versions.get(*record).filter(|stored| value.first() < Some(&versions.oldest_writable(stored)))?;
+        let stored =
+            versions.get(*record).filter(|stored| ValueVersion::of(value) < versions.oldest_writable(stored))?;
         let value = self.convert(*record, stored.active, value).ok()?;
         Some(if let Write::Put { .. } = write {
             Write::Put { record: *record, value }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::layout;
 use super::view::Rows;
 use crate::error::Result;
-use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::schema::{Plan, RecordId, RecordVtable, ValueVersion};
 
 /// Returns the value from which a copy has converted the stored one.
 pub fn as_written<R: Rows + ?Sized>(
@@ -24,7 +24,7 @@ pub fn as_written<R: Rows + ?Sized>(
 
     let row = rows.get(&layout::timestamp_key(record, key))?;
     // A device can show a record whose written value only a later program reads.
-    let is_readable = |plain: &&[u8]| plain.first() <= Some(&newest.version);
+    let is_readable = |plain: &&[u8]| ValueVersion::of(plain) <= newest.version;
     let written = row.as_deref().and_then(layout::written_value).filter(is_readable);
     Ok(written.map_or_else(|| stored.clone(), |plain| newest.with_plain(&stored, plain)))
 }
@@ -54,7 +54,7 @@ impl EarlierReader {
         match self {
             EarlierReader::WithRetiredFields => true,
             EarlierReader::Older(version) => {
-                written.first() <= Some(&version) || newest.in_version(written, version).is_some()
+                ValueVersion::of(written) <= version || newest.in_version(written, version).is_some()
             }
         }
     }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::layout;
 use super::view::Rows;
 use crate::Error;
-use crate::schema::RecordId;
 use crate::schema::codec::{self, CodecError};
+use crate::schema::{RecordId, ValueVersion};
 
 /// One pass over the rows of a record type, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ impl ConversionPass {
         let first = self.proposed.as_ref().and_then(|proposed| proposed.first_stuck.as_ref());
         let Some(StuckRow { key, taken_by }) = first.filter(|_| self.is_complete) else { return Ok(self.is_complete) };
         let Some(row) = rows.get(&layout::record_key(record, key))? else { return Ok(false) };
-        if layout::split_record_value(&row).is_some_and(|(_, value)| value.first() == Some(&active)) {
+        if layout::split_record_value(&row).is_some_and(|(_, value)| ValueVersion::of(&value) == active) {
             return Ok(false);
         }
         taken_by.as_ref().map_or(Ok(true), |index_row| Ok(rows.get(index_row)?.is_some()))

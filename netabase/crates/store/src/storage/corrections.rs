@@ -25,7 +25,7 @@ use super::select::{RowsExt, as_slice, damaged};
 use super::view::{Pending, Rows, View};
 use crate::batch_size::batch_size;
 use crate::error::Result;
-use crate::schema::{IndexKeys, LazyKeys, Lookup, RecordId, RecordVtable};
+use crate::schema::{IndexKeys, LazyKeys, Lookup, RecordId, RecordVtable, ValueVersion};
 use crate::sync::lock;
 
 /// After more writes between two queries, the second one examines all records again.
@@ -49,7 +49,9 @@ pub(super) struct Comparison<'v> {
 impl Comparison<'_> {
     /// Returns the right keys of a record, if it is stored with other ones. `written` differs from `value` only in a copy.
     fn other_keys(&self, value: &[u8], written: &[u8]) -> Result<Option<IndexKeys>, String> {
-        let Some(stored) = value.first().and_then(|version| self.stored.get(version)) else { return Ok(None) };
+        let Some(stored) = ValueVersion::of(value).number().and_then(|version| self.stored.get(&version)) else {
+            return Ok(None);
+        };
         let right = LazyKeys::new(self.newest, written).take(self.index)?;
         let stored = stored.map_or(Ok(IndexKeys::new()), |stored| LazyKeys::new(self.newest, value).take(stored))?;
         Ok((right != stored).then_some(right))

@@ -18,7 +18,7 @@ use super::preparation::{Preparation, claims_of};
 use super::select::{RowsExt, as_slice, damaged, from_successor};
 use super::view::Rows;
 use crate::error::Result;
-use crate::schema::{IndexId, RecordId, RecordVtable, expiry_key, expiry_of_key};
+use crate::schema::{IndexId, RecordId, RecordVtable, ValueVersion, expiry_key, expiry_of_key};
 
 /// A record that has expired, and is not removed yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +66,7 @@ impl Lifetimes {
 
     /// Whether the expiry time in the value of a record no longer counts.
     fn is_claimed<R: Rows + ?Sized>(&self, rows: &R, key: &[u8], value: &[u8]) -> Result<bool> {
-        let is_unconverted = value.first().copied() < self.claimed_below;
+        let is_unconverted = ValueVersion::of(value).number() < self.claimed_below;
         Ok(is_unconverted && rows.get(&UpgradeRow::Unchecked.key(self.record, key))?.is_none())
     }
 

@@ -15,19 +15,18 @@ use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, Requ
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
 use super::layout::WriteKind;
-use super::local_copy::{
-    Batch, FormCheck, LocalCopy, PartialView, PushOutcome, READ_EARLIER, Received, Rights, load_unread,
-};
+use super::local_copy::{Batch, FormCheck, LocalCopy, PushOutcome, READ_EARLIER, Received, Rights, load_unread};
 use super::message::Page;
-use super::rollout::{Rollout, Rollouts};
 use super::row::{Row, Vector};
 use super::scopes::EarlierForms;
 use super::scopes::{Served, Waiters};
+use super::upgrades::Upgrades;
 use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::machine::ArchiveSource;
 use crate::network::ClusterId;
+use crate::schema::evolution::{Upgrade, Writer};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{Engine, View, Views};
 use crate::tasks::{self, Thread};
@@ -43,7 +42,7 @@ const UNSENT_MAX: usize = 256;
 pub struct EventualRecords {
     copy: ClusterId,
     catalog: Catalog,
-    rollouts: Rollouts,
+    upgrades: Upgrades,
     views: Views,
     pub scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
     /// Whether a write was damaged when it was read for another node.
@@ -106,8 +105,8 @@ impl EventualRecords {
     }
 
     /// Makes later writes follow the versions of a cluster.
-    pub fn follow_rollout(&self, source: impl Fn(RecordId) -> Option<Rollout> + Send + Sync + 'static) {
-        self.rollouts.follow(Box::new(source));
+    pub fn follow_rollout(&self, source: impl Fn(RecordId) -> Option<Upgrade> + Send + Sync + 'static) {
+        self.upgrades.follow(Box::new(source));
     }
 
     /// Stores or removes a record. Returns when that is durable here. With `replaced`, this must still be the stored value.
@@ -144,13 +143,13 @@ impl EventualRecords {
     ) -> Result<Option<Outcome>> {
         let _timer = self.writes.start();
         let vtable = self.catalog.record(write.record());
-        let view = match vtable.map(|vtable| self.rollouts.convert(vtable, &mut write)).transpose() {
-            Ok(from) => {
-                author.older_version.map(PartialView::OlderProgram).or(from.flatten().map(PartialView::ConvertedFrom))
-            }
+        let mut writer = match vtable.map(|vtable| self.upgrades.convert(vtable, &mut write)).transpose() {
+            Ok(converted) => author.older_version.map(Writer::OlderProgram).or(converted.flatten()),
             Err(refusal) => return Ok(Some(Err(refusal))),
         };
-        let view = view.or_else(|| PartialView::of_update(vtable.filter(|_| replaced.is_some())?, &write));
+        if replaced.is_some() {
+            writer = writer.or_else(|| Writer::of_update(vtable?, write.value()?));
+        }
 
         let kind = if write.value().is_none() { RequestKind::Removal } else { RequestKind::Write };
         let make = move |batch: &mut Batch<'_>| {
@@ -165,8 +164,8 @@ impl EventualRecords {
             let write_kind = WriteKind::of(&write);
             let apply = |batch: &mut Batch<'_>| {
                 let write = prepare(batch, write)?;
-                match view {
-                    Some(view) => batch.write_in_part(view, replaced.as_ref(), &write),
+                match writer {
+                    Some(writer) => batch.write_in_part(writer, replaced.as_ref(), &write),
                     None => batch.write_or_replace(replaced.as_ref(), &write),
                 }
             };
@@ -389,7 +388,7 @@ impl Committer {
         let records = EventualRecords {
             copy: id,
             catalog,
-            rollouts: Rollouts::default(),
+            upgrades: Upgrades::default(),
             views,
             scrubbed,
             has_read_damage: watch::Sender::new(false),

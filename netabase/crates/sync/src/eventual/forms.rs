@@ -14,12 +14,13 @@ use super::message::{Answer, Request};
 use super::row::Row;
 use super::scopes::{EarlierForms, earlier_forms};
 use crate::level::Level;
+use crate::schema::ValueVersion;
 
 impl ExchangeParts {
     /// Returns the version of this program, if the row has a later one and this copy shows earlier forms.
     pub(super) fn version_to_ask_for(&self, row: &Row) -> Option<u8> {
         let ours = self.records.catalog().record(row.record)?.version;
-        (!self.peers.is_cluster() && *row.content.value()?.first()? > ours).then_some(ours)
+        (!self.peers.is_cluster() && ValueVersion::of(row.content.value()?) > ours).then_some(ours)
     }
 
     pub(super) fn answer_forms(&self, rows: &[(Row, u8)]) -> Answer {

@@ -168,7 +168,7 @@ impl CheckedCopy {
     fn needs_other_program(&self, row: &Row) -> bool {
         let Some(value) = row.content.value() else { return false };
         let known = self.catalog.record(row.record);
-        known.is_none_or(|vtable| value.first().is_some_and(|version| vtable.at(*version).is_none()))
+        known.is_none_or(|vtable| !value.is_empty() && vtable.of_value(value).is_none())
     }
 
     /// Drops all tombstones that are older than this, unless the node is receiving pages.

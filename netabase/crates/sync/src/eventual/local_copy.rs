@@ -119,7 +119,6 @@ pub use self::stuck::{check_not_stuck, stuck_reasons, stuck_records};
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
 pub(super) use self::unread::load_unread;
-pub(super) use self::unseen::PartialView;
 pub use self::uploads::UploadRules;
 use self::writes::Writes;
 use super::layout;

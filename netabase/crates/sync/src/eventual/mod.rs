@@ -53,7 +53,6 @@ mod pushed;
 mod pushes;
 mod pushing;
 mod retired;
-mod rollout;
 mod round_trips;
 mod row;
 mod schemas;
@@ -63,6 +62,7 @@ mod sketch;
 mod store;
 #[cfg(test)]
 mod tests;
+mod upgrades;
 mod write_refusal;
 
 pub use self::audit::Audit;
@@ -77,7 +77,6 @@ pub use self::local_copy::{
 pub use self::local_copy::{keep_tombstones, lose_records};
 pub use self::peers::{ClusterNodes, Peers};
 pub use self::progress::SyncProgress;
-pub use self::rollout::Rollout;
 pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, ScopeId, ScopeState, serve_device};
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
 pub use self::write_refusal::WriteRefusal;

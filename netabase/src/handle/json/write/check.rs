@@ -13,9 +13,11 @@ use serde_json::Value;
 use super::earlier_fields::with_current_names;
 use super::whole::WholeRecords;
 use crate::error::{Error, Result};
-use crate::handle::encode::{check_size, failed_check};
+use crate::handle::encode::{check_size, in_phase};
 use crate::handle::json::{JsonRecords, RecordType};
-use crate::schema::{Encoding, Question, VersionDescriptor, merge, refused_field, unreadable_value};
+use crate::schema::{
+    Encoding, Question, ValueVersion, VersionDescriptor, evolution, merge, refused_field, unreadable_value,
+};
 
 /// The search for the field that a type refuses takes a tool one round trip for each field.
 const FIELD_SEARCHES_MAX: usize = 32;
@@ -62,21 +64,16 @@ impl JsonRecords {
     ) -> Result<Checked> {
         let checked = self.check_in(record_type, record_type.newest()?, from_ref(record), before).await?.pop();
         let (key, newest) = checked.expect("each record has a result")?;
-        let pending =
-            || Error::UpgradePending { record: record_type.vtable.name.to_owned(), active: Some(written.version) };
-        let value = record_type.vtable.in_earlier_version(&newest, written.version).ok_or_else(pending)?;
-        if let Some(error) = failed_check(&self.origin()?, record_type.vtable, Some(written.version))?
-            && record_type.vtable.has_lost_values(&newest, &value)
-        {
-            return Err(error);
-        }
+        let vtable = record_type.vtable;
+        let choose = |upgrade| Ok(evolution::for_writing(vtable, newest, upgrade));
+        let value = in_phase(&self.origin()?, vtable, vtable.name, Some(written.version), choose)?;
 
         // The newest version has dropped the retired fields, which are still stored.
         let mut retired = record_type.descriptor.former_fields(record_type.newest()?);
         retired.retain(|(old, new)| {
             new.is_none() && record.get(old).is_some() && written.field_names().iter().any(|it| it == old)
         });
-        if retired.is_empty() {
+        if retired.is_empty() || ValueVersion::of(&value) > written.version {
             return Ok((key, value));
         }
         let mut whole = record_type.to_json(&value);
@@ -243,7 +240,7 @@ impl JsonRecords {
         Ok(example.and_then(|example| version.plain_to_json(&example).ok()))
     }
 
-    fn within_limit(&self, record_type: RecordType<'_>, value: Bytes) -> Result<Bytes> {
+    pub(super) fn within_limit(&self, record_type: RecordType<'_>, value: Bytes) -> Result<Bytes> {
         // The changes to merged fields have a limit of their own.
         let limited = record_type.newest()?.has_merged_fields().then(|| merge::plain(&value)).flatten();
         check_size(&self.origin()?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;

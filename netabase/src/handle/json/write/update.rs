@@ -10,7 +10,7 @@ use crate::command::{Applied, Write};
 use crate::error::Result;
 use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
-use crate::schema::unreadable_value;
+use crate::schema::{evolution, unreadable_value};
 
 impl JsonRecords {
     /// Changes the fields that `patch` names, in one step, as [`Netabase::update_record`] does. Returns `None` if there is no record.
@@ -121,7 +121,8 @@ impl JsonRecords {
         let before = record_type.to_json(stored);
         let mut version = self.written_version(record_type)?;
         let mut base = before.clone();
-        if self.names_later_field(record_type, version, patch)? {
+        let is_converted = self.names_later_field(record_type, version, patch)?;
+        if is_converted {
             base = in_newest_version(record_type, version, stored, patch)?;
             version = record_type.newest()?;
         }
@@ -132,9 +133,15 @@ impl JsonRecords {
             return Err(record_type.codec_error("an unreadable record cannot be patched: replace it".to_owned()));
         }
 
-        let (new_key, value) = self.checked(record_type, &after, Some(&before)).await?;
+        let (new_key, mut value) = self.checked(record_type, &after, Some(&before)).await?;
         if new_key != key {
             return Err(invalid("a patch cannot change the key: store a new record, and remove this one".to_owned()));
+        }
+
+        // A patch that clears a dropped field must not get the stored value back.
+        let sets_dropped = |(old, new): &(&str, Option<&str>)| new.is_none() && patch.get(old).is_some();
+        if is_converted && !record_type.descriptor.former_fields(version).iter().any(sets_dropped) {
+            value = self.within_limit(record_type, evolution::complete_update(record_type.vtable, value, stored))?;
         }
         Ok(Write::Put { record: record_type.id, value })
     }

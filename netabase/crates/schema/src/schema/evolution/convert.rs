@@ -1,33 +1,21 @@
-//! Lets programs with different versions share a record, so that a switch does not end an old app.
+//! Converts and compares values across versions. The other files of this module decide when to convert.
 //!
 //! Invariant: the merged fields are the same in all versions, so their bytes pass through with their changes.
 
 use bytes::Bytes;
 
-use super::adjust::{Deviation, adjust};
-use super::format::attempt;
-use super::{AnyRecord as _, computed};
+use super::{ValueVersion, guess};
 use crate::schema::merge::JoinedFields;
 use crate::schema::outline::Outline;
-use crate::schema::record::{Record, RecordVtable};
-
-/// Encodes a record without the nested fields that later versions have added. `None` if it has a variant of a later version.
-#[doc(hidden)]
-pub fn encode_with_loss<R: Record>(record: &R) -> Option<Vec<u8>> {
-    if let Ok(value) = record.__encode() {
-        return Some(value);
-    }
-
-    let format = R::__format().ok()?;
-    let mut outline = record.outline(format.encoding).ok()?;
-    if let Some((Deviation::AddedLater, _)) = adjust(&mut outline, format) {
-        return None;
-    }
-    let payload = format.payload(&outline).ok()?;
-    (R::__reader().read)(format.encoding, &format.gaps, &payload).ok()?.__encode().ok()
-}
+use crate::schema::record::RecordVtable;
+use crate::schema::value::{attempt, computed};
 
 impl RecordVtable {
+    /// Returns the vtable of the version that a value has.
+    pub fn of_value(&self, value: &[u8]) -> Option<&RecordVtable> {
+        self.at(ValueVersion::of(value).number()?)
+    }
+
     /// Returns whether attributes declare all changes from `version` up to this one. Only then does a client with that version of
     /// an agreed type outlive the switch: a hand-written `into` may lose values on which a transaction depends.
     pub fn follows_by_attributes(&self, version: u8) -> bool {
@@ -45,27 +33,9 @@ impl RecordVtable {
         [plain, &value[self.plain(value).len()..]].concat().into()
     }
 
-    /// Returns a value that the program with this version can decode. `None` if it has no form there: it has a later variant,
-    /// or a `From` has no `into`.
-    pub fn seen_in(&self, value: &Bytes, version: u8) -> Option<Bytes> {
-        if *value.first()? <= version { Some(value.clone()) } else { self.in_version(value, version) }
-    }
-
     /// Converts a value to an earlier or a later version, and drops what that one lacks.
     pub fn in_version(&self, value: &[u8], version: u8) -> Option<Bytes> {
         Some(self.with_plain(value, &self.plain_in(self.plain(value), version)?))
-    }
-
-    /// Converts a value to an earlier version, unless it has a value in a field or a variant that was added later.
-    pub fn in_earlier_version(&self, value: &[u8], version: u8) -> Option<Bytes> {
-        let earlier = (self.convert_back)(&self.decodable(self.plain(value))?, version)?;
-        Some(self.with_plain(value, self.plain(&earlier)))
-    }
-
-    /// Returns whether a hand-written `into` has lost a part of the record in `whole`, on its way to `earlier`.
-    pub fn has_lost_values(&self, whole: &[u8], earlier: &[u8]) -> bool {
-        let outline = |value| self.sorted_outline_in(self.plain(value), self.version);
-        self.versions().any(|vtable| vtable.has_own_from) && outline(whole) != outline(earlier)
     }
 
     /// Returns a value with these plain fields, and empty merged ones.
@@ -79,11 +49,11 @@ impl RecordVtable {
     /// Like [`in_version`](Self::in_version), for a value without its merged fields.
     pub fn plain_in(&self, plain: &[u8], version: u8) -> Option<Vec<u8>> {
         let mut value = self.decodable(plain)?;
-        if *value.first()? < version {
+        if ValueVersion::of(&value).number()? < version {
             value = (self.at(version)?.convert)(&value).ok()?;
         }
-        while *value.first()? > version {
-            let step_back = self.at(value[0])?.step_back;
+        while ValueVersion::of(&value) > version {
+            let step_back = self.of_value(&value)?.step_back;
             value = attempt(|| step_back(&value))?;
         }
         value.truncate(self.plain(&value).len());
@@ -92,12 +62,38 @@ impl RecordVtable {
 
     /// Returns whether two stored values have the same record. Their versions may differ, and so may the order in a `HashSet`.
     pub fn is_same_record(&self, one: &[u8], other: &[u8]) -> bool {
-        let version = one.first().max(other.first()).copied().unwrap_or(self.version);
+        let version = ValueVersion::of(one).max(ValueVersion::of(other)).number().unwrap_or(self.version);
         let parts = |value: &[u8]| {
             let plain = self.plain(value);
             Some((self.sorted_outline_in(plain, version)?, value[plain.len()..].to_vec()))
         };
         one == other || parts(one).is_some_and(|one| Some(one) == parts(other))
+    }
+
+    /// Returns whether all records of an earlier version get the same new values. A nested default is only in some of them.
+    pub fn adds_same_values_to(&self, version: u8) -> bool {
+        let format = self.at(version).and_then(|earlier| (earlier.format)().ok());
+        self.follows_by_attributes(version) && format.is_some_and(|format| format.gaps.is_empty())
+    }
+
+    /// Returns whether this program converts a value to another record than `shown`. Values from a clock or by chance do not count.
+    pub fn converts_differently(&self, written: &[u8], shown: &[u8]) -> bool {
+        if self.plain_in(self.plain(written), self.version).as_deref() == Some(self.plain(shown)) {
+            return false;
+        }
+
+        let outline = |value| self.sorted_outline_in(self.plain(value), self.version);
+        let [Some(converted), Some(again), Some(shown)] = [written, written, shown].map(outline) else { return false };
+
+        let mut fields = converted.parts().into_iter().zip(again.parts()).zip(shown.parts());
+        fields.any(|(((_, converted), (_, again)), (_, shown))| {
+            converted == again && guess::differs_beyond_clock(converted, shown)
+        })
+    }
+
+    /// Returns whether two values of this version differ in more than the order of their maps.
+    pub fn are_different(&self, one: &[u8], other: &[u8]) -> bool {
+        one != other && self.sorted_outline_in(one, self.version) != self.sorted_outline_in(other, self.version)
     }
 
     /// Returns an outline that can be compared.
@@ -116,7 +112,7 @@ impl RecordVtable {
     pub(super) fn plain_of(&self, outline: &Outline, version: u8) -> Option<Vec<u8>> {
         let vtable = self.at(version)?;
         let format = (vtable.format)().ok()?;
-        let mut plain = attempt(|| format.round_trip(outline).ok())?;
+        let mut plain = format.value_of(outline)?;
         if !format.has_computed_keys {
             return Some(plain);
         }
@@ -125,9 +121,4 @@ impl RecordVtable {
         let with_keys = (vtable.convert)(&self.decodable(&plain)?).ok()?;
         Some(self.plain(&with_keys).to_vec())
     }
-}
-
-/// Explains why a record has no form in this version.
-pub fn invisible_in(version: u8) -> String {
-    format!("a newer program stored this record with a value that version {version} lacks: update this program first")
 }

@@ -6,9 +6,9 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
-use super::version_gap::DroppedSource;
 use super::{FieldNotes, computed};
 use crate::schema::codec::{CodecError, Encoding, Gap};
+use crate::schema::evolution::DroppedSource;
 use crate::schema::ids::IndexId;
 use crate::schema::index::IndexKeys;
 use crate::schema::outline::Outline;
@@ -48,13 +48,13 @@ pub struct ValueFormat {
     /// A made-up value, if the types accept one.
     pub(in crate::schema) sample: Option<Vec<u8>>,
     pub(in crate::schema) notes: FieldNotes,
-    pub(super) added: Vec<Added>,
-    pub(super) gaps: Vec<Gap>,
+    pub(in crate::schema) added: Vec<Added>,
+    pub(in crate::schema) gaps: Vec<Gap>,
     pub(super) field_aliases: Vec<&'static [&'static str]>,
     pub(super) read: Read,
     /// The keys that can be read without decoding a value, from their first use on.
     pub(in crate::schema) plain_fields: OnceLock<Vec<(IndexId, PlainField)>>,
-    pub(super) dropped_sources: OnceLock<Vec<DroppedSource>>,
+    pub(in crate::schema) dropped_sources: OnceLock<Vec<DroppedSource>>,
 }
 
 pub(super) type Read<R = Box<dyn AnyRecord>> = fn(Encoding, &[Gap], &[u8]) -> Result<R, String>;
@@ -82,7 +82,7 @@ impl Serde {
 }
 
 /// Runs the user's code on a value that it does not expect, and may answer with a panic.
-pub(super) fn attempt<T>(run: impl FnOnce() -> Option<T>) -> Option<T> {
+pub(in crate::schema) fn attempt<T>(run: impl FnOnce() -> Option<T>) -> Option<T> {
     catch_unwind(AssertUnwindSafe(run)).ok().flatten()
 }
 

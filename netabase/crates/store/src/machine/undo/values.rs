@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::command::{RecordKey, Refusal, Write};
 use crate::error::Result;
 use crate::machine::{Versions, WriteRules};
-use crate::schema::{Catalog, OnRemoval, RecordId, RecordVtable};
+use crate::schema::{Catalog, OnRemoval, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Rows, RowsExt, TransactionView, View};
 
 pub(super) struct Values {
@@ -84,7 +84,7 @@ impl Values {
             return self.catalog.record(record)?.stored_rows(value).is_ok().then(|| value.clone());
         }
         let active = self.versions.active(record)?;
-        if value.first() == Some(&active) {
+        if ValueVersion::of(value) == active {
             Some(value.clone())
         } else {
             self.rules.convert(record, active, value).ok()
@@ -116,8 +116,8 @@ impl Values {
 
     /// Returns the references with `clear` that a change has taken away. Empty if it has also changed anything else.
     pub(super) fn cleared_targets(&self, record: RecordId, before: &Bytes, after: &Bytes) -> Option<Vec<RecordKey>> {
-        let version = *after.first()?;
-        let before = if before.first() == Some(&version) {
+        let version = ValueVersion::of(after).number()?;
+        let before = if ValueVersion::of(before) == version {
             before.clone()
         } else {
             self.rules.convert(record, version, before).ok()?

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::Error;
 use crate::command::{Applied, Outcome, RecordKey, Refusal};
 use crate::machine::versions::{StoredVersions, Versions};
-use crate::schema::{Catalog, IndexId, IndexVtable, KeyForm, RecordId, RecordVtable, expiry_of_key};
+use crate::schema::{Catalog, IndexId, IndexVtable, KeyForm, RecordId, RecordVtable, ValueVersion, expiry_of_key};
 use crate::storage::{Change, Lifetimes, Rows, RowsExt, WriteSet, layout};
 
 #[derive(Debug)]
@@ -137,7 +137,7 @@ impl RecordType {
     ) -> Result<Outcome, Error> {
         let record = self.id;
         let is_outdated = |version: &u8| *version < stored.active && *version < versions.oldest_writable(stored);
-        if let Some(version) = value.first().copied().filter(is_outdated) {
+        if let Some(version) = ValueVersion::of(value).number().filter(is_outdated) {
             return Ok(Err(Refusal::Outdated { record, version, active: stored.active }));
         }
         let (value, new) = match self.to_stored(versions, stored.active, value) {
@@ -211,9 +211,9 @@ impl RecordType {
         is_removed: &dyn Fn(&RecordKey) -> bool,
     ) -> Result<Bytes, String> {
         // After a checked switch, the references of the active version count.
-        let is_outdated = stored.claimed.is_some() && value.first() < Some(&stored.active);
+        let is_outdated = stored.claimed.is_some() && ValueVersion::of(value) < stored.active;
         let value = &if is_outdated { self.convert(stored.active, value)? } else { value.clone() };
-        let version = self.version(*value.first().ok_or("it is empty")?)?;
+        let version = self.version(ValueVersion::of(value).number().ok_or("it is empty")?)?;
         let mut cleared = value.clone();
         let mut cleared_indexes = Vec::new();
         for (declared, index) in version.vtable.indexes.iter().zip(&version.indexes) {
@@ -250,7 +250,8 @@ impl RecordType {
         let old_row = rows.get(&row_key)?;
         let old_value = old_row.as_ref().and_then(layout::split_record_value).map(|(_, old_value)| old_value);
         let old_value = old_value.filter(|old_value| {
-            value.first() == if stored.claimed.is_some() { Some(&stored.active) } else { old_value.first() }
+            let version = ValueVersion::of(value);
+            if stored.claimed.is_some() { version == stored.active } else { version == ValueVersion::of(old_value) }
         });
         let Some(Ok(old)) = old_value.map(|old_value| self.record_keys(&old_value)) else {
             return Ok(Err(Refusal::Conflict));
@@ -271,7 +272,7 @@ impl RecordType {
         taken: &mut TakenKeys,
     ) -> Result<Result<WriteSet, Obstacle>, Error> {
         let unconvertible = |reason: String| Ok(Err(Obstacle::Unconvertible(reason)));
-        if value.first() != Some(&stored.active) {
+        if ValueVersion::of(value) != stored.active {
             return unconvertible("the new value has another version".to_owned());
         }
         let (old, new) = match self.record_keys(old_value).and_then(|old| Ok((old, self.record_keys(value)?))) {
@@ -414,7 +415,7 @@ impl RecordType {
 
     /// Returns the value that a put stores, and its keys. `None` if the value has a later version than the active one.
     fn to_stored(&self, versions: &Versions, active: u8, value: &Bytes) -> Result<Option<(Bytes, RecordKeys)>, String> {
-        let value = match value.first().ok_or("it is empty")?.cmp(&active) {
+        let value = match ValueVersion::of(value).number().ok_or("it is empty")?.cmp(&active) {
             std::cmp::Ordering::Greater => return Ok(None),
             std::cmp::Ordering::Less if versions.converts_locally() => self.convert(active, value)?,
             std::cmp::Ordering::Less | std::cmp::Ordering::Equal => value.clone(),
@@ -424,7 +425,7 @@ impl RecordType {
     }
 
     pub(super) fn convert(&self, version: u8, value: &[u8]) -> Result<Bytes, String> {
-        if value.first() > Some(&version) {
+        if ValueVersion::of(value) > version {
             return Err("it is in a later version".to_owned());
         }
         let (before, value) = (self.record_keys(value)?, (self.version(version)?.vtable.convert)(value)?);
@@ -437,7 +438,7 @@ impl RecordType {
 
     /// Returns the keys of the record that `value` encodes, in the version of the value.
     pub(super) fn record_keys(&self, value: &[u8]) -> Result<RecordKeys, String> {
-        let version = self.version(*value.first().ok_or("it is empty")?)?;
+        let version = self.version(ValueVersion::of(value).number().ok_or("it is empty")?)?;
         let rows = (version.vtable.rows)(value)?;
         if rows.index_keys.len() != version.indexes.len() {
             return Err("the record type returned a wrong number of index keys".to_owned());
@@ -466,7 +467,7 @@ impl RecordType {
         limit: usize,
     ) -> Result<Vec<Bytes>, Error> {
         let is_claimed = stored.is_claimed(index);
-        let is_active = |(_, value): (u64, Bytes)| value.first() == Some(&stored.active);
+        let is_active = |(_, value): (u64, Bytes)| ValueVersion::of(&value) == stored.active;
         let mut holders = Vec::new();
         for id in [index].into_iter().chain(is_claimed.then(|| index.claims())) {
             let prefix = layout::index_key_prefix(self.id, id, index_key);

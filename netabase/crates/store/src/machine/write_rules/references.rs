@@ -9,7 +9,7 @@ use super::super::versions::Versions;
 use crate::Error;
 use crate::collections::{HashSet, SortedMap};
 use crate::command::RecordKey;
-use crate::schema::{Catalog, Descriptor, IndexId, OnRemoval, RecordId};
+use crate::schema::{Catalog, Descriptor, IndexId, OnRemoval, RecordId, ValueVersion};
 use crate::storage::{Doomed, Rows, RowsExt, layout};
 
 /// For each record type, the references that lead to it.
@@ -138,8 +138,8 @@ impl Referrer {
 
         let found = move |row: Result<(Bytes, Bytes), Error>| {
             let key = Bytes::copy_from_slice(&row?.0[prefix.len()..]);
-            let is_ours =
-                version.is_none() || rows.stored(record, &key)?.and_then(|(_, it)| it.first().copied()) == version;
+            let is_ours = version.is_none()
+                || rows.stored(record, &key)?.and_then(|(_, it)| ValueVersion::of(&it).number()) == version;
             Ok((is_ours && !doomed.contains(rows, record, &key)?).then_some((record, key)))
         };
         Ok(scan.map(found).filter_map(Result::transpose))

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::{RowBounds, RowsExt, as_slice, damaged, layout, not_ready};
 use crate::error::{Error, Result};
-use crate::schema::{IndexId, KeyChange, Lookup, Plan, RecordId, RecordVtable, invisible_in};
+use crate::schema::{IndexId, KeyChange, Lookup, Plan, RecordId, RecordVtable, ValueVersion, invisible_in};
 use crate::storage::corrections::{Comparison, Corrections};
 use crate::storage::engine::is_empty_range;
 use crate::storage::{Rows, Scan};
@@ -251,7 +251,7 @@ impl<R: Rows + ?Sized> MergedRows<'_, R> {
         if self.stored.len() > 1 || self.index.change == KeyChange::Declared {
             let stored = self.source.stored(self.index.record, &key)?;
             let (_, value) = stored.ok_or_else(|| damaged("an index row refers to a missing record"))?;
-            if value.first().and_then(|version| self.index.stored.get(version)) != Some(&id) {
+            if ValueVersion::of(&value).number().and_then(|version| self.index.stored.get(&version)) != Some(&id) {
                 return Ok(false);
             }
         }

@@ -27,7 +27,7 @@ use super::repair::repair;
 use super::requests::{drop_requests, earlier_result, store_request};
 use super::rights::{Rights, User};
 use super::tombstones::{drop_tombstones, tombstones_kept};
-use super::unseen::PartialView;
+use super::unseen::complete_write;
 use super::uploads::{UploadRules, decide};
 use super::writes::Writes;
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
@@ -38,6 +38,7 @@ use crate::eventual::message::Page;
 use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
 use crate::network::ClusterId;
+use crate::schema::evolution::Writer;
 use crate::schema::{Plan, RecordVtable};
 
 /// Changes that become visible and durable together.
@@ -116,13 +117,13 @@ impl<'c> Batch<'c> {
     /// Does the same for an author that has not seen all fields.
     pub(in crate::eventual) fn write_in_part(
         &mut self,
-        view: PartialView,
+        writer: Writer,
         before: Option<&Bytes>,
         write: &Write,
     ) -> Result<Option<Outcome>> {
         let Parts { draft, writes, merges, .. } = &mut self.parts;
         merges.join_replaced(draft, writes, write)?;
-        match view.complete_write(draft, write)? {
+        match complete_write(draft, writer, write)? {
             Ok(write) => self.write_or_replace(before, &write),
             // The reason must not tell a user about a record that the rules protect.
             Err(_) if !self.user.may_write(draft, write)? => {

@@ -9,7 +9,7 @@ use super::stored::stored_value;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::machine::{Versions, stored_descriptor};
-use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Rows, Store, View, layout as store_layout};
 
 const LOG_TARGET: &str = "netabase::eventual::local_copy::corrected";
@@ -44,13 +44,15 @@ fn has_other_results(view: &View, record: RecordId, vtable: &RecordVtable) -> Re
     for row in view.scan_prefix(&layout::timestamp_key(record, &[]))? {
         let (row_key, row) = row?;
         let Some(written) = layout::split_timestamp_value(&row).and_then(|write| write.original) else { continue };
-        let Some(&version) = written.first().filter(|version| **version < vtable.version) else { continue };
+        let Some(version) = ValueVersion::of(&written).number().filter(|version| *version < vtable.version) else {
+            continue;
+        };
         let count = counts.entry(version).or_default();
         *count += 1;
 
         if (*count <= SAMPLES_PER_VERSION || !vtable.adds_same_values_to(version))
             && let Some((_, key)) = layout::split_timestamp_key(&row_key)
-            && let Some(shown) = stored_value(view, record, &key)?.filter(|it| it.first() == Some(&vtable.version))
+            && let Some(shown) = stored_value(view, record, &key)?.filter(|it| ValueVersion::of(it) == vtable.version)
             && vtable.converts_differently(&written, &shown)
         {
             return Ok(true);

@@ -19,7 +19,7 @@ use super::stored::{stored_times, stored_value};
 use crate::error::Result;
 use crate::eventual::field_times::{FieldId, FieldTimes};
 use crate::eventual::row::{Content, CurrentWrite, DroppedTombstones, HybridTime, Row, Timestamp};
-use crate::schema::{RecordId, merge};
+use crate::schema::{RecordId, ValueVersion, merge};
 use crate::storage::Change;
 
 const LOG_TARGET: &str = "netabase::eventual::local_copy::fields";
@@ -147,10 +147,10 @@ fn combine(
     is_taken: impl Fn(FieldId) -> bool,
 ) -> Option<Bytes> {
     // The result has the version of the values, so that their writers can read it.
-    let version = values.iter().filter_map(|value| value.first()).max()?;
+    let version = values.iter().filter_map(|value| ValueVersion::of(value).number()).max()?;
     let vtable = program.catalog().record(record)?;
     let fields =
-        vtable.versions().filter(|known| known.version >= *version).filter_map(|known| known.separate).last()?;
+        vtable.versions().filter(|known| known.version >= version).filter_map(|known| known.separate).last()?;
 
     let taken: Vec<usize> = (0..fields.names.len()).filter(|at| is_taken(FieldId::named(fields.names[*at]))).collect();
     if taken.is_empty() {

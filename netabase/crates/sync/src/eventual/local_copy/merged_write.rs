@@ -17,6 +17,7 @@ use super::unread::{count_unread, refuse_unread};
 use crate::command::{Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
+use crate::schema::ValueVersion;
 use crate::schema::merge::{self, NewMergedFields, OwnWrite};
 
 /// On what the changes in a write build.
@@ -120,9 +121,12 @@ pub(super) fn write_merged(
     let with_retired = draft.program().catalog().record(record).filter(|vtable| vtable.has_retired_fields);
     let changes_retired = with_retired.is_some_and(|vtable| {
         let original = replaced.as_ref().and_then(|write| write.original.as_deref());
-        let written =
-            original.or(before.as_ref().map(|value| vtable.plain(value))).filter(|it| it.first() >= plain.first());
-        written.and_then(|written| vtable.plain_in(written, *plain.first()?)).is_some_and(|read| read != plain)
+        let written = original
+            .or(before.as_ref().map(|value| vtable.plain(value)))
+            .filter(|it| ValueVersion::of(it) >= ValueVersion::of(&plain));
+        written
+            .and_then(|written| vtable.plain_in(written, ValueVersion::of(&plain).number()?))
+            .is_some_and(|read| read != plain)
     });
     // If the disk has damaged the record, it is written again.
     let keeps_plain = is_update

@@ -10,7 +10,7 @@ use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::machine::{Versions, stored_descriptor};
-use crate::schema::{Catalog, RecordId, codec};
+use crate::schema::{Catalog, RecordId, ValueVersion, codec};
 use crate::storage::{Engine, PatchedEngine, Rows, Store, StoreError, View, layout as store_layout};
 
 /// Call this before the copy is opened. Only a trial ensures that no other node has records in a pending version, so only then may its
@@ -58,7 +58,7 @@ fn has_later_write(view: &View, record: RecordId, active: u8) -> Result<bool> {
             None => stored_value(view, record, &key)?,
             original => original,
         };
-        if written.is_some_and(|value| value.first() > Some(&active)) {
+        if written.is_some_and(|value| ValueVersion::of(&value) > active) {
             return Ok(true);
         }
     }

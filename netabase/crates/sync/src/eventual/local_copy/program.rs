@@ -10,7 +10,7 @@ use crate::eventual::row::CurrentWrite;
 use crate::eventual::scopes::ScopeId;
 use crate::machine::{Versions, WriteRules};
 use crate::schema::merge::{JoinedFields, NewMergedFields, SeparateFields};
-use crate::schema::{Catalog, RecordId};
+use crate::schema::{Catalog, RecordId, ValueVersion};
 use crate::storage::{Rows, WriteSet};
 
 pub(super) struct Program {
@@ -81,7 +81,7 @@ impl Program {
 
     /// Returns whether this program has the record type, but only earlier versions than that of a value.
     pub(super) fn has_later_version(&self, record: RecordId, value: &[u8]) -> bool {
-        self.catalog.record(record).is_some_and(|vtable| value.first() > Some(&vtable.version))
+        self.catalog.record(record).is_some_and(|vtable| ValueVersion::of(value) > vtable.version)
     }
 
     /// The same for the value of a stored write.
@@ -94,7 +94,7 @@ impl Program {
         let known = self.catalog.record(record);
         let is_unknown = |value: &Bytes| {
             known.is_none_or(|known| {
-                value.first().is_some_and(|version| known.at(*version).is_none()) || known.check_foreign(value).is_err()
+                (!value.is_empty() && known.of_value(value).is_none()) || known.check_foreign(value).is_err()
             })
         };
         value.is_some_and(is_unknown)

@@ -14,7 +14,7 @@ use super::program::Program;
 use crate::command::{Outcome, Refusal, Write, truncate_reason};
 use crate::error::{Error, Result};
 use crate::eventual::layout;
-use crate::schema::{RecordId, RecordVtable, shown};
+use crate::schema::{RecordId, RecordVtable, ValueVersion, shown};
 use crate::storage::Rows;
 
 const LOG_TARGET: &str = "netabase::eventual::local_copy::stuck";
@@ -71,7 +71,7 @@ pub(super) fn stuck_mark(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) ->
 pub(super) fn new_stuck_mark(program: &Program, key: &Bytes, put: &Write, outcome: &Outcome) -> Option<Bytes> {
     let Err(Refusal::Undecodable { reason, .. }) = outcome else { return None };
     let vtable = program.catalog().record(put.record())?;
-    let version = *put.payload().first()?;
+    let version = ValueVersion::of(put.payload()).number()?;
     if version >= vtable.version || program.key_of(put).as_ref() != Some(key) {
         return None;
     }

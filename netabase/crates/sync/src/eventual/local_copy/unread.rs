@@ -20,7 +20,7 @@ use crate::command::Refusal;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{CurrentWrite, HybridTime};
-use crate::schema::RecordId;
+use crate::schema::{RecordId, ValueVersion};
 use crate::storage::{Rows, View};
 
 const LOG_TARGET: &str = "netabase::eventual::local_copy::unread";
@@ -62,7 +62,7 @@ fn refusal_of_value(program: &Program, record: RecordId, original: &Bytes) -> Op
     }
 
     let vtable = program.catalog().record(record)?;
-    let theirs = *original.first()?;
+    let theirs = ValueVersion::of(original).number()?;
     let ours = vtable.version;
 
     let reason = if theirs > ours {

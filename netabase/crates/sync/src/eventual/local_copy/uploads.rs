@@ -34,14 +34,15 @@ use super::scope_pages::scope_vector;
 use super::scope_sizes::{REMOVED_FACTOR, Room};
 use super::stored::{contribution_by, stored_contribution, stored_value};
 use super::unread::refuse_unread;
-use super::unseen::{PartialView, is_invisible};
+use super::unseen::{complete, is_invisible};
 use super::writes::Writes;
 use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
-use crate::schema::{Catalog, RecordId, merge};
+use crate::schema::evolution::Writer;
+use crate::schema::{Catalog, RecordId, ValueVersion, merge};
 use crate::storage::Rows;
 
 /// The size of the values that one request may make the member read and send. The last record may exceed it. A small change to a
@@ -96,7 +97,10 @@ fn decide_upload(
         let awaits_upgrade =
             |row: &Row| match row.content.contribution().zip(parts.draft.program().merged_fields(record)) {
                 Some((contribution, fields)) => !is_fate(row) && merge::has_later_fields(fields, &contribution.changes),
-                None => row.content.value().and_then(|value| value.first()) > rules.accepted_versions.get(&record),
+                None => {
+                    let written = row.content.value().and_then(|value| ValueVersion::of(value).number());
+                    written > rules.accepted_versions.get(&record).copied()
+                }
             };
         if rows.iter().any(|row| row.timestamp.time > future || awaits_upgrade(row)) || is_too_new {
             decisions.push(None);
@@ -180,7 +184,8 @@ fn accept(
         return Err(WriteRefusal::Removed.into());
     }
 
-    let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref())?;
+    let older_version = writer_version(rows, rules.older_versions.get(&record).copied(), stored.as_ref());
+    let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref(), older_version)?;
     let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref() };
     accepted.sort_out_hidden(parts, user, rows, &current)?;
     if accepted.rows().next().is_none() {
@@ -190,8 +195,7 @@ fn accept(
         return Err(WriteRefusal::ReadOnly.into());
     }
 
-    let app_version = rules.older_versions.get(&record).copied();
-    if let Some((row, version)) = accepted.write.as_mut().zip(writer_version(rows, app_version, stored.as_ref())) {
+    if let Some((row, version)) = accepted.write.as_mut().zip(older_version) {
         keep_unseen_fields(&parts.draft, row, version)?;
     }
 
@@ -250,10 +254,10 @@ fn accept(
 /// Returns the version of the program that has made the write in these rows, if it lacks fields. `app_version` is that of the app now.
 fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&CurrentWrite>) -> Option<u8> {
     let app_version = app_version?;
-    let sent_version = *rows.iter().find_map(|row| row.content.value()?.first())?;
-    let stored_version = stored.and_then(|stored| stored.original.as_ref()?.first());
+    let sent_version = rows.iter().find_map(|row| ValueVersion::of(row.content.value()?).number())?;
+    let stored_version = stored.and_then(|stored| ValueVersion::of(stored.original.as_ref()?).number());
     // Without an `original`, the record has the version of this member, which is later than that of the app.
-    let is_readable = stored_version.is_some_and(|stored| *stored <= app_version);
+    let is_readable = stored_version.is_some_and(|stored| stored <= app_version);
     match sent_version.cmp(&app_version) {
         // After a loss, an old app may repeat the write of a newer program, which has all fields.
         Ordering::Greater => None,
@@ -263,8 +267,7 @@ fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&Current
     }
 }
 
-/// Adds the fields of the stored record that the app on the device lacks. If it cannot see the record at all, its write wins
-/// as it is, like any later one.
+/// Adds the fields of the stored record that the app on the device lacks.
 fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, version: u8) -> Result<(), NotStored> {
     let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut row.content else { return Ok(()) };
     let program = draft.program();
@@ -273,11 +276,8 @@ fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, version: u8) -> Resu
         return Ok(());
     };
 
-    match PartialView::OlderProgram(version).complete(draft, row.record, &row.key, &value)? {
-        Ok(complete) => *plain = complete.slice_ref(vtable.plain(&complete)),
-        Err(_) if is_invisible(draft, row.record, &row.key, version)? => {}
-        Err(reason) => return Err(invalid(reason).into()),
-    }
+    let completed = complete(draft, Writer::OlderCopy(version), row.record, &row.key, &value)?.map_err(invalid)?;
+    *plain = completed.slice_ref(vtable.plain(&completed));
     Ok(())
 }
 
@@ -320,9 +320,10 @@ fn changing_rows(
     writes: &Writes,
     rows: &[Row],
     stored: Option<&CurrentWrite>,
+    older_version: Option<u8>,
 ) -> Result<Accepted, NotStored> {
     let sent = rows.iter().find(|row| !matches!(row.content, Content::Contribution(_)));
-    let write = sent.map(|row| winning_write(draft, writes, row, stored)).transpose()?.flatten();
+    let write = sent.map(|row| winning_write(draft, writes, row, stored, older_version)).transpose()?.flatten();
 
     let generation = write.as_ref().map_or(stored.and_then(|stored| stored.generation), |row| row.content.generation());
     let replaced = stored.map(CurrentWrite::next_generation).unwrap_or_default();
@@ -347,7 +348,8 @@ fn winning_write(
     writes: &Writes,
     row: &Row,
     stored: Option<&CurrentWrite>,
-) -> Result<Option<Row>> {
+    older_version: Option<u8>,
+) -> Result<Option<Row>, NotStored> {
     let mut row = row.clone();
     if row.timestamp.time == HybridTime::default() || writes.may_be_removed(draft, &row)? {
         let content = stored.map(|stored| read_content(draft.rows(), row.record, &row.key, stored)).transpose()?;
@@ -364,6 +366,14 @@ fn winning_write(
     row.field_times = row.field_times.zip(fields).map(|(times, fields)| times.within(fields.names, row.timestamp.time));
 
     let Some(stored) = stored else { return Ok(Some(row)) };
+    // The combination may get a variant that the app lacks, and can then no longer be completed.
+    if let Some(version) = older_version
+        && fields.is_some()
+        && is_invisible(draft, row.record, &row.key, version)?
+    {
+        keep_unseen_fields(draft, &mut row, version)?;
+    }
+
     let is_later = row.timestamp.time > stored.timestamp.time;
     Ok(combination(draft, writes.scopes().role(), writes.dropped(), &row, stored)?.or(is_later.then_some(row)))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::message::{Answer, EarlierForms, Slot};
 use crate::eventual::row::{Row, WritePosition, WriterId};
-use crate::schema::{Catalog, RecordId, VersionGap, codec};
+use crate::schema::{Catalog, RecordId, ValueVersion, VersionGap, codec};
 
 /// A larger record is not converted, since the answer must have room for both forms.
 const FORM_BYTES_MAX: usize = 4 << 20;
@@ -31,7 +31,9 @@ pub(in crate::eventual) fn earlier_forms<'r>(
     let mut latest_written = BTreeMap::new();
     for (row, reader) in rows {
         let Some((vtable, written)) = catalog.record(row.record).zip(row.content.value()) else { continue };
-        let Some(&version) = written.first().filter(|version| **version <= vtable.version) else { continue };
+        let Some(version) = ValueVersion::of(written).number().filter(|version| *version <= vtable.version) else {
+            continue;
+        };
         if version > reader {
             let form = vtable.plain_in(written, reader).filter(|form| form.len() <= FORM_BYTES_MAX);
             forms.insert(row.position(), form.map(Into::into));
@@ -61,7 +63,7 @@ pub(in crate::eventual) fn gap_in(forms: &EarlierForms, record: RecordId) -> Opt
 
 /// Returns whether neither the app of this device nor the member that has sent these forms can read the row.
 pub(super) fn lacks_form(catalog: &Catalog, row: &Row, forms: &EarlierForms) -> bool {
-    let written = row.content.value().and_then(|value| value.first());
-    let is_later = catalog.record(row.record).is_some_and(|vtable| written > Some(&vtable.version));
+    let written = row.content.value().and_then(|value| ValueVersion::of(value).number());
+    let is_later = catalog.record(row.record).is_some_and(|vtable| written > Some(vtable.version));
     is_later && !forms.contains_key(&row.position())
 }

@@ -7,7 +7,7 @@ use crate::schema::shape::Added;
 
 impl Outline {
     /// Returns the number of fields of a record.
-    pub(in crate::schema) fn top_level_parts(&self) -> usize {
+    pub(super) fn top_level_parts(&self) -> usize {
         match self {
             Outline::Struct(_, fields) => fields.len(),
             Outline::Tuple(elements) => elements.len(),
@@ -17,7 +17,7 @@ impl Outline {
     }
 
     /// Returns this record with one field of the other one. `None` if that changes nothing.
-    pub(in crate::schema) fn with_part_of(&self, other: &Outline, position: usize) -> Option<Outline> {
+    pub(super) fn with_part_of(&self, other: &Outline, position: usize) -> Option<Outline> {
         fn replaced<T: Clone + PartialEq>(ours: &[T], position: usize, part: &T) -> Option<Vec<T>> {
             (ours.get(position) != Some(part)).then(|| {
                 let after = ours.iter().skip(position + 1);
@@ -43,7 +43,7 @@ impl Outline {
     }
 
     /// Takes these nested fields from the other value, wherever both have the struct that contains them.
-    pub(in crate::schema) fn keep_fields(&mut self, other: &Outline, kept: &[Added]) {
+    pub(super) fn keep_fields(&mut self, other: &Outline, kept: &[Added]) {
         if kept.is_empty() {
             return;
         }

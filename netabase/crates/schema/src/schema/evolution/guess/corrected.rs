@@ -2,35 +2,9 @@
 
 use super::present::has_nearby_time;
 use crate::schema::outline::Outline;
-use crate::schema::record::RecordVtable;
 
-impl RecordVtable {
-    /// Returns whether all records of an earlier version get the same new values. A nested default is only in some of them.
-    pub fn adds_same_values_to(&self, version: u8) -> bool {
-        let format = self.at(version).and_then(|earlier| (earlier.format)().ok());
-        self.follows_by_attributes(version) && format.is_some_and(|format| format.gaps.is_empty())
-    }
-
-    /// Returns whether this program converts a value to another record than `shown`. Values from a clock or by chance do not count.
-    pub fn converts_differently(&self, written: &[u8], shown: &[u8]) -> bool {
-        if self.plain_in(self.plain(written), self.version).as_deref() == Some(self.plain(shown)) {
-            return false;
-        }
-
-        let outline = |value| self.sorted_outline_in(self.plain(value), self.version);
-        let [Some(converted), Some(again), Some(shown)] = [written, written, shown].map(outline) else { return false };
-
-        let mut fields = converted.parts().into_iter().zip(again.parts()).zip(shown.parts());
-        fields.any(|(((_, converted), (_, again)), (_, shown))| converted == again && differs(converted, shown))
-    }
-
-    /// Returns whether two values of this version differ in more than the order of their maps.
-    pub fn are_different(&self, one: &[u8], other: &[u8]) -> bool {
-        one != other && self.sorted_outline_in(one, self.version) != self.sorted_outline_in(other, self.version)
-    }
-}
-
-fn differs(ours: &Outline, theirs: &Outline) -> bool {
+/// Returns whether two values differ in a part that does not look like the present time.
+pub(in crate::schema::evolution) fn differs_beyond_clock(ours: &Outline, theirs: &Outline) -> bool {
     if ours == theirs {
         return false;
     }
@@ -42,6 +16,6 @@ fn differs(ours: &Outline, theirs: &Outline) -> bool {
     }
     match &ours.paired_parts(theirs)[..] {
         [] => !has_nearby_time(ours),
-        pairs => pairs.iter().any(|(ours, theirs)| differs(ours, theirs)),
+        pairs => pairs.iter().any(|(ours, theirs)| differs_beyond_clock(ours, theirs)),
     }
 }

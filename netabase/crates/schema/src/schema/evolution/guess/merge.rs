@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-use crate::schema::outline::{Outline, Unedited};
+use super::unedited::Unedited;
+use crate::schema::outline::Outline;
 use crate::schema::record::RecordVtable;
 
 /// Each probe, and each attempt to keep a single nested part, converts the whole record. Either may convert this much for one write.

@@ -9,7 +9,7 @@ type Column = Vec<Option<usize>>;
 
 impl Outline {
     /// Returns the corresponding parts of two values. None if they have other lengths, variants or keys.
-    pub(in crate::schema) fn paired_parts<'o>(&'o self, other: &'o Outline) -> Vec<(&'o Outline, &'o Outline)> {
+    pub(super) fn paired_parts<'o>(&'o self, other: &'o Outline) -> Vec<(&'o Outline, &'o Outline)> {
         if let (Outline::Map(ours), Outline::Map(theirs)) = (self, other)
             && ours.iter().map(|(key, _)| key).ne(theirs.iter().map(|(key, _)| key))
         {
@@ -24,7 +24,7 @@ impl Outline {
     }
 
     /// Returns whether each part of this value is that of one of the others.
-    pub(in crate::schema) fn is_mix_of(&self, first: &Outline, second: &Outline) -> bool {
+    pub(super) fn is_mix_of(&self, first: &Outline, second: &Outline) -> bool {
         if self == first || self == second {
             return true;
         }
@@ -33,7 +33,7 @@ impl Outline {
     }
 
     /// Returns the names that lead to the first collection that has more elements in the other value.
-    pub(in crate::schema) fn lacks_elements_of(&self, other: &Outline) -> Option<Path> {
+    pub(super) fn lacks_elements_of(&self, other: &Outline) -> Option<Path> {
         let [ours, theirs] = [self, other].map(Outline::parts);
         if matches!(other, Outline::Seq(_) | Outline::Map(_)) && ours.len() < theirs.len() {
             return Some(Path::new());
@@ -46,13 +46,13 @@ impl Outline {
     }
 
     /// Returns the paths of the parts that differ, one level below this path.
-    pub(in crate::schema) fn differing_parts(&self, other: &Outline, path: &[usize]) -> Vec<Vec<usize>> {
+    pub(super) fn differing_parts(&self, other: &Outline, path: &[usize]) -> Vec<Vec<usize>> {
         let Some((ours, theirs)) = self.nested_part(path).zip(other.nested_part(path)) else { return Vec::new() };
         let differing = ours.paired_parts(theirs).into_iter().enumerate().filter(|(_, (ours, theirs))| ours != theirs);
         differing.map(|(position, _)| [path, &[position]].concat()).collect()
     }
 
-    pub(in crate::schema) fn with_nested_part_of(&self, other: &Outline, path: &[usize]) -> Option<Outline> {
+    pub(super) fn with_nested_part_of(&self, other: &Outline, path: &[usize]) -> Option<Outline> {
         self.with_nested_part(path, other.nested_part(path)?.clone())
     }
 
@@ -66,7 +66,7 @@ impl Outline {
         path.iter().try_fold(self, |outer, position| outer.parts().get(*position).map(|(_, part)| *part))
     }
 
-    pub(in crate::schema) fn differing_columns(&self, other: &Outline) -> BTreeSet<Column> {
+    pub(super) fn differing_columns(&self, other: &Outline) -> BTreeSet<Column> {
         let pairs = self.paired_parts(other);
         if pairs.is_empty() && self != other {
             return BTreeSet::from([Column::new()]);
@@ -81,7 +81,7 @@ impl Outline {
         columns
     }
 
-    pub(in crate::schema) fn take_column(&mut self, other: &Outline, column: &[Option<usize>]) {
+    pub(super) fn take_column(&mut self, other: &Outline, column: &[Option<usize>]) {
         let Some((first, rest)) = column.split_first() else { return self.clone_from(other) };
         if self.paired_parts(other).is_empty() {
             return;
@@ -91,17 +91,6 @@ impl Outline {
             if first.is_none_or(|first| first == position) {
                 ours.take_column(theirs, rest);
             }
-        }
-    }
-
-    pub(super) fn parts_mut(&mut self) -> Vec<&mut Outline> {
-        match self {
-            Outline::Option(Some(inner)) | Outline::Newtype(inner) => vec![inner],
-            Outline::Seq(elements) | Outline::Tuple(elements) => elements.iter_mut().collect(),
-            Outline::Map(entries) => entries.iter_mut().flat_map(|(key, value)| [key, value]).collect(),
-            Outline::Struct(_, fields) => fields.iter_mut().flat_map(|(_, value)| value).collect(),
-            Outline::Variant(variant) => variant.fields.iter_mut().collect(),
-            _ => Vec::new(),
         }
     }
 }

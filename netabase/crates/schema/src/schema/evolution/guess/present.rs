@@ -3,11 +3,11 @@
 //! Before the switch, a record is stored without its new fields if these have their defaults. With a default of "now", each read would
 //! then show another time. Calling such a default twice does not reveal it, since it may count seconds or days. Its value does.
 
-use super::AnyRecord;
 use crate::schema::codec::Encoding;
 use crate::schema::key::calendar;
 use crate::schema::outline::{Outline, WrittenField};
 use crate::schema::record::Record;
+use crate::schema::value::AnyRecord;
 
 const DAY_S: i128 = 86_400;
 /// A default such as "in 30 days" comes from the clock, too.
@@ -16,7 +16,7 @@ const DEADLINE_DAYS: i128 = 366;
 const EPOCH_DAYS: [i128; 3] = [0, 719_163, 2_440_588];
 
 /// Returns whether a record shows the present time in a part that its `earlier` version does not store.
-pub(in crate::schema) fn drops_present_time<R: Record, E: Record>(record: &R, earlier: &E) -> bool {
+pub(in crate::schema::evolution) fn drops_present_time<R: Record, E: Record>(record: &R, earlier: &E) -> bool {
     // A date is a text in JSON, whatever it is in bincode.
     let (Ok(whole), Ok(stored), Ok(format)) =
         (record.outline(Encoding::Json), earlier.outline(Encoding::Json), E::__format())

@@ -12,7 +12,7 @@ use super::Outline;
 
 /// Puts a value into one place of the stored record, converts that to the writer's version and back, and returns what is then in
 /// that place. `None` if a conversion fails, or the write has used up its conversions.
-pub(in crate::schema) type Probe<'p> = &'p dyn Fn(Outline) -> Option<Outline>;
+pub(super) type Probe<'p> = &'p dyn Fn(Outline) -> Option<Outline>;
 
 /// Turns the probe for a value into that for one of its parts.
 pub(super) fn inside(

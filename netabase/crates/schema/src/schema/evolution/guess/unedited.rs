@@ -24,17 +24,17 @@ use super::{Outline, Path};
 const BINARY_BYTES_MIN: usize = 16;
 
 /// An edited record with the lost parts.
-pub(in crate::schema) struct Unedited {
-    pub(in crate::schema) with_all: Outline,
+pub(super) struct Unedited {
+    pub(super) with_all: Outline,
     /// Without those of the edited elements.
-    pub(in crate::schema) with_whole_elements: Outline,
+    pub(super) with_whole_elements: Outline,
     /// A field in which the edit leaves no certain place for a lost part.
-    pub(in crate::schema) conflict: Option<Path>,
+    pub(super) conflict: Option<Path>,
 }
 
 impl Outline {
     /// `written` is this edited record in the version of its writer.
-    pub(in crate::schema) fn with_unedited(
+    pub(super) fn with_unedited(
         &self,
         written: &Outline,
         read: &Outline,

@@ -1,135 +1,181 @@
-//! Completes the write of an old program with the parts of the stored record that it cannot see.
+//! Merges a written record with the stored one. `ours` is the result so far, and `theirs` is the stored record.
 //!
-//! ```text
-//! stored in version 2   { title: "Buy",  due: 7 }
-//! an old program reads  { title: "Buy" }
-//! and writes            { title: "Sell" }
-//! the result is         { title: "Sell", due: 7 }
-//! ```
 //! Invariant: a stored part stays only if the writer would read no difference. That holds for a field that it lacks, and also for
 //! 1,050 cents if it has left 10 euros as they were.
-//! A write that has no room for unseen elements, or for an unseen struct, is refused.
-
-mod merge;
 
 use bytes::Bytes;
 
-use self::merge::Merge;
-use super::versions::invisible_in;
-use crate::schema::outline::{Outline, Unedited, place};
+use super::merge::Merge;
+use crate::schema::evolution::{Incomplete, ValueVersion};
+use crate::schema::outline::{Outline, place};
 use crate::schema::record::RecordVtable;
 
-/// A written value with the stored parts that its writer cannot see.
-struct Completed {
-    value: Bytes,
-    /// Why the write must be refused. The value is then only fit to be shown to its user.
-    conflict: Option<String>,
+/// Returns the written value with the parts of the stored one that a program with the version `writer` cannot see.
+pub(in crate::schema::evolution) fn merge_with_stored(
+    vtable: &RecordVtable,
+    written: &Bytes,
+    stored: &[u8],
+    writer: u8,
+) -> Result<Bytes, Incomplete> {
+    let failed = || Incomplete::ConversionFailed { writer };
+    let stored = vtable.plain(stored);
+    let Some(as_stored) = vtable.sorted_outline_in(stored, writer) else {
+        return Err(if ValueVersion::of(stored) > writer { Incomplete::Invisible { writer } } else { failed() });
+    };
+
+    let version = ValueVersion::of(written).max(ValueVersion::of(stored)).number().ok_or_else(failed)?;
+    let merge = Merge::new(vtable, vtable.plain(written), version, writer).ok_or_else(failed)?;
+    let [as_written, wanted] = merge.accepted_reads();
+    let theirs = vtable.outline_in(stored, version).ok_or_else(failed)?;
+    if as_stored == as_written {
+        return Ok(vtable.with_plain(written, stored));
+    }
+
+    let converted = merge.ours.clone();
+    Steps { vtable, written, stored, writer, version, as_stored, as_written, wanted, converted, theirs, merge }.run()
 }
 
-impl RecordVtable {
-    /// Like [`with_unseen_parts`](Self::with_unseen_parts), but fails for a conflict with those parts, or above a size. The error tells
-    /// the writer what to do.
-    pub fn completed(&self, written: &Bytes, stored: &[u8], writer: u8, bytes_max: usize) -> Result<Bytes, String> {
-        let complete = match self.merge_with_stored(written, stored, writer) {
-            Some(Completed { value, conflict: None }) => value,
-            Some(Completed { conflict: Some(reason), .. }) => return Err(reason),
-            None => return Err(invisible_in(writer)),
-        };
-        if self.plain(&complete).len() > bytes_max {
-            return Err(format!(
-                "with the fields that version {writer} lacks, it exceeds {bytes_max} bytes: shorten it"
-            ));
+/// The state of `merge_with_stored`, for a write that changes the record.
+struct Steps<'s> {
+    vtable: &'s RecordVtable,
+    written: &'s Bytes,
+    stored: &'s [u8],
+    writer: u8,
+    /// The version of the result, of `converted` and of `theirs`. The other outlines have that of the writer.
+    version: u8,
+    as_stored: Outline,
+    as_written: Outline,
+    /// What the writer would read after its write, without the stored parts.
+    wanted: Outline,
+    /// The written record, without the stored parts.
+    converted: Outline,
+    theirs: Outline,
+    merge: Merge<'s>,
+}
+
+impl Steps<'_> {
+    fn run(mut self) -> Result<Bytes, Incomplete> {
+        let has_own_from = !self.required(self.vtable.at(self.version))?.follows_by_attributes(self.writer);
+        let is_stable = !has_own_from || self.merge.find_stable_reads(&self.theirs);
+
+        self.keep_nested_fields()?;
+        if has_own_from && let Some(read) = round_trip(self.vtable, self.stored, self.writer, self.version) {
+            self.keep_what_into_loses(&read, is_stable)?;
+            self.protect_unreadable_edits(&read)?;
         }
-        Ok(complete)
-    }
-
-    /// Returns the written value with the parts of the stored one that a program with the version `writer` cannot see.
-    /// `None` if it cannot see the stored record at all.
-    pub fn with_unseen_parts(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<Bytes> {
-        self.merge_with_stored(written, stored, writer).map(|completed| completed.value)
-    }
-
-    /// Returns why [`with_unseen_parts`](Self::with_unseen_parts) gives a value that must not be stored.
-    pub fn conflict_with_unseen_parts(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<String> {
-        self.merge_with_stored(written, stored, writer)?.conflict
-    }
-
-    fn merge_with_stored(&self, written: &Bytes, stored: &[u8], writer: u8) -> Option<Completed> {
-        let accepted = |value| Some(Completed { value, conflict: None });
-        let version = *written.first()?.max(stored.first()?);
-        let encoded = |record: &Outline| Some(self.with_plain(written, &self.plain_of(record, version)?));
-        let stored = self.plain(stored);
-        let mut theirs = self.outline_in(stored, version)?;
-
-        let mut merge = Merge::new(self, self.plain(written), version, writer)?;
-        let original = merge.ours.clone();
-        let [as_written, wanted] = merge.accepted_reads();
-        let as_stored = self.sorted_outline_in(stored, writer)?;
-        if as_stored == as_written {
-            return accepted(self.with_plain(written, stored));
-        }
-
-        let has_own_from = !self.at(version)?.follows_by_attributes(writer);
-        let is_stable = !has_own_from || merge.find_stable_reads(&theirs);
-        merge.ours.keep_fields(&theirs, &(self.at(writer)?.format)().ok()?.added);
-        if has_own_from && let Some(read) = self.outline_in(&self.plain_in(stored, writer)?, version) {
-            let unedited @ Unedited { with_all, conflict, .. } = &merge.with_unedited(&wanted, &read, &theirs);
-            let refused = |reason| Some(Completed { value: encoded(with_all)?, conflict: Some(reason) });
-            if !is_stable {
-                return refused(varying_into(writer));
-            }
-            merge.take_unedited(unedited, stored.len().max(written.len()));
-            if let Some(path) = conflict.clone().or_else(|| merge.ours.lacks_elements_of(with_all)) {
-                return refused(unseen_values(writer, &path));
-            }
-
-            // Say `From` hashes a new PIN, and `into` shows none. The writer cannot read its edit, but the old hash must not return.
-            let visible = without_unreadable_edits(&as_written, &wanted, &as_stored);
-            if let Some(visible) = visible.and_then(|it| self.outline_in(&self.plain_of(&it, writer)?, version)) {
-                // A value from the clock may differ, too, but then also in a second conversion.
-                let again = self.outline_in(self.plain(written), version)?;
-                for position in 0..original.top_level_parts() {
-                    let differs = |other: &Outline| other.with_part_of(&original, position).is_some();
-                    if differs(&read) && differs(&visible) && !differs(&again) {
-                        theirs = theirs.with_part_of(&merge.ours, position).unwrap_or(theirs);
-                    }
-                }
-            }
-        }
-        merge.take_fields(&theirs);
+        self.merge.take_fields(&self.theirs);
 
         // The record returns to an earlier version only for a value that the later one would drop, as in a retired field.
-        let needs_its_version = written[0] == version || as_written != wanted;
-        accepted(if merge.ours == original && needs_its_version { written.clone() } else { encoded(&merge.ours)? })
-    }
-
-    /// For an update before the switch, which `into` has turned into `written`. Returns it with the stored values that `From` has
-    /// dropped, since the old program may return. This program reads the same record as without them. `None` if there are none.
-    pub fn with_dropped_values(&self, written: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
-        // `From` may panic for a mix of both records.
-        if cfg!(panic = "abort") {
-            return None;
+        let needs_its_version = ValueVersion::of(self.written) == self.version || self.as_written != self.wanted;
+        if self.merge.ours == self.converted && needs_its_version {
+            return Ok(self.written.clone());
         }
-
-        let version = *written
-            .first()
-            .filter(|version| stored.first() <= Some(version) && !self.follows_by_attributes(**version))?;
-        let theirs = self.outline_in(stored, version)?;
-        let read = self.outline_in(&self.plain_in(stored, self.version)?, version).filter(|read| *read != theirs)?;
-
-        let mut merge = Merge::new(self, written, version, self.version)?;
-        let [_, wanted] = merge.accepted_reads();
-        merge.take_unedited(&merge.with_unedited(&wanted, &read, &theirs), stored.len().max(written.len()));
-        self.plain_of(&merge.ours, version)
+        self.encode(&self.merge.ours)
     }
 
-    /// Repeats the edit that has led from `read` to `edited` on another value of this version.
-    pub fn with_edit(&self, other: &[u8], read: &[u8], edited: &[u8]) -> Option<Vec<u8>> {
-        let outline = |plain| self.outline_in(plain, self.version);
-        let written = outline(edited)?;
-        let unedited = written.with_unedited(&written, &outline(read)?, &outline(other)?, &|_| None);
-        self.plain_of(&unedited.with_all, self.version)
+    /// Keeps the fields that attributes have added to nested structs.
+    fn keep_nested_fields(&mut self) -> Result<(), Incomplete> {
+        let format = self.required(self.vtable.at(self.writer).and_then(|vtable| (vtable.format)().ok()))?;
+        self.merge.ours.keep_fields(&self.theirs, &format.added);
+        Ok(())
     }
+
+    /// Keeps the parts that `read` lacks, where the edit has not touched them. Fails if it has left no room for one.
+    fn keep_what_into_loses(&mut self, read: &Outline, is_stable: bool) -> Result<(), Incomplete> {
+        let unedited = self.merge.with_unedited(&self.wanted, read, &self.theirs);
+        let reason = if is_stable {
+            self.merge.take_unedited(&unedited, self.stored.len().max(self.written.len()));
+            let conflict = unedited.conflict.or_else(|| self.merge.ours.lacks_elements_of(&unedited.with_all));
+            let Some(path) = conflict else { return Ok(()) };
+            unseen_values(self.writer, &path)
+        } else {
+            varying_into(self.writer)
+        };
+        Err(Incomplete::Conflict { merged: self.encode(&unedited.with_all)?, reason })
+    }
+
+    /// Say `From` hashes a new PIN, and `into` shows none. The writer cannot read its edit, but the old hash must not return.
+    fn protect_unreadable_edits(&mut self, read: &Outline) -> Result<(), Incomplete> {
+        let visible = without_unreadable_edits(&self.as_written, &self.wanted, &self.as_stored)
+            .and_then(|record| self.vtable.plain_of(&record, self.writer))
+            .and_then(|plain| self.vtable.outline_in(&plain, self.version));
+        let Some(visible) = visible else { return Ok(()) };
+
+        // A value from the clock may differ, too, but then also in a second conversion.
+        let again = self.required(self.vtable.outline_in(self.vtable.plain(self.written), self.version))?;
+        for position in 0..self.converted.top_level_parts() {
+            let differs = |other: &Outline| other.with_part_of(&self.converted, position).is_some();
+            let is_edited = differs(read) && differs(&visible) && !differs(&again);
+            if is_edited && let Some(theirs) = self.theirs.with_part_of(&self.merge.ours, position) {
+                self.theirs = theirs;
+            }
+        }
+        Ok(())
+    }
+
+    fn encode(&self, record: &Outline) -> Result<Bytes, Incomplete> {
+        let plain = self.required(self.vtable.plain_of(record, self.version))?;
+        Ok(self.vtable.with_plain(self.written, &plain))
+    }
+
+    fn required<T>(&self, converted: Option<T>) -> Result<T, Incomplete> {
+        converted.ok_or(Incomplete::ConversionFailed { writer: self.writer })
+    }
+}
+
+/// Returns what is left of a value in `version` after a program with the version `reader` has read it.
+fn round_trip(vtable: &RecordVtable, plain: &[u8], reader: u8, version: u8) -> Option<Outline> {
+    vtable.outline_in(&vtable.plain_in(plain, reader)?, version)
+}
+
+/// Returns the stored value, with the written fields in the place of those that make it invisible. `None` if no stored part remains.
+pub(in crate::schema::evolution) fn visible_fields(
+    vtable: &RecordVtable,
+    written: &[u8],
+    stored: &[u8],
+    writer: u8,
+) -> Option<Bytes> {
+    let version = ValueVersion::of(stored).number()?;
+    let theirs = vtable.outline_in(vtable.plain(stored), version)?;
+    let mut ours = vtable.outline_in(vtable.plain(written), version)?;
+
+    let mut visible = None;
+    for position in 0..theirs.top_level_parts() {
+        if let Some(candidate) = ours.with_part_of(&theirs, position)
+            && let Some(plain) = vtable.plain_of(&candidate, version)
+            && vtable.plain_in(&plain, writer).is_some()
+        {
+            ours = candidate;
+            visible = Some(plain);
+        }
+    }
+    Some(vtable.with_plain(stored, &visible?))
+}
+
+/// Returns the result of `into` with the stored values that `From` has dropped. `None` if there are none.
+pub(in crate::schema::evolution) fn with_dropped_values(
+    vtable: &RecordVtable,
+    written: &[u8],
+    stored: &[u8],
+) -> Option<Vec<u8>> {
+    // `From` may panic for a mix of both records.
+    if cfg!(panic = "abort") {
+        return None;
+    }
+
+    let version = ValueVersion::of(written).number()?;
+    let theirs = vtable.outline_in(stored, version)?;
+    let read = round_trip(vtable, stored, vtable.version, version).filter(|read| *read != theirs)?;
+
+    let mut merge = Merge::new(vtable, written, version, vtable.version)?;
+    let [_, wanted] = merge.accepted_reads();
+    merge.take_unedited(&merge.with_unedited(&wanted, &read, &theirs), stored.len().max(written.len()));
+    vtable.plain_of(&merge.ours, version)
+}
+
+/// Repeats the edit that has led from `read` to `edited` on another record.
+pub(in crate::schema::evolution) fn with_edit(other: &Outline, read: &Outline, edited: &Outline) -> Outline {
+    edited.with_unedited(edited, read, other, &|_| None).with_all
 }
 
 /// Returns the written record without the edits whose fields the writer would read as before. `None` if there are none.

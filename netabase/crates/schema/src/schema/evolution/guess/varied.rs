@@ -4,11 +4,7 @@ use super::{Outline, WrittenVariant};
 use crate::schema::shape::{Kind, Shape};
 
 /// Returns the whole value with other values in one of its parts.
-pub(in crate::schema) fn varied_in(
-    shape: &'static Shape,
-    whole: &Outline,
-    position: usize,
-) -> impl Iterator<Item = Outline> {
+pub(super) fn varied_in(shape: &'static Shape, whole: &Outline, position: usize) -> impl Iterator<Item = Outline> {
     other_values(shape, whole.parts()[position].1)
         .into_iter()
         .filter_map(move |part| whole.with_nested_part(&[position], part))

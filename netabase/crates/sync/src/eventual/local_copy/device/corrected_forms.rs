@@ -15,7 +15,7 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::{EarlierForms, FORM_ROWS_MAX};
-use crate::schema::{Catalog, RecordId};
+use crate::schema::{Catalog, RecordId, evolution};
 use crate::storage::{Rows, version_gap};
 
 const SAMPLE_BYTES_PER_TYPE: usize = 8 << 10;
@@ -115,7 +115,7 @@ pub(in crate::eventual::local_copy) fn correct_form(
         writes.store_keeping_checksum(draft, &current, Some(write), effect)?;
     } else if is_unsent(draft, record, key, &write)?
         && let Some((read, edited)) = read.zip(current.content.value())
-        && let Some(value) = vtable.with_edit(form, &read, edited)
+        && let Some(value) = evolution::repeat_edit(vtable, form, &read, edited)
     {
         current.content = Content::Record(value.into());
         let effect = Effect::of_content(draft, record, key, &current.content)?;

@@ -27,6 +27,7 @@ use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WritePosition};
 use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in};
 use crate::eventual::{WriteRefusal, layout};
+use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{RecordId, codec};
 use crate::storage::{Rows, version_gap, version_gap_name};
 
@@ -254,6 +255,7 @@ pub(in crate::eventual::local_copy) fn change_program(
         (Some(Ok(value)), None) => Content::Record(value),
         // Only a hand-written `From` leads to a conflict, and its records have no merged fields.
         (Some(Err(reason)), None) => {
+            let reason = reason.to_string();
             hand_over_value(draft, record, key, content.value().cloned(), WriteRefusal::Invalid { reason })?;
             row.timestamp.time = UNDONE;
             Content::Record(replaced.written)
@@ -268,7 +270,7 @@ fn with_fields_of(
     record: RecordId,
     own: &Content,
     replaced: &LaterWrite,
-) -> Option<Result<Bytes, String>> {
+) -> Option<Result<Bytes, Incomplete>> {
     let program = draft.program();
     let vtable = program.catalog().record(record)?;
     let mut ours = program.with_merged_fields(record, own.value()?)?;
@@ -276,15 +278,14 @@ fn with_fields_of(
     if let Form::Converted(read) = &replaced.form
         && !vtable.follows_by_attributes(replaced.reader)
         && let Some(form) = vtable.plain_in(&replaced.written, replaced.reader).filter(|form| form != read)
-        && let Some(edited) = vtable.at(replaced.reader)?.with_edit(&form, read, &ours)
+        && let Some(edited) = evolution::repeat_edit(vtable.at(replaced.reader)?, &form, read, &ours)
     {
         ours = edited.into();
     }
     let theirs = program.with_merged_fields(record, &replaced.written)?;
 
-    // The write of an app that could not see the record wins as it is. The member checks the size.
-    vtable.seen_in(&theirs, replaced.reader)?;
-    let complete = vtable.completed(&ours, &theirs, replaced.reader, usize::MAX);
+    // The member checks the size.
+    let complete = evolution::complete(vtable, &ours, &theirs, Writer::OlderCopy(replaced.reader), usize::MAX);
     Some(complete.map(|value| value.slice_ref(vtable.plain(&value))))
 }
 

@@ -19,7 +19,8 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
 use crate::eventual::row::{Generation, Row};
 use crate::eventual::scopes::{EarlierForms, Refused, ScopePage};
-use crate::schema::{Catalog, RecordId, codec, merge};
+use crate::schema::evolution::{self, Incomplete, Writer};
+use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion, codec, merge};
 use crate::storage::Rows;
 
 /// The ids of a batch begin at its round times this. So an id is not used again after its write was dismissed.
@@ -40,9 +41,10 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
     let Some((vtable, shown)) = catalog.record(refused.record).zip(refused.value.as_ref()) else { return Ok(refused) };
     let Some(stored) = stored_value(rows, refused.record, &refused.key)? else { return Ok(refused) };
 
-    let earlier_version = shown.first().filter(|version| **version < vtable.version);
-    let completed = earlier_version.and_then(|version| vtable.with_unseen_parts(shown, &stored, *version));
-    let shown = completed.unwrap_or_else(|| shown.clone());
+    let shown = match with_current_fields(vtable, shown, &stored) {
+        Ok(merged) | Err(Incomplete::Conflict { merged, .. }) => merged,
+        Err(_) => shown.clone(),
+    };
     let joined = vtable.merged.map(|fields| with_later_changes(rows, fields, &refused, &shown)).transpose()?;
     let shown = joined.flatten().unwrap_or(shown);
 
@@ -54,14 +56,19 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
 /// Fails for the write of an earlier app that conflicts with values which that app could not see.
 pub(in crate::eventual) fn check_retry(rows: &dyn Rows, catalog: &Catalog, refused: &Refused) -> Result<()> {
     if let Some((vtable, written)) = catalog.record(refused.record).zip(refused.value.as_ref())
-        && let Some(&writer) = written.first().filter(|version| **version < vtable.version)
         && let Some(stored) = stored_value(rows, refused.record, &refused.key)?
-        && let Some(reason) = vtable.conflict_with_unseen_parts(written, &stored, writer)
+        && let Err(Incomplete::Conflict { reason, .. }) = with_current_fields(vtable, written, &stored)
     {
         let reason = format!("{reason}. Then dismiss this write");
         return Err(Error::InvalidCall { call: "retry_refused_write", reason });
     }
     Ok(())
+}
+
+/// A refused write has the version of the app that has made it.
+fn with_current_fields(vtable: &RecordVtable, written: &Bytes, stored: &[u8]) -> Result<Bytes, Incomplete> {
+    let version = ValueVersion::of(written).number().unwrap_or(vtable.version);
+    evolution::complete(vtable, written, stored, Writer::OlderProgram(version), usize::MAX)
 }
 
 /// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.

@@ -11,7 +11,7 @@ use crate::eventual::local_copy::pages::written_row;
 use crate::eventual::local_copy::stored::contribution_by;
 use crate::eventual::row::{Content, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{ScopeId, Upload};
-use crate::schema::RecordId;
+use crate::schema::{RecordId, ValueVersion};
 use crate::storage::Rows;
 
 /// The limits for the rows of one record in an upload. Each start of the app adds a contribution, so they could exceed any message.
@@ -75,7 +75,7 @@ impl Subscription {
             }
             if seen.insert((record, key.clone())) {
                 let mut unsent = first_part(unsent_rows(rows, record, &key, &own)?);
-                let version = unsent.iter().find_map(|row| row.content.value()?.first().copied());
+                let version = unsent.iter().find_map(|row| ValueVersion::of(row.content.value()?).number());
                 if version.is_some_and(|version| must_wait(record, version)) {
                     continue;
                 }

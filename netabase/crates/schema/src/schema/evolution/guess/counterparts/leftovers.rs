@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Counterparts;
+use crate::schema::evolution::guess::origins::{first_text, id};
+use crate::schema::evolution::guess::replaced::type_and_id;
+use crate::schema::evolution::guess::sight::{Owner, Sight, owner_of};
 use crate::schema::outline::Outline;
-use crate::schema::outline::origins::{first_text, id};
-use crate::schema::outline::replaced::type_and_id;
-use crate::schema::outline::sight::{Owner, Sight, owner_of};
 
 /// Bounds the search among structs that look the same.
 const TWINS_MAX: usize = 64;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::Edit;
+use crate::schema::evolution::guess::made_up::{fields_by_place, give_free_ids, origins_without, set_id};
+use crate::schema::evolution::guess::origins::id;
+use crate::schema::evolution::guess::probe::{Probe, inside, shown_forms};
 use crate::schema::outline::Outline;
-use crate::schema::outline::made_up::{fields_by_place, give_free_ids, origins_without, set_id};
-use crate::schema::outline::origins::id;
-use crate::schema::outline::probe::{Probe, inside, shown_forms};
 
 impl Edit<'_> {
     pub(super) fn keep_in_list(

@@ -4,10 +4,10 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
-use crate::schema::outline::counterparts::Counterparts;
-use crate::schema::outline::origins::{first_text, id, is_id};
-use crate::schema::outline::real_ids::RealIds;
-use crate::schema::outline::sight::Sight;
+use crate::schema::evolution::guess::counterparts::Counterparts;
+use crate::schema::evolution::guess::origins::{first_text, id, is_id};
+use crate::schema::evolution::guess::real_ids::RealIds;
+use crate::schema::evolution::guess::sight::Sight;
 use crate::schema::outline::{Outline, Path};
 
 #[derive(Default)]

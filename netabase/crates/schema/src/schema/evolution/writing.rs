@@ -1,0 +1,137 @@
+//! Chooses the version in which a write is stored.
+//!
+//! A write in the active version or an earlier one passes as it is. Before the switch, a new program writes a later version. Its
+//! record then has one of these forms in the active version:
+//! - *Exact*: its new fields have their defaults, or `From` restores all that `into` was given. A retired field keeps its value.
+//! - *Lossy*: `into` drops something, as when it turns 1,050 cents into 10 euros.
+//! - *None*: it has a new variant or a value in a field with `since`, or its `From` has no `into`.
+//!
+//! | Phase | Exact | Lossy | None, eventual type | None, agreed type |
+//! | --- | --- | --- | --- | --- |
+//! | `Pending` | active | active | new | refused |
+//! | `Trial` | active | active | refused | refused |
+//! | `FailedCheck` | active | refused | new | refused |
+//! | `MaybeSwitched` | active | new | new | |
+//! | `TrialOnCopy` | active | refused | refused | |
+//!
+//! Old nodes pass an eventual record of the new version on, and read it after their upgrade.
+
+use bytes::Bytes;
+
+use super::ValueVersion;
+use super::guess::drops_present_time;
+use crate::error::Result;
+use crate::schema::{Record, RecordVtable};
+
+/// The state of one record type, as a handle has it.
+#[derive(Clone, Copy, Debug)]
+pub struct Upgrade {
+    /// `None` if some nodes lack the type.
+    pub active: Option<u8>,
+    /// Has no effect once the version of the program is active.
+    pub phase: Phase,
+    pub record_bytes_max: usize,
+}
+
+/// Why the version of a program is not active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// The switch follows as soon as all nodes run the new program.
+    Pending,
+    /// The switch waits for an operator. If the old program returns, it must find every record.
+    Trial,
+    /// Stored records have failed the check of the new version, so the old one stays for an unknown time.
+    FailedCheck,
+    /// The handle is a client with a copy, which can be offline long after the switch.
+    MaybeSwitched,
+    /// Like `MaybeSwitched`, but the cluster was in a trial at the last contact.
+    TrialOnCopy,
+    /// A device keeps a write until its member accepts the version, so this counts as `MaybeSwitched`. It counts as `TrialOnCopy`
+    /// for a type with retired fields, since the new version would drop them.
+    TrialOnDevice,
+}
+
+/// What a handle does with a write.
+#[derive(Debug)]
+pub enum Choice {
+    /// Store this value, which has the version of its writer.
+    AsWritten(Bytes),
+    /// Store this value, which is converted to the active version.
+    InActive(Bytes),
+    /// Refuse the write, since `into` would lose a value.
+    RefuseLoss,
+    /// Refuse the write, since it has no form in the active version.
+    RefuseUntilSwitch,
+}
+
+/// Chooses the version for an encoded record.
+pub fn for_writing(vtable: &RecordVtable, written: Bytes, upgrade: Upgrade) -> Choice {
+    if ValueVersion::of(&written).number() <= upgrade.active {
+        return Choice::AsWritten(written);
+    }
+
+    let in_active = upgrade.active.and_then(|active| in_earlier_version(vtable, &written, active));
+    choose(vtable, written, in_active, upgrade)
+}
+
+/// Chooses the version for a struct. Unlike its encoding in the new version, the struct still has the retired fields.
+pub fn encode_for_writing<R: Record>(record: &R, upgrade: Upgrade) -> Result<Choice> {
+    let written = Bytes::from(record.__encode()?);
+    let in_active = match upgrade.active {
+        Some(active) if R::__VTABLE.version <= active => return Ok(Choice::AsWritten(written)),
+        Some(active) => record.__encode_as(active)?.map(Bytes::from),
+        None => None,
+    };
+    Ok(choose(&R::__VTABLE, written, in_active, upgrade))
+}
+
+/// Applies the table at the top of this file.
+fn choose(vtable: &RecordVtable, written: Bytes, in_active: Option<Bytes>, upgrade: Upgrade) -> Choice {
+    let phase = match upgrade.phase {
+        Phase::TrialOnDevice if vtable.has_retired_fields => Phase::TrialOnCopy,
+        Phase::TrialOnDevice => Phase::MaybeSwitched,
+        phase => phase,
+    };
+
+    // An eventual record that is too large in the active version may still fit in the new one.
+    let is_usable = |form: &Bytes| !vtable.eventual || vtable.plain(form).len() <= upgrade.record_bytes_max;
+    let Some(in_active) = in_active.filter(is_usable) else {
+        let is_trial = matches!(phase, Phase::Trial | Phase::TrialOnCopy);
+        return if vtable.eventual && !is_trial { Choice::AsWritten(written) } else { Choice::RefuseUntilSwitch };
+    };
+
+    let accepts_loss = matches!(phase, Phase::Pending | Phase::Trial);
+    if accepts_loss || !has_lost_values(vtable, &written, &in_active) {
+        Choice::InActive(in_active)
+    } else if phase == Phase::MaybeSwitched {
+        Choice::AsWritten(written)
+    } else {
+        Choice::RefuseLoss
+    }
+}
+
+fn in_earlier_version(vtable: &RecordVtable, value: &[u8], version: u8) -> Option<Bytes> {
+    let earlier = (vtable.convert_back)(&vtable.decodable(vtable.plain(value))?, version)?;
+    Some(vtable.with_plain(value, vtable.plain(&earlier)))
+}
+
+/// Returns whether a hand-written `into` has lost a part of the record in `whole`, on its way to `earlier`.
+fn has_lost_values(vtable: &RecordVtable, whole: &[u8], earlier: &[u8]) -> bool {
+    let outline = |value| vtable.sorted_outline_in(vtable.plain(value), vtable.version);
+    vtable.versions().any(|version| version.has_own_from) && outline(whole) != outline(earlier)
+}
+
+/// Encodes `earlier`, which is `record` without its newest fields, in this version. Returns `None` if that would lose a value.
+/// The generated `__encode_as` calls this for a version that attributes declare.
+#[doc(hidden)]
+pub fn encode_without_loss<R: Record + From<E>, E: Record>(
+    record: &R,
+    earlier: E,
+    version: u8,
+) -> Result<Option<Vec<u8>>> {
+    let whole = record.__encode()?;
+    // The record itself can be stored, so an error is about a variant or a nested field that the earlier version lacks.
+    let value = earlier.__encode_as(version).ok().flatten();
+    let is_complete = !drops_present_time(record, &earlier) && R::from(earlier).__encode()? == whole;
+    Ok(value.filter(|_| is_complete))
+}
