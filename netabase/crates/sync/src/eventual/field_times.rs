@@ -1,4 +1,4 @@
-//! When each plain field of a record with `merge_fields` was last changed.
+//! When each plain field of a record with `merge_fields` was last changed, and which program has edited a record of a newer one.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +10,9 @@ use crate::collections::SortedMap;
 pub(super) struct FieldId([u8; 4]);
 
 impl FieldId {
+    /// Has a record version in the place of its time. That is earlier than any write, so protocol level 4 only passes it on.
+    const PROGRAM: FieldId = FieldId([0; 4]);
+
     pub(super) fn named(name: &str) -> Self {
         let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
         FieldId([a, b, c, d])
@@ -35,6 +38,15 @@ impl FieldTimes {
 
     pub(super) fn set(&mut self, field: FieldId, time: HybridTime) {
         self.changed.insert(field, time);
+    }
+
+    /// Returns the record version of the program that has made the write, if it names one (`local_copy/old_edits.rs`).
+    pub(super) fn program(&self) -> Option<u8> {
+        self.changed.get(&FieldId::PROGRAM)?.0.try_into().ok()
+    }
+
+    pub(super) fn set_program(&mut self, version: u8) {
+        self.set(FieldId::PROGRAM, HybridTime(version.into()));
     }
 
     /// Returns the time of the last change.

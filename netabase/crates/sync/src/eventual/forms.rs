@@ -1,20 +1,23 @@
 //! Lets a full copy with an old app read the records of a newer one: it asks a peer to convert them before it stores them.
 //!
-//! `local_copy/device/later_writes.rs` keeps these forms. Unlike a device, such a copy cannot replace those records, since no member
-//! completes its writes. A node of a cluster asks for no forms: its rules for clients need the whole records.
+//! `local_copy/device/later_writes.rs` keeps these forms, and `local_copy/old_edits.rs` lets the app edit them.
+//! A node of a cluster asks for no forms: its rules for clients need the whole records.
 
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::fetch_error::FetchError;
+use super::layout::META_EDITS_COMPLETED;
 use super::local_copy::rows_without_form;
 use super::message::{Answer, Request};
 use super::row::Row;
 use super::scopes::{EarlierForms, earlier_forms};
 use crate::level::Level;
 use crate::schema::ValueVersion;
+use crate::storage::{Rows, layout as store_layout};
 
 impl ExchangeParts {
     /// Returns the version of this program, if the row has a later one and this copy shows earlier forms.
@@ -38,6 +41,12 @@ impl ExchangeParts {
             let answer = self.request(peer, &self.encode(Request::Forms(wanted))?, SILENCE_MAX).await?;
             let Answer::Forms(answered) = answer else { return Err(FetchError::Invalid) };
             forms = answered;
+        }
+
+        // An earlier release would store an edit without the newer fields.
+        let completes_edits = !forms.is_empty() && self.network.level_with(peer) >= Some(Level::FIFTH);
+        if completes_edits && self.records.view().get(&store_layout::meta_key(META_EDITS_COMPLETED))?.is_none() {
+            self.records.put_meta(META_EDITS_COMPLETED, Bytes::from_static(&[1])).await?;
         }
 
         self.may_lack_forms.fetch_or(positions.iter().any(|position| !forms.contains_key(position)), Ordering::Relaxed);

@@ -15,7 +15,7 @@
 //! unread       [0x10][RecordId BE4]                  -> [number BE8]                records that need another program
 //! finish       [0x12]                                -> codec(Finish)               the session that is being finished
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
-//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           only with `merge_fields`
+//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           with `merge_fields`, or after an old edit
 //! revived      [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
 //! relay        [0x17][RecordId BE4][key][author BE8] -> [writer BE8][sequence BE8]  the write of a relayed contribution
@@ -26,7 +26,7 @@
 //! uploaded     [0x1c][writer BE8][sequence BE8]      -> codec(Mark)                 this device has made that write
 //! since        [0x1c]                                -> [round BE8]                 only 0.1.3 reads and writes it
 //! stuck        [0x1e][RecordId BE4][key]             -> [reason in UTF-8]           this program cannot convert the record
-//! later write  [0x1f][RecordId BE4][key]             -> codec(LaterWrite)           only on a device with an old app
+//! later write  [0x1f][RecordId BE4][key]             -> codec(LaterWrite)           only with an old app
 //! cluster      [0x20]                                -> codec(ClusterId)            with which this device has synced last
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
@@ -70,6 +70,9 @@ const SPACE_DOUBT: u8 = 0x20;
 const SPACE_KEPT: u8 = 0x21;
 const SPACE_SAVED: u8 = 0x22;
 const SPACE_ERASED: u8 = 0x23;
+
+/// The meta row that an old full copy stores once it has met a peer that completes its edits.
+pub(super) const META_EDITS_COMPLETED: &str = "edits completed";
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]

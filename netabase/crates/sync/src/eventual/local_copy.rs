@@ -46,6 +46,7 @@ mod late_saves;
 mod lost;
 mod merged;
 mod merged_write;
+mod old_edits;
 mod own_fates;
 mod own_writers;
 mod own_writes;
@@ -208,7 +209,7 @@ impl LocalCopy {
         }
 
         let mut after = None;
-        while let Some(last) = self.step(|draft, writes| apply_next_fates(draft, writes, after.as_ref()))? {
+        while let Some(last) = self.step(|parts| apply_next_fates(&mut parts.draft, parts.writes, after.as_ref()))? {
             after = Some(last);
         }
         self.store.set_meta(META_FATES, Bytes::new())
@@ -224,11 +225,11 @@ impl LocalCopy {
         }
 
         for record in conversion.records {
-            self.step(|draft, _| begin_conversion(draft, record))?;
-            while self.step(|draft, _| remove_index_rows(draft, record))? {}
+            self.step(|parts| begin_conversion(&mut parts.draft, record))?;
+            while self.step(|parts| remove_index_rows(&mut parts.draft, record))? {}
 
             let mut after = None;
-            while let Some(last) = self.step(|draft, writes| convert_rows(draft, writes, record, after.as_ref()))? {
+            while let Some(last) = self.step(|parts| convert_rows(parts, record, after.as_ref()))? {
                 after = Some(last);
             }
 
@@ -257,14 +258,14 @@ impl LocalCopy {
     /// Retries the keys of the marks or the timestamp rows with this prefix.
     fn retry_keys(&mut self, prefix: &[u8]) -> Result<()> {
         let mut after = None;
-        while let Some(last) = self.step(|draft, writes| retry_next(draft, writes, prefix, after.as_ref()))? {
+        while let Some(last) = self.step(|parts| retry_next(&mut parts.draft, parts.writes, prefix, after.as_ref()))? {
             after = Some(last);
         }
         Ok(())
     }
 
     /// Makes a step of a conversion in a batch of its own, and makes that durable.
-    fn step<T>(&mut self, step: impl FnOnce(&mut CopyDraft<'_>, &mut Writes) -> Result<T>) -> Result<T> {
+    fn step<T>(&mut self, step: impl FnOnce(&mut Parts<'_>) -> Result<T>) -> Result<T> {
         let mut batch = self.begin();
         let result = batch.convert(step)?;
         batch.install()?;

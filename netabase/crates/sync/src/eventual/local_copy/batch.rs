@@ -15,7 +15,6 @@ use super::device::later_writes::{fetch_unknown_forms, note_forms, note_gaps, sh
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
-use super::draft::CopyDraft;
 use super::erasure::erase_next;
 use super::fetch::{Fetching, PushOutcome, Received};
 use super::generations::drop_revivals;
@@ -29,7 +28,6 @@ use super::rights::{Rights, User};
 use super::tombstones::{drop_tombstones, tombstones_kept};
 use super::unseen::complete_write;
 use super::uploads::{UploadRules, decide};
-use super::writes::Writes;
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::layout;
@@ -320,7 +318,7 @@ impl<'c> Batch<'c> {
     }
 
     /// Makes a step of a conversion, which changes how stored writes are shown.
-    pub(super) fn convert<T>(&mut self, step: impl FnOnce(&mut CopyDraft<'_>, &mut Writes) -> T) -> T {
-        step(&mut self.parts.draft, self.parts.writes)
+    pub(super) fn convert<T>(&mut self, step: impl FnOnce(&mut Parts<'_>) -> T) -> T {
+        step(&mut self.parts)
     }
 }

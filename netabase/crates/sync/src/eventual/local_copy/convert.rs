@@ -1,7 +1,7 @@
 //! Shows the records in the versions of this program, if another program has used the copy before.
 //!
 //! This happens while the copy is opened, so no reader sees a part of it. It is not a write: timestamps and vectors stay the
-//! same, and nothing is sent to other nodes.
+//! same, and nothing is sent to other nodes. Only the completion of an edit is one (`old_edits.rs`).
 //!
 //! Invariants:
 //! - While the records of a type are converted, its stored versions are all possible ones. So an interrupted conversion
@@ -15,7 +15,10 @@ use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fate::FATE;
 use super::merged::Merges;
+use super::old_edits::completion_at_start;
 use super::pages::read_content;
+use super::parts::Parts;
+use super::received::store_as_own;
 use super::stored::{STEP_BYTES, damaged, next_rows, stored_value};
 use super::unread::count_unread;
 use super::writes::Writes;
@@ -78,19 +81,16 @@ pub(super) fn remove_index_rows(draft: &mut CopyDraft<'_>, record: RecordId) -> 
 }
 
 /// Converts the next records of a type. Returns the row after which the next call must start.
-pub(super) fn convert_rows(
-    draft: &mut CopyDraft<'_>,
-    writes: &mut Writes,
-    record: RecordId,
-    after: Option<&Bytes>,
-) -> Result<Option<Bytes>> {
-    let (rows, next) = next_rows(draft.rows(), &layout::timestamp_key(record, &[]), after)?;
+pub(super) fn convert_rows(parts: &mut Parts<'_>, record: RecordId, after: Option<&Bytes>) -> Result<Option<Bytes>> {
+    let (rows, next) = next_rows(parts.draft.rows(), &layout::timestamp_key(record, &[]), after)?;
     let mut bytes = 0;
     for (row_key, row) in rows {
+        let Parts { draft, writes, .. } = &mut *parts;
         let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
         let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
         let content = read_content(draft.rows(), record, &key, &write)?;
         let mut row = Row::new(record, key, write.timestamp, write.sequence, content);
+        let completion = completion_at_start(draft, writes, &row, &write)?;
         let is_changed = change_program(draft, &mut row, &write)?;
         if row.content == Content::Removal {
             continue;
@@ -109,6 +109,11 @@ pub(super) fn convert_rows(
         } else {
             writes.store_keeping_checksum(draft, &row, Some(write), effect)?;
         }
+        if let Some(completion) = completion {
+            let edit = draft.current(record, &row.key)?;
+            store_as_own(parts, completion, edit.as_ref())?;
+        }
+
         bytes += row.bytes();
         if bytes >= STEP_BYTES {
             return Ok(Some(row_key));

@@ -12,6 +12,7 @@
 use bytes::Bytes;
 
 use super::draft::CopyDraft;
+use super::old_edits::completed_value;
 use super::pages::read_content;
 use super::program::Program;
 use super::scope_writers::CopyRole;
@@ -108,7 +109,7 @@ pub(super) fn combination(
 
     // Say the later write has set `title` at 9 and `done` at 2. If the earlier one has set `done` at 5, the joined times
     // are 9 and 5, and neither write has both values. If it has set `done` at 2, too, the later write has all changes.
-    let joined_times = later_times.join(&earlier_times);
+    let mut joined_times = later_times.join(&earlier_times);
     let last = row.timestamp.time.max(stored.timestamp.time);
     if joined_times == later_times.join(&later_times) || last == HybridTime::MAX {
         return Ok(None);
@@ -121,8 +122,17 @@ pub(super) fn combination(
     let is_readable = |value: &Bytes| !program.needs_other_program(record, Some(value));
     let written = match (is_readable(later), is_readable(earlier)) {
         (true, true) => {
+            // Either write may be the edit of an old copy. If this program is old, too, a newer one completes the combination.
+            let values = [
+                &completed_value(program, record, later, &later_times, earlier).unwrap_or_else(|| later.clone()),
+                &completed_value(program, record, earlier, &earlier_times, later).unwrap_or_else(|| earlier.clone()),
+            ];
+            if let Some(version) = later_times.program().max(earlier_times.program()) {
+                joined_times.set_program(version);
+            }
+
             let is_taken = |field| earlier_times.of(field) > later_times.of(field);
-            combine(program, record, [later, earlier], is_taken).map(|value| (value, joined_times))
+            combine(program, record, values, is_taken).map(|value| (value, joined_times))
         }
         // Only a newer program can combine them. It must still get the earlier write.
         (false, true) if program.has_later_version(record, later) => Some((earlier.clone(), earlier_times)),

@@ -8,6 +8,7 @@ use super::fields::times_after;
 use super::join::Join;
 use super::late_saves::note_save;
 use super::merged::{check_growth, check_size};
+use super::old_edits::name_program;
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
@@ -155,8 +156,9 @@ pub(super) fn write_merged(
     if !keeps_plain {
         let Parts { draft, writes, own, .. } = parts;
         let row = own.next_row(draft, writes, record, key, time, Content::PlainFields { generation, value: plain })?;
+        let row = name_program(draft, writes, replaced.as_ref(), Row { field_times, ..row })?;
         count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
-        own.store(draft, writes, Row { field_times, ..row }, effect)?;
+        own.store(draft, writes, row, effect)?;
     }
     Ok(outcome)
 }

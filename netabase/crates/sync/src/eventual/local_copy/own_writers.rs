@@ -12,7 +12,7 @@ use super::effect::Effect;
 use super::fields::times_of;
 use super::pages::read_content;
 use super::scope_writers::{CopyRole, Scopes};
-use super::stored::{contribution_at, contribution_rows, damaged};
+use super::stored::{contribution_at, contribution_rows, damaged, stored_times};
 use super::stuck::stuck_mark;
 use super::writes::Writes;
 use crate::error::Result;
@@ -22,7 +22,7 @@ use crate::eventual::scopes::{ScopeId, WriterSecret};
 use crate::schema::RecordId;
 use crate::storage::WriteSet;
 
-/// A write skips this many times after the one that it replaces, even if its clock is behind. Combinations take them.
+/// A write skips this many times after the one that it replaces, even if its clock is behind. Combinations and completions take them.
 const COMBINATIONS_MAX: u64 = 255;
 
 /// Returns the time of a write of this node: that of the clock, but later than the write that it replaces, and than
@@ -34,7 +34,8 @@ pub(super) fn next_time(
     replaced: Option<&CurrentWrite>,
 ) -> HybridTime {
     let replaced = replaced.map(|write| write.timestamp.time).unwrap_or_default();
-    let skipped = draft.program().separate_fields(record).map_or(0, |_| COMBINATIONS_MAX);
+    let may_combine = writes.has_field_times() || draft.program().separate_fields(record).is_some();
+    let skipped = if may_combine { COMBINATIONS_MAX } else { 0 };
     HybridTime(replaced.0.saturating_add(skipped)).max(writes.dropped().until).next(draft.now_ms())
 }
 
@@ -227,7 +228,7 @@ impl OwnWriters {
         current: CurrentWrite,
         row: Row,
     ) -> Result<()> {
-        let field_times = times_of(draft, row.record, &current)?;
+        let field_times = times_of(draft, row.record, &current)?.or(stored_times(draft.rows(), current.position())?);
         let stuck = stuck_mark(draft, row.record, &row.key)?;
 
         // The record does not change, so this also works if this program cannot read it.

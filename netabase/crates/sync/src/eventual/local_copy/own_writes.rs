@@ -3,20 +3,24 @@
 use bytes::Bytes;
 
 use super::contributions::Contributions;
+use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fate::plain_hash;
 use super::fields::times_after;
 use super::merged_write::{Basis, write_merged};
+use super::old_edits::name_program;
 use super::own_fates::store_fate;
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
+use super::scope_writers::CopyRole;
 use super::stored::stored_value;
 use super::stuck::stuck_mark;
 use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
+use crate::eventual::layout;
 use crate::eventual::row::{Content, Row};
 use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
@@ -106,8 +110,17 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let guarded = before.filter(|_| removed.is_some() && draft.program().has_read_rule(record));
     let plain = guarded.and_then(|(_, value)| merge::plain(value)).map(|plain| plain_hash(&plain));
     let row = own.next_row(draft, writes, record, key.clone(), time, content)?;
+    let row = name_program(draft, writes, replaced.as_ref(), Row { field_times, ..row })?;
     count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
-    own.store(draft, writes, Row { field_times, ..row }, Effect::new(changes, value))?;
+    own.store(draft, writes, row, Effect::new(changes, value))?;
+
+    // No peer answers the removal of a full copy, so the value of a newer program would stay in its file.
+    if value.is_none()
+        && writes.scopes().role() == CopyRole::Peer
+        && LaterWrite::load(draft.rows(), record, &key)?.is_some()
+    {
+        draft.set_row(layout::later_write_key(record, &key), None);
+    }
 
     // After the tombstone, so that no peer shows the record without its merged fields.
     if let Some(generation) = removed {

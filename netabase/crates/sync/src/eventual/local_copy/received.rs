@@ -11,6 +11,7 @@ use super::fields::combination;
 use super::generations::note_revival;
 use super::late_saves::undo_earlier_removals;
 use super::merged::{Merges, check_size};
+use super::old_edits::completion;
 use super::own_writers::OwnWriters;
 use super::parts::Parts;
 use super::program::Program;
@@ -61,6 +62,9 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
             && may_combine(draft, writes, row, stored)?
         {
             return store_as_own(parts, combination, Some(stored));
+        }
+        if let Some(completion) = completion(draft, writes, row, stored)? {
+            return store_as_own(parts, completion, Some(stored));
         }
     }
     if replaced.as_ref().is_some_and(|write| write.rank() >= row.rank()) {

@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
+use super::old_edits::may_edit_forms;
 use super::program::Program;
 use super::scope_writers::CopyRole;
 use super::stored::damaged;
@@ -51,8 +52,8 @@ pub(super) fn refuse_unread(
     }
 
     let Some(original) = &replaced.original else { return Ok(None) };
-    // A member adds the missing fields only to the write of a device.
-    let read = if role == CopyRole::Device { &value_to_read(draft, record, key, original)? } else { original };
+    let edits_form = draft.program().has_later_version(record, original) && may_edit_forms(draft, role, record)?;
+    let read = if edits_form { &value_to_read(draft, record, key, original)? } else { original };
     Ok(refusal_of_value(draft.program(), record, read))
 }
 

@@ -68,6 +68,10 @@ impl Writes {
         &self.dropped
     }
 
+    pub(super) fn has_field_times(&self) -> bool {
+        self.has_field_times
+    }
+
     pub(super) fn folds(&self) -> &Folds {
         &self.folds
     }

@@ -38,9 +38,9 @@ pub(super) const FORMS_BYTES_MAX: usize = 256 << 10;
 const UNDONE: HybridTime = HybridTime(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LaterWrite {
+pub(in crate::eventual::local_copy) struct LaterWrite {
     /// The plain fields as they were written.
-    pub(super) written: Bytes,
+    pub(in crate::eventual::local_copy) written: Bytes,
     /// The version of the program that could not read them.
     reader: u8,
     pub(super) form: Form,
@@ -56,7 +56,11 @@ pub(super) enum Form {
 }
 
 impl LaterWrite {
-    pub(super) fn load(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<Option<LaterWrite>> {
+    pub(in crate::eventual::local_copy) fn load(
+        rows: &dyn Rows,
+        record: RecordId,
+        key: &[u8],
+    ) -> Result<Option<LaterWrite>> {
         let row = rows.get(&layout::later_write_key(record, key))?;
         row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
     }
