@@ -193,6 +193,7 @@ fn cell(written: Result<u64>, stored: Option<impl Product>) -> String {
     match (written, stored) {
         (Err(Error::UpgradePending { .. }), _) if fields["edits"] == 0 => "pending".to_owned(),
         (Err(Error::ConversionStuck { .. }), _) if fields["edits"] == 0 => "stuck".to_owned(),
+        (Err(Error::Codec { .. }), _) if fields["edits"] == 0 => "refused".to_owned(),
         (Err(error), _) => format!("{error:?}, and {fields}"),
         (Ok(price), None) => format!("{price} hidden"),
         (Ok(price), _) if fields["edits"] == 0 => format!("{price} waits"),
