@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::encode::encode_update;
 use super::encode::{check_size, encode};
 use super::origin::Origin;
 use super::pipeline::put_all;
