@@ -75,3 +75,17 @@ impl FieldTimes {
         FIELD_BYTES * (1 + self.changed.len())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::codec;
+
+    /// The fixture of this entry.
+    #[test]
+    fn stored_programs_stay_valid() {
+        let times: FieldTimes = codec::decode(&[9, 1, 0, 0, 0, 0, 2]).expect("field times");
+        assert_eq!(times.program(), Some(2));
+        assert_eq!(times.join(&times), FieldTimes::all(HybridTime(9)));
+    }
+}

@@ -25,7 +25,7 @@ use crate::eventual::layout::META_EDITS_COMPLETED;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
 use crate::schema::evolution::{self, Writer};
 use crate::schema::{RecordId, ValueVersion};
-use crate::storage::{Rows, layout as store_layout, version_gap};
+use crate::storage::{layout as store_layout, version_gap};
 
 const LOG_TARGET: &str = "netabase::eventual::local_copy::old_edits";
 
