@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use netabase::testing::{Random, note, now, set_protocol_level};
-use netabase_tests::{LEVEL, draw_level};
+use netabase::testing::{Random, note, now};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -25,15 +24,11 @@ struct Run {
 }
 
 pub(crate) async fn run(mut random: Random) -> Checked {
-    // Earlier levels lack some of the queries. Each restart upgrades Netabase.
-    let first_level = draw_level(&random, 4);
     let world = Box::pin(World::start(&mut random)).await?;
-    set_protocol_level(LEVEL);
-
     let mut run = Run { random, world, checker: Checker::default() };
     Box::pin(run.prepare()).await?;
     for _ in 0..STEPS {
-        Box::pin(run.step(first_level)).await?;
+        Box::pin(run.step()).await?;
     }
     drop(run.checker);
     Ok(run.world.shut_down().await?)
@@ -93,7 +88,7 @@ impl Run {
         self.directly(records).await
     }
 
-    async fn step(&mut self, first_level: u8) -> Checked {
+    async fn step(&mut self) -> Checked {
         if self.has_few_records() {
             return self.fill().await;
         }
@@ -110,7 +105,7 @@ impl Run {
             110..120 => self.remove_project().await,
             120..126 if self.world.has(Place::Leader) => self.crash_node().await,
             126..150 if self.world.is_in_rollout() => self.next_release().await,
-            150..160 if self.world.nodes() > 1 && first_level >= 5 => self.move_leader().await,
+            150..160 if self.world.nodes() > 1 && self.world.first_level >= 5 => self.move_leader().await,
             _ => {
                 let table = self.table();
                 let request = self.request(table, None, |_, _, _| true);

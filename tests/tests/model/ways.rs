@@ -55,6 +55,7 @@ pub(crate) struct Way {
     pub(crate) caller: Caller,
     /// With an id, a successful call is made twice.
     pub(crate) request_id: Option<[u8; 16]>,
+    pub(crate) first_level: u8,
 }
 
 impl Way {
@@ -98,7 +99,7 @@ impl Way {
             // A repeated transaction must not run its closure.
             let expected = if matches!(call.op, Op::Transaction(_)) { &Outcome::Done } else { &outcome };
             assert_eq!(&self.run_once(call).await, expected, "a repetition must return the first outcome");
-            if let Interface::Typed(_) = self.interface {
+            if matches!(self.interface, Interface::Typed(_)) && self.first_level >= 5 {
                 let other = Call { table: Table::Member, op: Op::Remove(vec![0, 0]) };
                 assert_eq!(
                     self.run_once(&other).await,

@@ -32,7 +32,11 @@ pub(super) async fn run(level: u8, mut random: Random) -> Checked {
     world.call(0, Call::PutKey(Table::Fax, 0)).await?;
 
     for release in 2..=LAST_RELEASE {
-        Rollout { world: &mut world, random: &mut random, release, is_trial }.run().await?;
+        let mut level = world.levels[0].max(CHECKED_LEVEL);
+        if level < LEVEL && (release == LAST_RELEASE || random.happens(300)) {
+            level = LEVEL;
+        }
+        Rollout { world: &mut world, random: &mut random, release, level, is_trial }.run().await?;
     }
     assert_eq!(world.active_level().await?, LEVEL);
     world.disconnect_all().await?;
@@ -44,6 +48,8 @@ struct Rollout<'r> {
     random: &'r mut Random,
     /// The new release.
     release: u8,
+    /// The protocol level of the new release. A rollback of the schema keeps it.
+    level: u8,
     is_trial: bool,
 }
 
@@ -53,7 +59,9 @@ impl Rollout<'_> {
         if self.world.client_level < CHECKED_LEVEL {
             self.reach_checked_level().await?;
         }
-        if self.release == 3 && self.random.happens(500) && self.world.model().select(2, &By::ALL).len() > 1 {
+        // Below level 4, nodes refuse each other if a pending version differs.
+        let may_err = self.release == 3 && self.level >= 4;
+        if may_err && self.random.happens(500) && self.world.model().select(2, &By::ALL).len() > 1 {
             self.correct_a_mistake().await?;
         }
         self.world.connect(self.release, generate::query(self.random, self.release)).await?;
@@ -71,19 +79,17 @@ impl Rollout<'_> {
 
     /// Upgrades Netabase without a change of the schema: first the nodes, and then the client.
     async fn reach_checked_level(&mut self) -> Checked {
-        let level = if self.random.happens(500) { CHECKED_LEVEL } else { LEVEL };
         for host in 0..self.world.cluster.len() {
             self.work(6).await?;
-            self.world.levels[host] = level;
             self.install(host, 1).await?;
         }
-        while self.world.active_level().await? < level {
+        while self.world.active_level().await? < self.level {
             self.work(1).await?;
         }
         self.work(6).await?;
 
         self.world.disconnect_all().await?;
-        self.world.client_level = level;
+        self.world.client_level = self.level;
         self.world.connect(1, generate::query(self.random, 1)).await
     }
 
@@ -171,9 +177,7 @@ impl Rollout<'_> {
             self.world.cluster.stop(host).await?;
         }
         self.world.releases[host] = release;
-        if self.world.levels[host] < LEVEL && (release == LAST_RELEASE || self.random.happens(200)) {
-            self.world.levels[host] = LEVEL;
-        }
+        self.world.levels[host] = self.level;
         self.start_nodes().await
     }
 

@@ -86,7 +86,13 @@ impl World {
             && self.releases.iter().chain([&self.approved]).all(|release| *release > self.model.active)
     }
 
+    /// Below protocol level 4, a client cannot use a new index until it is built.
+    fn needs_built_index(&self, by: &By) -> bool {
+        self.client_level < 4 && by.since() > 1
+    }
+
     pub(super) async fn connect(&mut self, release: u8, by: By) -> Checked {
+        let by = if self.needs_built_index(&by) { By::ALL } else { by };
         note(format!("a client of release {release} connects, with a live query for {by:?}"));
         set_protocol_level(self.client_level);
         let app: Arc<dyn App> = match release {
@@ -212,7 +218,7 @@ impl World {
                 | Call::QueryInTransaction(by)
                 | Call::Pages(by)
                 | Call::Count(by),
-            ) => caller >= self.releases.len() && by.since() > self.model.active,
+            ) => caller >= self.releases.len() && (by.since() > self.model.active || self.needs_built_index(by)),
             _ => false,
         }
     }

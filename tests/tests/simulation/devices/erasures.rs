@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device, Simulation, set_protocol_level};
-use netabase::{Netabase, Result, WriteRefusal};
+use netabase::{Netabase, Result, Tuning, WriteRefusal};
 use netabase_tests::boards::{Boards, Card, content};
 use tokio::time::sleep;
 
@@ -83,7 +83,9 @@ fn a_node_that_was_down_brings_nothing_back_and_live_records_stay() {
 fn merged_fields_stay_until_every_node_has_level_5() {
     Simulation::seeds(1).run(async |_| {
         set_protocol_level(4);
-        let mut cluster = Cluster::<Boards>::start(2).await?;
+        // The refusal takes five minutes, which cost less with few heartbeats.
+        let tuning = Tuning::default().heartbeat(Duration::from_secs(1), Duration::from_secs(4));
+        let mut cluster = Cluster::<Boards>::start(2).tuning(tuning).await?;
         set_protocol_level(5);
         cluster.stop(0).await?;
         cluster.restart(0).await?;
