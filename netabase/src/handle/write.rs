@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 
-use super::encode::encode_update;
-use super::encode::{check_size, encode};
+use super::encode::{check_size, encode, encode_update};
 use super::origin::Origin;
 use super::pipeline::put_all;
 use super::save::{IfExists, save};
