@@ -212,13 +212,16 @@ impl World {
             (Error::Codec { reason, .. }, _) => is_outdated && reason.contains("which this program cannot read"),
             // Only a client can reach a node that lacks its index.
             (
-                Error::IndexNotReady { .. },
+                Error::IndexNotReady { .. } | Error::ConversionStuck { .. },
                 Call::RemoveAll(by)
                 | Call::Query(by)
                 | Call::QueryInTransaction(by)
                 | Call::Pages(by)
                 | Call::Count(by),
-            ) => caller >= self.releases.len() && (by.since() > self.model.active || self.needs_built_index(by)),
+            ) => {
+                let is_lacking = by.since() > self.model.active && matches!(error, Error::IndexNotReady { .. });
+                caller >= self.releases.len() && (is_lacking || self.needs_built_index(by))
+            }
             _ => false,
         }
     }
