@@ -60,7 +60,7 @@ impl Rollout<'_> {
             self.reach_checked_level().await?;
         }
         // Below level 4, nodes refuse each other if a pending version differs.
-        let may_err = self.release == 3 && self.level >= 4;
+        let may_err = self.release == 3 && self.world.client_level >= 4;
         if may_err && self.random.happens(500) && self.world.model().select(2, &By::ALL).len() > 1 {
             self.correct_a_mistake().await?;
         }

@@ -27,6 +27,7 @@ pub(super) struct World {
     pub(super) releases: Vec<u8>,
     /// The protocol level of each node.
     pub(super) levels: Vec<u8>,
+    /// The cluster has at least this level, too.
     pub(super) client_level: u8,
     /// The nodes that run the mistaken form of their release.
     pub(super) mistaken: Vec<usize>,
