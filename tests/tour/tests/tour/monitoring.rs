@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use netabase::console::Console;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
-use netabase_tests::wait_until;
+use netabase_tests::{deploy, impl_from, scoped, wait_until};
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::fmt::format::FmtSpan;
@@ -179,6 +179,47 @@ async fn the_round_leads_from_the_span_of_a_write_to_the_disk() -> Result {
         assert!(log.contains(span), "{span}: {log}");
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn the_start_and_the_plan_warn_about_changes_that_need_a_guess() -> Result {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum OldStep {
+        WithId { id: u8 },
+        WithoutId { name: String },
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Step {
+        WithId { id: u8, due: u8 },
+        WithoutId { name: String, due: u8 },
+        Later,
+    }
+    scoped!(First() { steps: Vec<OldStep> });
+    scoped!(Second(since(2, "Step::WithId::due", "Step::WithoutId::due", "Step::Later")) { steps: Vec<Step> });
+    scoped!(Third(version = 3, from = Second, into = Second) { plan: Vec<Step> });
+    impl_from!(Second => Third, |old| Third { id: old.id, plan: old.steps });
+    impl_from!(Third => Second, |new| Second { id: new.id, steps: new.plan });
+
+    if !netabase::testing::in_own_process() {
+        return Ok(());
+    }
+    let log = tempfile::NamedTempFile::new()?;
+    tracing_subscriber::fmt().with_env_filter("netabase=warn").with_writer(log.reopen()?).init();
+    let mut cluster = Cluster::<First>::start(1).tuning(netabase::Tuning::default().upgrade_trial(true)).await?;
+    let db = deploy::<Third>(&mut cluster, 0).await?;
+    let plan = db.upgrade_plan().await?[0].converted.join("\n");
+    db.finish_upgrade().await?;
+    // After the switch, a start does not repeat the warnings.
+    deploy::<Third>(&mut cluster, 0).await?;
+
+    for text in [plan, std::fs::read_to_string(log.path())?] {
+        assert!(
+            text.contains("2 adds `Step::WithoutId::due`") && text.contains("3 has a hand-written `into`"),
+            "{text}"
+        );
+        assert_eq!(text.matches("To be safe").count(), 2, "{text}");
+    }
+    Ok(cluster.shutdown().await?)
 }
 
 async fn serve(db: &Netabase<Item>) -> Result<SocketAddr> {
