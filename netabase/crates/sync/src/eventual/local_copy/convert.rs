@@ -27,8 +27,11 @@ use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Row};
 use crate::machine::Versions;
+use crate::schema::evolution::guess_warnings;
 use crate::schema::{Catalog, RecordId};
 use crate::storage::{Rows, WriteSet, layout as store_layout};
+
+const LOG_TARGET: &str = "netabase::eventual::local_copy::convert";
 
 /// The work that a start must do.
 pub(super) struct Conversion {
@@ -38,7 +41,7 @@ pub(super) struct Conversion {
 }
 
 impl Conversion {
-    /// Finds the record types whose stored version is not the one of this program.
+    /// Finds the record types whose stored version is not the one of this program. Logs the changes that need a guess.
     pub(super) fn plan(rows: &dyn Rows, catalog: &Catalog, stored: &Versions) -> Result<Self> {
         let before = stored.stored();
         let newest: SortedMap<RecordId, (u8, u8)> =
@@ -46,8 +49,13 @@ impl Conversion {
         let mut changed: HashSet<RecordId> = before.keys().chain(newest.keys()).copied().collect();
         changed.retain(|record| before.get(record) != newest.get(record));
 
-        // The program may have got the variant or the field that it lacked, without a new version.
         for (record, vtable) in catalog.records() {
+            let oldest = before.get(&record).map_or(vtable.version, |(oldest, _)| *oldest);
+            for warning in guess_warnings(vtable, oldest) {
+                tracing::warn!(target: LOG_TARGET, record = vtable.name, "{warning}");
+            }
+
+            // The program may have got the variant or the field that it lacked, without a new version.
             let has_untraced = vtable.versions().any(|known| known.untraced_type().is_some());
             let unread = rows.get(&layout::unread_key(record))?;
             if has_untraced && unread.is_some_and(|row| layout::split_number_value(&row) != Some(0)) {
