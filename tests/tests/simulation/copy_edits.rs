@@ -1,0 +1,130 @@
+//! A full copy with an old app edits the records of a newer program.
+
+use std::time::Duration;
+
+use netabase::prelude::*;
+use netabase::testing::{Cluster, Device, Simulation, set_protocol_level};
+use netabase::{Counter, Error, Result, Schema};
+use netabase_tests::{deploy, scoped};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+const SYNC: Duration = Duration::from_secs(10);
+
+scoped!(First() { title: u8 });
+scoped!(Second() { title: u8, #[netabase(since = 2)] due: u8 });
+scoped!(Third() { title: u8, #[netabase(since = 2)] due: u8, #[netabase(since = 3)] owner: u8 });
+
+async fn set(db: &Netabase<impl Schema>, id: u64, field: &str, value: u8) -> Result<()> {
+    let mut record = db.json()?.get_record("user", &json!(id)).await?.expect("it exists");
+    record[field] = json!(value);
+    db.json()?.put_record("user", &record).await.map(drop)
+}
+
+async fn title_and_due(db: &Netabase<impl Schema>, id: u64) -> Result<[Value; 2]> {
+    let record = db.json()?.get_record("user", &json!(id)).await?.expect("it exists");
+    Ok([record["title"].clone(), record["due"].clone()])
+}
+
+/// `put` stores a record with the title 1 and the due date 7.
+async fn edit<Old: Schema, New: Schema>(put: impl AsyncFn(&Netabase<New>, u64) -> Result<()>) -> Result<()> {
+    let mut cluster = Cluster::<New>::start(3).await?;
+    let db = cluster.node(0);
+    for id in 1..=3 {
+        put(&db, id).await?;
+    }
+    let page = Device::default();
+    let old = cluster.start_copy_with::<Old>(&page).await?;
+    sleep(SYNC).await;
+
+    // No completion may overtake the next edit.
+    for title in 2..=5 {
+        set(&old, 1, "title", title).await?;
+    }
+    sleep(SYNC).await;
+    assert_eq!(title_and_due(&db, 1).await?, [5, 7]);
+
+    cluster.take_offline(&page);
+    set(&db, 1, "due", 8).await?;
+    sleep(SYNC).await;
+    set(&old, 1, "title", 6).await?;
+    set(&old, 1, "title", 7).await?;
+    let removed = old.json()?.get_record("user", &json!(2)).await?.expect("it exists");
+    old.json()?.remove_record("user", &json!(2)).await?;
+    old.json()?.put_record("user", &removed).await?;
+    cluster.heal();
+    sleep(SYNC).await;
+    assert_eq!(title_and_due(&db, 1).await?, [7, 8]);
+    assert_eq!(title_and_due(&db, 2).await?, [1, 0]);
+
+    // The app is updated before it has sent this edit.
+    cluster.take_offline(&page);
+    set(&old, 3, "title", 2).await?;
+    old.shutdown().await?;
+    let updated = cluster.start_copy_with::<New>(&page).await?;
+    assert_eq!(title_and_due(&updated, 3).await?, [2, 7]);
+    cluster.heal();
+    sleep(SYNC).await;
+    assert_eq!(title_and_due(&db, 3).await?, [2, 7]);
+    assert_eq!(updated.content_hash().await?, cluster.node(2).content_hash().await?);
+    cluster.shutdown().await
+}
+
+#[test]
+fn the_edits_of_an_old_copy_keep_the_new_fields() {
+    scoped!(OldMerged(merge_fields) { title: u8, #[netabase(merge)] likes: Counter });
+    scoped!(Merged(merge_fields) { title: u8, #[netabase(merge)] likes: Counter, #[netabase(since = 2)] due: u8 });
+
+    Simulation::seeds(1).run(async |_| {
+        edit::<First, Second>(async |db, id| db.put_record(Second { id, title: 1, due: 7 }).await.map(drop)).await
+    });
+    Simulation::seeds(1).run(async |_| {
+        let merged = |id| Merged { id, title: 1, likes: Counter::default(), due: 7 };
+        edit::<OldMerged, Merged>(async |db, id| db.put_record(merged(id)).await.map(drop)).await
+    });
+}
+
+#[test]
+fn an_edit_passes_through_a_partly_updated_app_and_old_nodes() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<First>::start(3).await?;
+        let db = deploy::<Third>(&mut cluster, 0).await?;
+        db.put_records([1, 2].map(|id| Third { id, title: 1, due: 7, owner: 9 })).await?;
+        let page = Device::default();
+        let old = cluster.start_copy_with::<First>(&page).await?;
+        sleep(SYNC).await;
+
+        cluster.stop(0).await?;
+        old.put_record(First { id: 1, title: 2 }).await?;
+        old.shutdown().await?;
+        let newer = cluster.start_copy_with::<Second>(&page).await?;
+        sleep(SYNC).await;
+        cluster.node(1).update_record::<First>(1, |user| user.title += 1).await?;
+        cluster.restart(0).await?;
+        sleep(SYNC).await;
+        let db = cluster.node_with::<Third>(0);
+        assert_eq!(db.get_record(1).await?, Some(Third { id: 1, title: 3, due: 7, owner: 9 }));
+        assert_eq!(newer.get_record(1).await?, Some(Second { id: 1, title: 3, due: 7 }));
+        assert_eq!(newer.get_record(2).await?, Some(Second { id: 2, title: 1, due: 7 }));
+
+        // Before the switch, this write has version 1, too. But its program has `due`, and clears it.
+        newer.put_record(Second { id: 1, title: 3, due: 0 }).await?;
+        sleep(SYNC).await;
+        assert_eq!(db.get_record(1).await?, Some(Third { id: 1, title: 3, due: 0, owner: 9 }));
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn an_old_copy_refuses_an_edit_that_an_earlier_release_would_not_complete() {
+    Simulation::seeds(1).run(async |_| {
+        set_protocol_level(4);
+        let cluster = Cluster::<Second>::start(1).await?;
+        cluster.node(0).put_record(Second { id: 1, title: 1, due: 7 }).await?;
+        set_protocol_level(5);
+        let old = cluster.start_copy_with::<First>(&Device::default()).await?;
+        sleep(SYNC).await;
+        assert!(matches!(set(&old, 1, "title", 3).await, Err(Error::Codec { .. })));
+        cluster.shutdown().await
+    });
+}
