@@ -2,6 +2,7 @@
 
 mod combined_fields;
 mod contention;
+mod copy_edits;
 mod corrected_functions;
 mod corrections;
 mod damage;
