@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::Cluster;
-use netabase::{Counter, NetworkKey, Result, Schema};
-use netabase_tests::{test_in_simulation, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase::{Counter, NetworkKey, Result};
+use netabase_tests::{deploy, record, test_in_simulation, wait_until};
 
 test_in_simulation!(
     the_records_go_after_the_last_node_has_retired_their_type,
@@ -16,21 +15,8 @@ test_in_simulation!(
 /// A node checks every second whether it must remove records.
 const SEVERAL_CHECKS: Duration = Duration::from_secs(3);
 
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Task {
-    #[netabase(key)]
-    id: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Poll {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(merge)]
-    votes: Counter,
-}
+record!(Task(consistency = "eventual") {});
+record!(Poll(consistency = "eventual") { #[netabase(merge)] votes: Counter });
 
 #[derive(NetabaseSchema)]
 #[allow(dead_code, reason = "only its record types are used")]
@@ -53,13 +39,6 @@ fn poll(id: u64) -> Poll {
     Poll { id, votes }
 }
 
-async fn restart<S: Schema>(cluster: &mut Cluster<Both>, host: usize) -> Result<()> {
-    cluster.change_schema::<S>()?;
-    cluster.stop(host).await?;
-    cluster.restart(host).await?;
-    cluster.leader().await.map(drop)
-}
-
 async fn wait_for_polls(db: &Netabase<Both>, polls: u64) {
     wait_until(|| async { db.count(Poll::all()).await.is_ok_and(|count| count == polls) }).await;
 }
@@ -79,14 +58,14 @@ async fn the_records_go_after_the_last_node_has_retired_their_type() -> Result<(
     wait_for_polls(&copy, 1_100).await;
 
     for host in [0, 1] {
-        restart::<Retiring>(&mut cluster, host).await?;
+        deploy::<Retiring>(&mut cluster, host).await?;
     }
     tokio::time::sleep(SEVERAL_CHECKS).await;
-    restart::<Both>(&mut cluster, 0).await?;
+    deploy::<Both>(&mut cluster, 0).await?;
     wait_for_polls(&cluster.node(0), 1_100).await;
 
     for host in [0, 2] {
-        restart::<Retiring>(&mut cluster, host).await?;
+        deploy::<Retiring>(&mut cluster, host).await?;
     }
     wait_for_polls(&copy, 0).await;
     copy.put_record(poll(5_000)).await?;
@@ -100,7 +79,7 @@ async fn the_records_go_after_the_last_node_has_retired_their_type() -> Result<(
     copy.shutdown().await?;
 
     for host in 0..3 {
-        restart::<Task>(&mut cluster, host).await?;
+        deploy::<Task>(&mut cluster, host).await?;
         let db = cluster.node_with::<Task>(host);
         assert_eq!((db.count(Task::all()).await?, db.status().await?.unread_records), (1, 0));
     }

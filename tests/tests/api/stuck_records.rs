@@ -5,45 +5,23 @@ use std::path::Path;
 use netabase::prelude::*;
 use netabase::tools::Inspector;
 use netabase::{NetworkKey, Schema, Start};
-use netabase_tests::wait_until;
-use serde::{Deserialize, Serialize};
+use netabase_tests::{impl_from, record, wait_until};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Note {
-    #[netabase(key)]
-    id: u64,
-    text: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "note", consistency = "eventual", index(name = "by_both", fields(id, words(text)), since = 2))]
-struct Indexed {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index(words, since = 2))]
-    text: String,
-}
+record!(Note(consistency = "eventual") { text: String });
+record!(Indexed(name = "note", consistency = "eventual", index(name = "by_both", fields(id, words(text)), since = 2)) {
+    #[netabase(index(words, since = 2))] text: String,
+});
 
 /// Declares a second version whose `From` converts the text with a function.
 macro_rules! converted {
     ($name:ident, $convert:expr) => {
-        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase(name = "note", consistency = "eventual", version = 2, from = Note)]
-        struct $name {
-            #[netabase(key)]
-            id: u64,
-            text: String,
-        }
-
-        impl From<Note> for $name {
-            fn from(Note { id, text }: Note) -> Self {
-                let convert: fn(String) -> String = $convert;
-                $name { id, text: convert(text) }
-            }
-        }
+        record!($name(name = "note", consistency = "eventual", version = 2, from = Note) { text: String });
+        impl_from!(Note => $name, |Note { id, text }| {
+            let convert: fn(String) -> String = $convert;
+            $name { id, text: convert(text) }
+        });
     };
 }
 converted!(Faulty, |text| if text == "odd" { panic!("a faulty conversion") } else { text });

@@ -5,10 +5,8 @@ use std::time::UNIX_EPOCH;
 use netabase::Result;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device};
+use netabase_tests::{deploy, impl_from, open_app, scoped};
 use serde::{Deserialize, Serialize};
-
-use crate::corrections::{deploy, scoped};
-use crate::own_conversions::open;
 
 netabase_tests::test_in_simulation!(
     nodes_and_devices_follow_a_corrected_default,
@@ -22,10 +20,8 @@ async fn nodes_and_devices_follow_a_corrected_default() -> Result<()> {
         true
     }
     scoped!(Old() { edits: u8 });
-    scoped!(Wrong() {
-        edits: u8, #[netabase(since = 2)] private: bool });
-    scoped!(Right() {
-        edits: u8, #[netabase(since = 2)] #[serde(default = "yes")] private: bool });
+    scoped!(Wrong() { edits: u8, #[netabase(since = 2)] private: bool });
+    scoped!(Right() { edits: u8, #[netabase(since = 2)] #[serde(default = "yes")] private: bool });
 
     let mut cluster = Cluster::<Old>::start(1).await?;
     cluster.node(0).put_record(Old { id: 1, edits: 0 }).await?;
@@ -34,10 +30,10 @@ async fn nodes_and_devices_follow_a_corrected_default() -> Result<()> {
     db.put_record(Wrong { id: 2, edits: 0, private: false }).await?;
     cluster.client_with::<Old>().await?.put_record(Old { id: 2, edits: 1 }).await?;
     let device = Device::default();
-    open::<Wrong>(&cluster, &device).await?.shutdown().await?;
+    open_app::<Wrong>(&cluster, &device).await?.shutdown().await?;
 
     let db = deploy::<Right>(&mut cluster, 0).await?;
-    let app = open::<Right>(&cluster, &device).await?;
+    let app = open_app::<Right>(&cluster, &device).await?;
     for handle in [&db, &app] {
         assert_eq!(handle.get_record::<Right>(1).await?.map(|it| it.private), Some(true));
     }
@@ -50,29 +46,17 @@ async fn an_old_device_gets_an_added_into() -> Result<()> {
     scoped!(Old() { euros: u64 });
     scoped!(OneWay(version = 2, from = Old) { cents: u64 });
     scoped!(BothWays(version = 2, from = Old, into = Old) { cents: u64 });
-    impl From<Old> for OneWay {
-        fn from(Old { id, euros }: Old) -> OneWay {
-            OneWay { id, cents: euros * 100 }
-        }
-    }
-    impl From<Old> for BothWays {
-        fn from(Old { id, euros }: Old) -> BothWays {
-            BothWays { id, cents: euros * 100 }
-        }
-    }
-    impl From<BothWays> for Old {
-        fn from(BothWays { id, cents }: BothWays) -> Old {
-            Old { id, euros: cents / 100 }
-        }
-    }
+    impl_from!(Old => OneWay, |Old { id, euros }| OneWay { id, cents: euros * 100 });
+    impl_from!(Old => BothWays, |Old { id, euros }| BothWays { id, cents: euros * 100 });
+    impl_from!(BothWays => Old, |BothWays { id, cents }| Old { id, euros: cents / 100 });
 
     let mut cluster = Cluster::<Old>::start(1).await?;
     deploy::<OneWay>(&mut cluster, 0).await?.put_record(OneWay { id: 1, cents: 700 }).await?;
     let device = Device::default();
-    open::<Old>(&cluster, &device).await?.shutdown().await?;
+    open_app::<Old>(&cluster, &device).await?.shutdown().await?;
 
     deploy::<BothWays>(&mut cluster, 0).await?;
-    let old = open::<Old>(&cluster, &device).await?;
+    let old = open_app::<Old>(&cluster, &device).await?;
     assert_eq!(old.query(Old::all()).await?, [Old { id: 1, euros: 7 }]);
     old.shutdown().await?;
     cluster.shutdown().await
@@ -83,16 +67,12 @@ async fn an_old_device_follows_a_corrected_into_also_in_an_unsent_edit() -> Resu
     macro_rules! in_cents {
         ($Name:ident, $divisor:literal) => {
             scoped!($Name(version = 2, from = Old, into = Old) { #[netabase(key)] line: u16, cents: u64, count: u8 });
-            impl From<Old> for $Name {
-                fn from(old: Old) -> $Name {
-                    $Name { id: old.id, line: old.line, cents: old.euros * 100, count: old.count }
-                }
-            }
-            impl From<$Name> for Old {
-                fn from(new: $Name) -> Old {
-                    Old { id: new.id, line: new.line, euros: new.cents / $divisor, count: new.count }
-                }
-            }
+            impl_from!(Old => $Name, |old| {
+                $Name { id: old.id, line: old.line, cents: old.euros * 100, count: old.count }
+            });
+            impl_from!($Name => Old, |new| {
+                Old { id: new.id, line: new.line, euros: new.cents / $divisor, count: new.count }
+            });
         };
     }
     in_cents!(Wrong, 10);
@@ -102,12 +82,12 @@ async fn an_old_device_follows_a_corrected_into_also_in_an_unsent_edit() -> Resu
     let db = deploy::<Wrong>(&mut cluster, 0).await?;
     db.put_records((0..1_100).map(|line| Wrong { id: 1, line, cents: 750, count: 1 })).await?;
     let device = Device::default();
-    let old = open::<Old>(&cluster, &device).await?;
+    let old = open_app::<Old>(&cluster, &device).await?;
     old.put_record(Old { id: 1, line: 4, euros: 75, count: 2 }).await?;
     old.synced().await?;
 
     let updated_device = Device::default();
-    let updated = open::<Old>(&cluster, &updated_device).await?;
+    let updated = open_app::<Old>(&cluster, &updated_device).await?;
     cluster.take_offline(&updated_device);
     updated.put_record(Old { id: 1, line: 6, euros: 75, count: 2 }).await?;
     updated.shutdown().await?;
@@ -118,7 +98,7 @@ async fn an_old_device_follows_a_corrected_into_also_in_an_unsent_edit() -> Resu
     cluster.heal();
     old.synced().await?;
     assert_eq!(old.query(Old::all()).await?.iter().filter(|line| line.euros == 7).count(), 1_100);
-    open::<Right>(&cluster, &updated_device).await?.shutdown().await?;
+    open_app::<Right>(&cluster, &updated_device).await?.shutdown().await?;
     for line in 4..=6 {
         assert_eq!(db.get_record::<Right>((1, line)).await?, Some(Right { id: 1, line, cents: 750, count: 2 }));
     }

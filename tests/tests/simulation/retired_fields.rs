@@ -1,39 +1,14 @@
 //! An old app reads a retired field as its default, and must not remove records because of that.
 
-use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase_tests::wait_until;
-use serde::{Deserialize, Serialize};
+use netabase_tests::{deploy, open_app, scoped, wait_until};
 
-use crate::corrections::{deploy, scoped};
-use crate::own_conversions::open;
-
-#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual")]
-struct Old {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(index)]
-    seen: u8,
-    fax: u8,
-    #[netabase(index)]
-    edits: u8,
-}
-
-#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual")]
-struct New {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(index, retired = 2)]
-    #[serde(skip)]
-    seen: u8,
-    #[netabase(retired = 2)]
-    #[serde(skip)]
-    fax: u8,
-    #[netabase(index)]
-    edits: u8,
-}
+scoped!(Old() { #[netabase(index)] seen: u8, fax: u8, #[netabase(index)] edits: u8 });
+scoped!(New() {
+    #[netabase(index, retired = 2)] #[serde(skip)] seen: u8,
+    #[netabase(retired = 2)] #[serde(skip)] fax: u8,
+    #[netabase(index)] edits: u8,
+});
 
 fn is_refused<T>(result: netabase::Result<T>) -> bool {
     result.is_err_and(|error| error.to_string().contains("the field `seen`"))
@@ -46,14 +21,11 @@ fn an_old_device_removes_nothing_by_a_default_after_an_edit() {
         let device = Device::default();
         let old = cluster.start_device(&device, "ada").await?;
         old.subscribe(1_u64).await?;
-        old.put_record(Old { team: 1, seen: 9, fax: 9, edits: 0 }).await?;
+        old.put_record(Old { id: 1, seen: 9, fax: 9, edits: 0 }).await?;
         old.synced().await?;
         let mut watch = old.watch(Old::by_seen(..5)).await?;
 
-        cluster.change_schema::<New>()?;
-        cluster.stop(0).await?;
-        cluster.restart(0).await?;
-        let node = cluster.node_with::<New>(0);
+        let node = deploy::<New>(&mut cluster, 0).await?;
         node.finish_upgrade().await?;
         node.update_record::<New>(1, |task| task.edits += 1).await?;
         wait_until(async || is_refused(old.count(Old::by_seen(0)).await)).await;
@@ -66,9 +38,7 @@ fn an_old_device_removes_nothing_by_a_default_after_an_edit() {
         }
         assert_eq!(node.get_record::<New>(1).await?.map(|task| task.edits), Some(3));
 
-        let second = cluster.start_device_with::<Old>(&Device::default(), "ada").await?;
-        second.subscribe(1_u64).await?;
-        second.synced().await?;
+        let second = open_app::<Old>(&cluster, &Device::default()).await?;
         for app in [&second, &cluster.client_with::<Old>().await?] {
             assert_eq!(app.get_record::<Old>(1).await?.map(|task| task.fax), Some(1));
             assert!(is_refused(app.remove_records(Old::by_seen(..5)).await));
@@ -87,9 +57,7 @@ fn an_old_watch_by_a_retired_field_fails_after_the_switch() {
         let old = cluster.client().await?;
         let mut watch = old.watch(Old::by_seen(..5)).await?;
 
-        cluster.change_schema::<New>()?;
-        cluster.stop(0).await?;
-        cluster.restart(0).await?;
+        deploy::<New>(&mut cluster, 0).await?;
         let next = tokio::time::timeout(std::time::Duration::from_secs(60), watch.next()).await.unwrap();
         assert!(next.unwrap().is_err_and(|error| error.to_string().contains("the field `seen`")));
         assert!(watch.next().await.is_none());
@@ -125,7 +93,7 @@ fn an_old_device_selects_by_a_retired_field_again_after_a_rollback() {
         let node = deploy::<After>(&mut cluster, 1).await?;
         cluster.stop(2).await?;
         node.put_record(After { id: 1, seen: 9, due: 7 }).await?;
-        let old = open::<Before>(&cluster, &Device::default()).await?;
+        let old = open_app::<Before>(&cluster, &Device::default()).await?;
         wait_until(async || is_refused(old.count(Before::by_seen(9)).await)).await;
 
         node.put_record(After { id: 1, seen: 9, due: 0 }).await?;

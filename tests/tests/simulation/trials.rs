@@ -5,58 +5,27 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, Simulation, limit_batches};
 use netabase::{Error, Netabase, NetabaseSchema, Record as _, Result, Schema, Tuning};
-use netabase_tests::Random;
-use serde::{Deserialize, Serialize};
+use netabase_tests::{Random, record};
 use tokio::time::sleep;
 
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-struct Team {
-    #[netabase(key)]
-    id: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-struct Fax {
-    #[netabase(key)]
-    id: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-struct Badge {
-    #[netabase(key)]
-    id: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "user")]
-struct OldUser {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(unique)]
-    login: u64,
+record!(Team(name = "team") {});
+record!(Fax(name = "fax") {});
+record!(Badge(name = "badge") {});
+record!(OldUser(name = "user") {
+    #[netabase(unique)] login: u64,
     phone: u64,
-    #[netabase(index)]
-    team: u64,
+    #[netabase(index)] team: u64,
     guest_of: Option<u64>,
-    #[netabase(references(Team, cascade))]
-    sponsor: u64,
-}
+    #[netabase(references(Team, cascade))] sponsor: u64,
+});
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct User {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(unique, renamed(2, from = "login"))]
-    handle: u64,
-    #[netabase(unique(since = 2))]
-    phone: u64,
-    #[netabase(index, references(Team, cascade, since = 2))]
-    team: u64,
-    #[netabase(references(Team, clear, since = 2))]
-    guest_of: Option<u64>,
-    #[netabase(references(Team, cascade, retired = 2))]
-    sponsor: u64,
-}
+record!(User(name = "user") {
+    #[netabase(unique, renamed(2, from = "login"))] handle: u64,
+    #[netabase(unique(since = 2))] phone: u64,
+    #[netabase(index, references(Team, cascade, since = 2))] team: u64,
+    #[netabase(references(Team, clear, since = 2))] guest_of: Option<u64>,
+    #[netabase(references(Team, cascade, retired = 2))] sponsor: u64,
+});
 
 #[derive(NetabaseSchema)]
 enum Old {

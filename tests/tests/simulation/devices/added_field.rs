@@ -2,7 +2,7 @@
 
 use netabase::testing::{Cluster, Device};
 use netabase::{Counter, Netabase, NetabaseSchema, Text};
-use netabase_tests::wait_until;
+use netabase_tests::{deploy, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -59,10 +59,7 @@ fn old_and_new_apps_keep_the_changes_of_each_other() {
             post.likes.add(1);
         };
         new.update_record(KEY, like).await?;
-        cluster.stop(0).await?;
-        cluster.change_schema::<Post>()?;
-        cluster.restart(0).await?;
-        let node = cluster.node_with::<Post>(0);
+        let node = deploy::<Post>(&mut cluster, 0).await?;
         until_new_app_shows(&node, "a+", 1).await;
         node.update_record(KEY, like).await?;
 

@@ -8,16 +8,16 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Agreed, Error, JsonQuery, Query, RecordOf, Result, Schema};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{deploy, impl_from, record};
 
-use super::{Converted, Old, Renamed, event, soon, upgrade};
+use super::{Converted, Old, Renamed, event, soon};
 
 /// Returns a cluster with this many events, and its only node with the new program.
 pub(super) async fn one_upgraded<T: Schema>(events: u64) -> Result<(Cluster<Old>, Netabase<T>)> {
     let mut cluster = Cluster::<Old>::start(3).await?;
     cluster.node(0).put_records((0..events).map(event)).await?;
     cluster.converged().await?;
-    let db = upgrade(&mut cluster, 0).await?;
+    let db = deploy(&mut cluster, 0).await?;
     Ok((cluster, db))
 }
 
@@ -130,25 +130,11 @@ fn a_transaction_conflicts_with_an_old_record_that_enters_its_range() {
     });
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct Note {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    folder: Option<u64>,
-    text: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "note")]
-struct Searchable {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    folder: Option<u64>,
-    #[netabase(index(words, since = 2))]
-    text: String,
-}
+record!(Note(name = "note") { #[netabase(index)] folder: Option<u64>, text: String });
+record!(Searchable(name = "note") {
+    #[netabase(index)] folder: Option<u64>,
+    #[netabase(index(words, since = 2))] text: String,
+});
 
 /// Regression: each `next` failed at once, so a loop that logs errors took a whole core.
 #[test]
@@ -161,7 +147,7 @@ fn a_live_query_waits_for_a_new_index() {
         assert!(soon(live.next()).await.is_none(), "no node has the index");
 
         for host in 0..3 {
-            let db = upgrade::<_, Searchable>(&mut cluster, host).await?;
+            let db = deploy::<Searchable>(&mut cluster, host).await?;
             assert_eq!(db.count(Searchable::by_text("milk")).await?, 1);
         }
         assert_eq!(live.next().await.expect("it runs")?.len(), 1);
@@ -184,25 +170,16 @@ fn a_text_that_is_too_long_for_a_new_index_breaks_no_other_query() -> Result<()>
 #[test]
 fn a_query_converts_only_the_records_that_were_written_since_the_last_one() {
     static CONVERSIONS: AtomicU64 = AtomicU64::new(0);
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "event", version = 2, from = Old)]
-    struct Counted {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(index)]
-        room: u64,
-    }
-    impl From<Old> for Counted {
-        fn from(Old { id, room, .. }: Old) -> Self {
-            CONVERSIONS.fetch_add(1, Ordering::Relaxed);
-            Counted { id, room }
-        }
-    }
+    record!(Counted(name = "event", version = 2, from = Old) { #[netabase(index)] room: u64 });
+    impl_from!(Old => Counted, |Old { id, room, .. }| {
+        CONVERSIONS.fetch_add(1, Ordering::Relaxed);
+        Counted { id, room }
+    });
 
     Simulation::of_seed(1).run(async |_| {
         let mut cluster = Cluster::<Old>::start(3).await?;
         cluster.node(0).put_records((0..40).map(event)).await?;
-        let db = upgrade::<_, Counted>(&mut cluster, 0).await?;
+        let db = deploy::<Counted>(&mut cluster, 0).await?;
         let client = cluster.client_with::<Counted>().await?;
         for (db, room) in [(&db, 1), (&client, 2)] {
             assert_eq!(db.linearizable().count(Counted::by_room(room)).await?, 10);
@@ -222,20 +199,11 @@ fn a_query_converts_only_the_records_that_were_written_since_the_last_one() {
 
 #[test]
 fn only_a_query_that_reaches_an_unconvertible_record_fails() -> Result<()> {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "event", version = 2, from = Old)]
-    struct Faulty {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(index)]
-        room: u64,
-    }
-    impl From<Old> for Faulty {
-        fn from(Old { id, room, .. }: Old) -> Self {
-            assert_ne!(id, 1, "a bug in the conversion");
-            Faulty { id, room: room + 10 }
-        }
-    }
+    record!(Faulty(name = "event", version = 2, from = Old) { #[netabase(index)] room: u64 });
+    impl_from!(Old => Faulty, |Old { id, room, .. }| {
+        assert_ne!(id, 1, "a bug in the conversion");
+        Faulty { id, room: room + 10 }
+    });
 
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("events");
@@ -253,27 +221,11 @@ fn only_a_query_that_reaches_an_unconvertible_record_fails() -> Result<()> {
 
 #[test]
 fn a_new_client_queries_eventually_consistent_records_at_an_old_node() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(consistency = "eventual")]
-    struct Vote {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(index)]
-        stars: u64,
-    }
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "vote", consistency = "eventual", version = 2, from = Vote)]
-    struct Capped {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(index)]
-        stars: u64,
-    }
-    impl From<Vote> for Capped {
-        fn from(Vote { id, stars }: Vote) -> Self {
-            Capped { id, stars: stars.min(5) }
-        }
-    }
+    record!(Vote(consistency = "eventual") { #[netabase(index)] stars: u64 });
+    record!(Capped(name = "vote", consistency = "eventual", version = 2, from = Vote) {
+        #[netabase(index)] stars: u64,
+    });
+    impl_from!(Vote => Capped, |Vote { id, stars }| Capped { id, stars: stars.min(5) });
 
     Simulation::seeds(1).run(async |_| {
         let cluster = Cluster::<Vote>::start(1).await?;

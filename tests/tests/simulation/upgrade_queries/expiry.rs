@@ -5,38 +5,17 @@ use std::time::{Duration, UNIX_EPOCH};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation, limit_batches, now};
 use netabase::{Result, Tuning};
-use netabase_tests::{Random, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{Random, deploy, impl_from, record, wait_until};
 use tokio::time::sleep;
 
-use super::{single_node, upgrade};
+use super::single_node;
 
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(ttl = "until_ms")]
-struct Login {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(unique)]
-    token: u64,
+record!(Login(ttl = "until_ms") { #[netabase(unique)] token: u64, until_ms: Option<u64>, next_until_ms: Option<u64> });
+record!(Moved(name = "login", version = 2, from = Login, ttl = "until_ms") {
+    #[netabase(unique)] token: u64,
     until_ms: Option<u64>,
-    next_until_ms: Option<u64>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "login", version = 2, from = Login, ttl = "until_ms")]
-struct Moved {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(unique)]
-    token: u64,
-    until_ms: Option<u64>,
-}
-
-impl From<Login> for Moved {
-    fn from(Login { id, token, next_until_ms, .. }: Login) -> Self {
-        Moved { id, token, until_ms: next_until_ms }
-    }
-}
+});
+impl_from!(Login => Moved, |Login { id, token, next_until_ms, .. }| Moved { id, token, until_ms: next_until_ms });
 
 fn now_ms() -> u64 {
     now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
@@ -63,7 +42,7 @@ async fn follow_the_switch(mut random: Random) -> Result<()> {
     let logins: Vec<_> = (0..60).map(|id| Login { id, token: id, until_ms: time(), next_until_ms: time() }).collect();
     cluster.node(0).put_records(logins.clone()).await?;
     for host in 0..3 {
-        upgrade::<_, Moved>(&mut cluster, host).await?;
+        deploy::<Moved>(&mut cluster, host).await?;
     }
 
     let db = cluster.node_with::<Moved>(random.index(3));
@@ -103,17 +82,8 @@ async fn follow_the_switch(mut random: Random) -> Result<()> {
 /// Regression: a single node removed a record by its old `ttl`, seconds after its start had returned.
 #[test]
 fn a_removed_ttl_has_ended_when_the_start_returns() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "login", version = 2, from = Login)]
-    struct Lasting {
-        #[netabase(key)]
-        id: u64,
-    }
-    impl From<Login> for Lasting {
-        fn from(Login { id, .. }: Login) -> Self {
-            Lasting { id }
-        }
-    }
+    record!(Lasting(name = "login", version = 2, from = Login) {});
+    impl_from!(Login => Lasting, |Login { id, .. }| Lasting { id });
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = Cluster::<Login>::start(1).await?;
@@ -136,23 +106,13 @@ fn a_removed_ttl_has_ended_when_the_start_returns() {
 
 #[test]
 fn a_time_that_the_conversion_counts_from_now_starts_at_the_switch() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "login", version = 2, from = Login, ttl = "until_ms")]
-    struct ForAMinute {
-        #[netabase(key)]
-        id: u64,
-        until_ms: u64,
-    }
-    impl From<Login> for ForAMinute {
-        fn from(Login { id, .. }: Login) -> Self {
-            ForAMinute { id, until_ms: now_ms() + 60_000 }
-        }
-    }
+    record!(ForAMinute(name = "login", version = 2, from = Login, ttl = "until_ms") { until_ms: u64 });
+    impl_from!(Login => ForAMinute, |Login { id, .. }| ForAMinute { id, until_ms: now_ms() + 60_000 });
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<Login>().await?;
         cluster.node(0).put_record(Login { id: 1, token: 1, until_ms: None, next_until_ms: None }).await?;
-        let db = upgrade::<_, ForAMinute>(&mut cluster, 0).await?;
+        let db = deploy::<ForAMinute>(&mut cluster, 0).await?;
         db.check_upgrade().await?;
         sleep(Duration::from_secs(90)).await;
         db.finish_upgrade().await?;

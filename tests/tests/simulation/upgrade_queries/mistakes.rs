@@ -6,20 +6,11 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{Error, Result};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{deploy, impl_from, record, scoped};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{single_node, upgrade};
-
-/// Declares a record with a stored name, an `id` and further fields.
-macro_rules! record {
-    ($name:ident($($attribute:tt)*) { $($fields:tt)* }) => {
-        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase($($attribute)*)]
-        struct $name { #[netabase(key)] id: u64, $($fields)* }
-    };
-}
+use super::single_node;
 
 macro_rules! schema {
     ($name:ident: $($record:ident),*) => {
@@ -39,7 +30,7 @@ async fn with_failed_check() -> Result<Cluster<User>> {
     let mut cluster = Cluster::<User>::start(3).await?;
     cluster.node(0).put_records([1, 2].map(|id| User { id, phone: 7 })).await?;
     for node in 0..3 {
-        upgrade::<_, Unique>(&mut cluster, node).await?;
+        deploy::<Unique>(&mut cluster, node).await?;
     }
     assert!(matches!(cluster.node(0).check_upgrade().await, Err(Error::ConversionStuck { .. })));
     Ok(cluster)
@@ -50,7 +41,7 @@ fn a_corrected_program_switches_only_once_all_nodes_run_it() {
     Simulation::seeds(3).run(async |_| {
         let mut cluster = with_failed_check().await?;
         for node in 0..3 {
-            let db = upgrade::<_, Indexed>(&mut cluster, node).await?;
+            let db = deploy::<Indexed>(&mut cluster, node).await?;
             db.put_record(Indexed { id: 2, phone: 8 }).await?;
             assert_eq!(db.query(Indexed::by_phone(8)).await?, [Indexed { id: 2, phone: 8 }]);
             sleep(LONG).await;
@@ -73,7 +64,7 @@ fn a_node_that_has_missed_the_switch_cannot_return_with_another_definition() {
         cluster.restart(2).await?;
         let refused = cluster.node_with::<Indexed>(2).put_record(Indexed { id: 2, phone: 7 }).await;
         assert!(matches!(refused, Err(Error::SchemaMismatch { .. })), "{refused:?}");
-        upgrade::<_, Unique>(&mut cluster, 2).await?.put_record(Unique { id: 2, phone: 8 }).await?;
+        deploy::<Unique>(&mut cluster, 2).await?.put_record(Unique { id: 2, phone: 8 }).await?;
         cluster.shutdown().await
     });
 }
@@ -93,7 +84,7 @@ fn the_plan_names_each_change_and_the_first_violations() {
         cluster.node(0).put_records((0..300).map(|id| Before { id, phone: id / 2, ..Before::default() })).await?;
         assert_eq!(cluster.node(0).upgrade_plan().await?, []);
 
-        let change = upgrade::<_, After>(&mut cluster, 0).await?.upgrade_plan().await?.remove(0);
+        let change = deploy::<After>(&mut cluster, 0).await?.upgrade_plan().await?.remove(0);
         assert_eq!((change.records, change.violating_records, change.violations.len()), (300, 150, 100));
         assert_eq!(change.added, ["the field `note`", "the unique index `by_phone` of `phone`"]);
         assert_eq!(
@@ -115,7 +106,7 @@ fn a_violation_holds_back_only_its_own_type() {
     Simulation::seeds(2).run(async |_| {
         let mut cluster = Cluster::<Before>::start(1).await?;
         cluster.node(0).put_records([1, 2].map(|id| User { id, phone: 7 })).await?;
-        let db = upgrade::<_, After>(&mut cluster, 0).await?;
+        let db = deploy::<After>(&mut cluster, 0).await?;
         assert!(matches!(db.check_upgrade().await, Err(Error::ConversionStuck { .. })));
         db.put_record(Named { id: 1, name: "red".into() }).await?;
 
@@ -136,11 +127,9 @@ fn a_stuck_record_keeps_its_unique_values_and_references() {
     record!(After(name = "user", version = 2, from = Before) {
         #[netabase(unique)] mobile: u64, #[netabase(references(Team))] team: u64, age: u8
     });
-    impl From<Before> for After {
-        fn from(Before { id, phone, team, age }: Before) -> After {
-            After { id, mobile: phone, team, age: age.try_into().expect("a bug in the conversion") }
-        }
-    }
+    impl_from!(Before => After, |Before { id, phone, team, age }| {
+        After { id, mobile: phone, team, age: age.try_into().expect("a bug in the conversion") }
+    });
     schema!(First: Before, Team);
     schema!(Second: After, Team);
 
@@ -148,7 +137,7 @@ fn a_stuck_record_keeps_its_unique_values_and_references() {
         let mut cluster = Cluster::<First>::start(1).await?;
         cluster.node(0).put_record(Team { id: 0 }).await?;
         cluster.node(0).put_record(Before { id: 1, age: 1_000, ..Before::default() }).await?;
-        let db = upgrade::<_, Second>(&mut cluster, 0).await?;
+        let db = deploy::<Second>(&mut cluster, 0).await?;
         assert!(matches!(db.check_upgrade().await, Err(Error::ConversionStuck { .. })));
 
         assert!(matches!(db.put_record(After::default()).await, Err(Error::UniqueViolation { .. })));
@@ -186,7 +175,7 @@ fn the_present_time_is_never_taken_for_a_default() {
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<Team>().await?;
-        let db = upgrade::<_, Dated>(&mut cluster, 0).await?;
+        let db = deploy::<Dated>(&mut cluster, 0).await?;
         assert!(matches!(db.put_record(Dated { id: 1, created: now() }).await, Err(Error::UpgradePending { .. })));
         cluster.shutdown().await
     });
@@ -205,7 +194,7 @@ fn old_callers_keep_writing_but_cannot_select_by_a_retired_field() {
     Simulation::seeds(1).run(async |_| {
         let mut cluster = Cluster::<Before>::start(1).await?;
         let job = cluster.client().await?;
-        let db = upgrade::<_, After>(&mut cluster, 0).await?;
+        let db = deploy::<After>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
         for (id, script) in [(1, db.json()?), (2, cluster.tool().await?)] {
             script.put_record("user", &json!({"id": id, "town": "Oslo", "seen": 9, "age": 9})).await?;
@@ -225,60 +214,15 @@ fn old_callers_keep_writing_but_cannot_select_by_a_retired_field() {
 }
 
 #[test]
-fn an_old_copy_keeps_seeing_the_records_and_cannot_erase_their_new_fields() {
-    record!(First(name = "task", consistency = "eventual") { title: u8 });
-    record!(Second(name = "task", consistency = "eventual") { title: u8, #[netabase(since = 2)] due: u8 });
-    record!(Third(name = "task", consistency = "eventual") {
-        title: u8, #[netabase(since = 2)] due: u8, #[netabase(since = 3)] owner: u8
-    });
-
-    Simulation::seeds(3).run(async |_| {
-        let mut cluster = Cluster::<First>::start(1).await?;
-        let page = Device::default();
-        let old = cluster.start_copy(&page).await?;
-        let db = upgrade::<_, Third>(&mut cluster, 0).await?;
-        db.finish_upgrade().await?;
-        for title in 1..3 {
-            db.put_record(Third { id: 1, title, due: 7, owner: 9 }).await?;
-            sleep(LONG).await;
-            assert_eq!(old.query(First::all()).await?, [First { id: 1, title }]);
-        }
-        assert!(matches!(old.put_record(First { id: 1, title: 3 }).await, Err(Error::Codec { .. })));
-        old.shutdown().await?;
-
-        let newer = cluster.start_copy_with::<Second>(&page).await?;
-        sleep(LONG).await;
-        assert_eq!(newer.query(Second::all()).await?, [Second { id: 1, title: 2, due: 7 }]);
-        newer.shutdown().await?;
-        cluster.shutdown().await
-    });
-}
-
-#[test]
 fn an_old_device_removes_nothing_by_a_retired_field() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "task", consistency = "eventual")]
-    struct Old {
-        #[netabase(key, scope)]
-        id: u64,
-        #[netabase(index)]
-        seen: u8,
-    }
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "task", consistency = "eventual")]
-    struct New {
-        #[netabase(key, scope)]
-        id: u64,
-        #[netabase(index, retired = 2)]
-        #[serde(skip)]
-        seen: u8,
-    }
+    scoped!(Old() { #[netabase(index)] seen: u8 });
+    scoped!(New() { #[netabase(index, retired = 2)] #[serde(skip)] seen: u8 });
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = Cluster::<Old>::start(1).await?;
         let old = cluster.start_device(&Device::default(), "ada").await?;
         old.subscribe(1_u64).await?;
-        let db = upgrade::<_, New>(&mut cluster, 0).await?;
+        let db = deploy::<New>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
         sleep(LONG).await;
         db.put_record(New { id: 1, seen: 9 }).await?;
@@ -298,7 +242,7 @@ fn the_watch_of_an_old_client_fails_when_its_field_is_retired() {
         let mut cluster = Cluster::<User>::start(1).await?;
         let old = cluster.client().await?;
         let mut changes = old.watch(User::by_phone(7)).await?;
-        upgrade::<_, Retired>(&mut cluster, 0).await?.finish_upgrade().await?;
+        deploy::<Retired>(&mut cluster, 0).await?.finish_upgrade().await?;
         assert!(matches!(changes.next().await, Some(Err(Error::InvalidCall { .. }))));
         cluster.shutdown().await
     });

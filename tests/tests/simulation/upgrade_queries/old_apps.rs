@@ -5,67 +5,25 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{Change, ClientRules, Error, Record, Schema, ScopeAccess, ScopeState};
-use netabase_tests::{next_change, wait_until};
+use netabase_tests::{deploy, impl_from, next_change, record, wait_until};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::time::sleep;
 
-use super::{single_node, upgrade};
+use super::single_node;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual")]
-struct OldTask {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(key)]
-    id: u64,
-    title: String,
-    legacy: u64,
+/// Declares one version of the record type `task`, with further fields.
+macro_rules! task {
+    ($name:ident { $($fields:tt)* }) => {
+        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+        #[netabase(name = "task", consistency = "eventual")]
+        struct $name { #[netabase(key, scope)] team: u64, #[netabase(key)] id: u64, title: String, $($fields)* }
+    };
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Task {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(key)]
-    id: u64,
-    title: String,
-    #[netabase(retired = 2)]
-    #[serde(skip)]
-    legacy: u64,
-    #[netabase(since = 2)]
-    due: Option<u64>,
-}
-
-/// A next version without a retired field.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual")]
-struct DueTask {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(key)]
-    id: u64,
-    title: String,
-    legacy: u64,
-    #[netabase(since = 2)]
-    due: Option<u64>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual")]
-struct ColouredTask {
-    #[netabase(key, scope)]
-    team: u64,
-    #[netabase(key)]
-    id: u64,
-    title: String,
-    legacy: u64,
-    #[netabase(since = 2)]
-    due: Option<u64>,
-    #[netabase(since = 3)]
-    colour: u8,
-}
+task! { OldTask { legacy: u64 } }
+task! { Task { #[netabase(retired = 2)] #[serde(skip)] legacy: u64, #[netabase(since = 2)] due: Option<u64> } }
+task! { DueTask { legacy: u64, #[netabase(since = 2)] due: Option<u64> } }
+task! { ColouredTask { legacy: u64, #[netabase(since = 2)] due: Option<u64>, #[netabase(since = 3)] colour: u8 } }
 
 fn old_task(id: u64, title: &str) -> OldTask {
     OldTask { team: 1, id, title: title.into(), legacy: 7 }
@@ -86,46 +44,13 @@ fn the_write_of_a_new_app_waits_for_the_switch() {
         phone.put_record(DueTask { team: 1, id: 2, ..DueTask::default() }).await?;
         wait_for_count(&cluster.node(0), 1).await;
 
-        let db = upgrade::<_, DueTask>(&mut cluster, 0).await?;
+        let db = deploy::<DueTask>(&mut cluster, 0).await?;
         sleep(Duration::from_secs(30)).await;
         assert_eq!((db.count(DueTask::all()).await?, phone.count(DueTask::all()).await?), (1, 2));
 
         db.finish_upgrade().await?;
         wait_for_count(&db, 2).await;
         assert!(phone.refused_writes::<DueTask>().await?.is_empty());
-        cluster.shutdown().await
-    });
-}
-
-/// Regression: the write lost the retired field while it waited, and reached the old program without it.
-#[test]
-fn a_device_keeps_a_retired_field_throughout_a_trial() {
-    Simulation::seeds(1).run(async |_| {
-        let cluster = single_node::<OldTask>().await?;
-        cluster.node(0).put_record(old_task(1, "buy")).await?;
-        let phone = cluster.start_device_with::<Task>(&Device::default(), "").await?;
-        phone.subscribe(1_u64).await?;
-        wait_for_count(&phone, 1).await;
-
-        let refused = phone.update_record::<Task>((1, 1), |task| task.due = Some(9)).await;
-        assert!(matches!(refused, Err(Error::UpgradePending { .. })), "{refused:?}");
-        assert_eq!(phone.get_record::<Task>((1, 1)).await?.map(|task| task.legacy), Some(7));
-        cluster.shutdown().await
-    });
-}
-
-/// Regression: the error said that the network had failed.
-#[test]
-fn an_old_node_tells_a_new_client_that_the_upgrade_is_pending() {
-    Simulation::seeds(1).run(async |_| {
-        let cluster = Cluster::<OldTask>::start(1).await?;
-        cluster.node(0).put_record(old_task(1, "buy")).await?;
-        let client = cluster.client_with::<DueTask>().await?;
-        let put = client.put_record(DueTask { due: Some(9), ..DueTask::default() }).await.map(drop);
-        let update = client.update_record::<DueTask>((1, 1), |task| task.due = Some(9)).await.map(drop);
-        for refused in [put, update] {
-            assert!(matches!(refused, Err(Error::UpgradePending { .. })), "{refused:?}");
-        }
         cluster.shutdown().await
     });
 }
@@ -142,7 +67,7 @@ fn an_old_app_keeps_writing_and_leaves_the_new_field() {
         wait_for_count(&cluster.node(0), 1).await;
 
         cluster.take_offline(&device);
-        let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+        let db = deploy::<Task>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
         db.update_record::<Task>((1, 1), |task| task.due = Some(9)).await?;
         sleep(Duration::from_secs(1)).await;
@@ -262,26 +187,9 @@ fn an_old_app_at_an_old_member_reports_the_records_that_it_lacks() {
 /// Regression: a change to an agreed type, such as that of the rights, ended the sync of all old apps.
 #[test]
 fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "right")]
-    struct OldRight {
-        #[netabase(key)]
-        user: u64,
-    }
-
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(version = 2, from = OldRight)]
-    struct Right {
-        #[netabase(key)]
-        user: u64,
-        is_admin: bool,
-    }
-
-    impl From<OldRight> for Right {
-        fn from(OldRight { user }: OldRight) -> Self {
-            Right { user, is_admin: false }
-        }
-    }
+    record!(OldRight(name = "right") {});
+    record!(Right(version = 2, from = OldRight) { is_admin: bool });
+    impl_from!(OldRight => Right, |OldRight { id }| Right { id, is_admin: false });
 
     #[derive(NetabaseSchema)]
     enum Old {
@@ -302,12 +210,12 @@ fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {
         phone.subscribe(1_u64).await?;
         let has_state = async |state| phone.scopes::<u64>().await.is_ok_and(|scopes| scopes[0].state == state);
 
-        let db = upgrade::<_, New>(&mut cluster, 0).await?;
+        let db = deploy::<New>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
-        db.put_record(Right { user: 1, is_admin: true }).await?;
+        db.put_record(Right { id: 1, is_admin: true }).await?;
         wait_until(async || phone.count(OldRight::all()).await.is_err()).await;
         let read = phone.get_record::<OldRight>(1).await.map(drop);
-        for refused in [read, phone.put_record(OldRight { user: 1 }).await.map(drop)] {
+        for refused in [read, phone.put_record(OldRight { id: 1 }).await.map(drop)] {
             assert!(matches!(refused, Err(Error::SchemaMismatch { .. })), "{refused:?}");
         }
 
@@ -317,31 +225,6 @@ fn an_old_app_keeps_its_scopes_after_the_switch_of_an_agreed_type() {
 
         cluster.take_offline(&device);
         wait_until(async || has_state(ScopeState::Offline).await).await;
-        cluster.shutdown().await
-    });
-}
-
-/// Regression: a copy erased the retired field, and wrote records that the old program could not read.
-#[test]
-fn a_copy_with_the_new_program_loses_nothing_in_a_trial() {
-    Simulation::seeds(1).run(async |_| {
-        let mut cluster: Cluster<OldTask> = single_node().await?;
-        cluster.node(0).put_records([old_task(1, "buy"), old_task(2, "buy")]).await?;
-        let db = upgrade::<_, Task>(&mut cluster, 0).await?;
-        let copy = cluster.start_copy_with::<Task>(&Device::default()).await?;
-        wait_for_count(&copy, 2).await;
-
-        let refused = copy.update_record::<Task>((1, 1), |task| task.due = Some(9)).await;
-        assert!(matches!(refused, Err(Error::UpgradePending { .. })), "{refused:?}");
-        let task = copy.get_record::<Task>((1, 1)).await?.expect("it exists");
-        copy.put_record(Task { title: "sell".into(), ..task }).await?;
-        copy.json()?.put_record("task", &json!({"team": 1, "id": 2, "title": "sell", "due": null})).await?;
-        wait_until(async || db.query(Task::all()).await.is_ok_and(|all| all.iter().all(|task| task.title == "sell")))
-            .await;
-        copy.shutdown().await?;
-
-        let old = upgrade::<_, OldTask>(&mut cluster, 0).await?;
-        assert_eq!(old.query(OldTask::all()).await?, [old_task(1, "sell"), old_task(2, "sell")]);
         cluster.shutdown().await
     });
 }

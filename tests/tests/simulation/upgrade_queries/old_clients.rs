@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation, limit_batches};
 use netabase::{Change, Changes, Counter, Error, Record, Result};
-use netabase_tests::{Random, next_change};
+use netabase_tests::{Random, deploy, impl_from, next_change, record};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{single_node, soon, upgrade};
+use super::{single_node, soon};
 
 /// Runs random calls of both programs against a map, for record types with these additional fields.
 macro_rules! share_records {
@@ -91,7 +91,7 @@ macro_rules! share_records {
                     cluster.node(0).put_record(task).await?;
                 }
 
-                let node = upgrade::<_, Task>(&mut cluster, 0).await?;
+                let node = deploy::<Task>(&mut cluster, 0).await?;
                 let new = [node.clone(), cluster.client_with::<Task>().await?];
                 let json = [node.json()?, new[1].json()?, cluster.tool().await?];
                 let old = cluster.client_with::<old::Task>().await?;
@@ -238,44 +238,20 @@ impl with_a_merged_field::old::Task {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "price", consistency = "eventual")]
-struct InEuros {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    amount: u64,
+record!(InEuros(name = "price", consistency = "eventual") { #[netabase(index)] amount: u64, name: String });
+record!(InCents(name = "price", consistency = "eventual", version = 2, from = InEuros, into = InEuros) {
+    #[netabase(index)] amount: u64,
     name: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "price", consistency = "eventual", version = 2, from = InEuros, into = InEuros)]
-struct InCents {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    amount: u64,
-    name: String,
-}
-
-impl From<InEuros> for InCents {
-    fn from(InEuros { id, amount, name }: InEuros) -> Self {
-        InCents { id, amount: amount * 100, name }
-    }
-}
-
-impl From<InCents> for InEuros {
-    fn from(InCents { id, amount, name }: InCents) -> Self {
-        InEuros { id, amount: amount / 100, name }
-    }
-}
+});
+impl_from!(InEuros => InCents, |InEuros { id, amount, name }| InCents { id, amount: amount * 100, name });
+impl_from!(InCents => InEuros, |InCents { id, amount, name }| InEuros { id, amount: amount / 100, name });
 
 #[test]
 fn an_old_client_queries_in_its_unit_and_keeps_the_cents() {
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<InEuros>().await?;
         cluster.node(0).put_record(InEuros { id: 1, amount: 3, name: "tea".into() }).await?;
-        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        let db = deploy::<InCents>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
         db.put_record(InCents { id: 2, amount: 1_050, name: "cake".into() }).await?;
 
@@ -297,7 +273,7 @@ fn a_copy_that_has_missed_the_switch_loses_nothing_to_into() {
         let mut cluster = single_node::<InEuros>().await?;
         let device = Device::default();
         cluster.start_copy(&device).await?.shutdown().await?;
-        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        let db = deploy::<InCents>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
 
         cluster.take_offline(&device);
@@ -310,7 +286,7 @@ fn a_copy_that_has_missed_the_switch_loses_nothing_to_into() {
         let mut cluster = Cluster::<InEuros>::start(1).await?;
         let device = Device::default();
         cluster.start_copy(&device).await?.shutdown().await?;
-        upgrade::<_, InCents>(&mut cluster, 0).await?;
+        deploy::<InCents>(&mut cluster, 0).await?;
         cluster.take_offline(&device);
         let copy = cluster.start_copy_with::<InCents>(&device).await?;
         copy.put_record(price.clone()).await?;
@@ -354,7 +330,7 @@ fn an_old_client_neither_sees_nor_replaces_a_new_variant() {
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<old::Ticket>().await?;
-        let db = upgrade::<_, Ticket>(&mut cluster, 0).await?;
+        let db = deploy::<Ticket>(&mut cluster, 0).await?;
         db.finish_upgrade().await?;
         db.put_records([Ticket { id: 1, state: State::Open }, Ticket { id: 2, state: State::Escalated }]).await?;
 

@@ -7,11 +7,11 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Error, Result};
-use netabase_tests::wait_until;
+use netabase_tests::{deploy, wait_until};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{single_node, upgrade};
+use super::single_node;
 
 mod old {
     use super::*;
@@ -62,7 +62,7 @@ fn task(id: u64, title: &str, ticket: u64) -> Task {
 /// Returns a node that has switched, and a client with the old program.
 async fn switched() -> Result<(Cluster<old::Task>, Netabase<Task>, Netabase<old::Task>)> {
     let mut cluster = single_node::<old::Task>().await?;
-    let db = upgrade::<_, Task>(&mut cluster, 0).await?;
+    let db = deploy::<Task>(&mut cluster, 0).await?;
     db.finish_upgrade().await?;
     let client = cluster.client_with::<old::Task>().await?;
     Ok((cluster, db, client))

@@ -8,8 +8,9 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation, limit_batches};
 use netabase::{Agreed, Query, Record, RecordOf, Result, Schema};
+use netabase_tests::deploy;
 
-use super::{Converted, Old, Renamed, event, soon, upgrade};
+use super::{Converted, Old, Renamed, event, soon};
 
 /// A query, with the keys of a record in its index.
 struct Case<R: Record> {
@@ -146,7 +147,7 @@ async fn roll_out<R: Program>(batch_size: usize) -> Result<()> {
     let mut live = client.live(case.query()).await?;
     check(&client).await?;
 
-    let node = upgrade::<_, R>(&mut cluster, 0).await?;
+    let node = deploy::<R>(&mut cluster, 0).await?;
     for id in [20, 21] {
         check(&node).await?;
         check(&client).await?;
@@ -156,7 +157,7 @@ async fn roll_out<R: Program>(batch_size: usize) -> Result<()> {
     }
 
     // Both clients now have a member with the new program.
-    upgrade::<_, R>(&mut cluster, 1).await?;
+    deploy::<R>(&mut cluster, 1).await?;
     cluster.stop(2).await?;
     cluster.leader().await?;
     check(&client).await?;

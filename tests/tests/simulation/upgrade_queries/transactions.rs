@@ -7,9 +7,10 @@ use futures::future::try_join_all;
 use netabase::Result;
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
+use netabase_tests::deploy;
 
 use super::cases::one_upgraded;
-use super::{Converted, Old, event, upgrade};
+use super::{Converted, Old, event};
 
 /// Stores an event, unless its time is taken. Returns whether it did.
 async fn book(db: &Netabase<Converted>, id: u64, at: u64) -> Result<bool> {
@@ -82,7 +83,7 @@ fn writes_continue_if_the_next_run_commits_nothing() {
         transaction.await?;
 
         // A restarted node must hold the same writes as the others.
-        let db = upgrade::<_, Converted>(&mut cluster, 0).await?;
+        let db = deploy::<Converted>(&mut cluster, 0).await?;
         tokio::time::timeout(Duration::from_secs(5), db.remove_record::<Converted>(0)).await.expect("the hold ends")?;
         cluster.converged().await?;
         cluster.shutdown().await
@@ -95,7 +96,7 @@ fn the_first_records_with_other_keys_conflict() {
     Simulation::seeds(2).run(async |_| {
         let mut cluster = Cluster::<Old>::start(3).await?;
         cluster.node(0).put_record(Old { at: 0, ..event(0) }).await?;
-        let db = upgrade(&mut cluster, 0).await?;
+        let db = deploy(&mut cluster, 0).await?;
         book_concurrently(&db, 50_000).await?;
         cluster.shutdown().await
     });
@@ -110,7 +111,7 @@ fn a_concurrent_put_of_the_first_other_key_conflicts() {
             let old = cluster.node(1);
             old.put_record(Old { at: 0, ..event(0) }).await?;
             cluster.converged().await?;
-            let db = if is_client { cluster.client_with().await? } else { upgrade(&mut cluster, 0).await? };
+            let db = if is_client { cluster.client_with().await? } else { deploy(&mut cluster, 0).await? };
 
             let runs = AtomicU64::new(0);
             let booking = db.transaction(async |tx| {

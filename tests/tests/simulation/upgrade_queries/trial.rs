@@ -3,10 +3,10 @@
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Error, JsonQuery};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{deploy, impl_from, record};
 use serde_json::json;
 
-use super::{Converted, Old, event, single_node, soon, upgrade};
+use super::{Converted, Old, event, single_node, soon};
 
 /// Regression: a live query kept its result in seconds. Other reads selected by milliseconds, but returned seconds.
 #[test]
@@ -15,8 +15,8 @@ fn json_follows_the_switch() {
         // A single node would convert the record at once.
         let mut cluster = Cluster::<Old>::start(2).tuning(netabase::Tuning::default().upgrade_trial(true)).await?;
         cluster.node(0).put_record(event(0)).await?;
-        upgrade::<_, Converted>(&mut cluster, 1).await?;
-        let db = upgrade::<_, Converted>(&mut cluster, 0).await?;
+        deploy::<Converted>(&mut cluster, 1).await?;
+        let db = deploy::<Converted>(&mut cluster, 0).await?;
         let client = cluster.client_with::<Converted>().await?;
         let query = JsonQuery::index("at").from(1_000);
         let mut both = [db.json()?.live("event", &query).await?, client.json()?.live("event", &query).await?];
@@ -43,22 +43,13 @@ fn json_follows_the_switch() {
 
 #[test]
 fn the_check_names_a_record_that_the_switch_has_left_behind() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "event", version = 2, from = Old)]
-    struct Moved {
-        #[netabase(key)]
-        id: u64,
-    }
-    impl From<Old> for Moved {
-        fn from(Old { id, .. }: Old) -> Self {
-            Moved { id: id + 1 }
-        }
-    }
+    record!(Moved(name = "event", version = 2, from = Old) {});
+    impl_from!(Old => Moved, |Old { id, .. }| Moved { id: id + 1 });
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = Cluster::<Old>::start(1).await?;
         cluster.node(0).put_record(event(3)).await?;
-        let db = upgrade::<_, Moved>(&mut cluster, 0).await?;
+        let db = deploy::<Moved>(&mut cluster, 0).await?;
         let results = (
             soon(db.check_upgrade()).await.expect("the conversion does not pause first"),
             db.get_record::<Moved>(3).await,
@@ -86,7 +77,7 @@ fn only_the_nodes_with_the_old_program_are_missing() {
 
     Simulation::seeds(1).run(async |_| {
         let mut cluster = Cluster::<Both>::start(3).await?;
-        let db = upgrade::<_, Retiring>(&mut cluster, 0).await?;
+        let db = deploy::<Retiring>(&mut cluster, 0).await?;
         let error = db.finish_upgrade().await.expect_err("two nodes are old").to_string();
         let missing: usize = db.status().await?.records.iter().map(|it| it.missing.len()).sum();
         assert!(missing == 2 && error.contains("different programs"), "{missing}: {error}");
@@ -94,35 +85,14 @@ fn only_the_nodes_with_the_old_program_are_missing() {
     });
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Price {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    amount: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "price", consistency = "eventual", version = 2, from = Price, into = Price)]
-struct InCents {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    amount: u64,
-}
-
-impl From<Price> for InCents {
-    fn from(Price { id, amount }: Price) -> Self {
-        InCents { id, amount: amount.checked_mul(100).expect("a bug in the conversion") }
-    }
-}
-
-impl From<InCents> for Price {
-    fn from(InCents { id, amount }: InCents) -> Self {
-        Price { id, amount: amount / 100 }
-    }
-}
+record!(Price(consistency = "eventual") { #[netabase(index)] amount: u64 });
+record!(InCents(name = "price", consistency = "eventual", version = 2, from = Price, into = Price) {
+    #[netabase(index)] amount: u64,
+});
+impl_from!(Price => InCents, |Price { id, amount }| {
+    InCents { id, amount: amount.checked_mul(100).expect("a bug in the conversion") }
+});
+impl_from!(InCents => Price, |InCents { id, amount }| Price { id, amount: amount / 100 });
 
 /// Regression: a read returned 300 cents, and a put of that stored 300 euros.
 #[test]
@@ -130,7 +100,7 @@ fn json_reads_and_writes_an_eventual_record_in_one_version() {
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<Price>().await?;
         cluster.node(0).put_record(Price { id: 1, amount: 3 }).await?;
-        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        let db = deploy::<InCents>(&mut cluster, 0).await?;
         let client = cluster.client_with::<InCents>().await?;
         for json in [db.json()?, client.json()?] {
             let found = json.first("price", &JsonQuery::index("amount").equals(300)).await?;
@@ -138,7 +108,7 @@ fn json_reads_and_writes_an_eventual_record_in_one_version() {
         }
         client.shutdown().await?;
 
-        let old = upgrade::<_, Price>(&mut cluster, 0).await?;
+        let old = deploy::<Price>(&mut cluster, 0).await?;
         assert_eq!(old.query(Price::all()).await?, [Price { id: 1, amount: 3 }]);
         cluster.shutdown().await
     });
@@ -149,46 +119,12 @@ fn a_stuck_eventual_record_prevents_the_end_of_a_trial() {
     Simulation::seeds(1).run(async |_| {
         let mut cluster = single_node::<Price>().await?;
         cluster.node(0).put_record(Price { id: 1, amount: u64::MAX }).await?;
-        let db = upgrade::<_, InCents>(&mut cluster, 0).await?;
+        let db = deploy::<InCents>(&mut cluster, 0).await?;
         assert!(matches!(db.check_upgrade().await, Err(Error::ConversionStuck { .. })));
         assert!(matches!(db.finish_upgrade().await, Err(Error::ConversionStuck { .. })));
         assert_eq!(db.status().await?.records[0].active, Some(1));
         db.remove_record::<InCents>(1).await?;
         db.finish_upgrade().await?;
-        cluster.shutdown().await
-    });
-}
-
-/// Regression: an update erased the retired field, and a value in the new field hid the record from the old program.
-#[test]
-fn the_old_program_finds_its_eventual_records_after_a_trial() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "price", consistency = "eventual")]
-    struct Tiered {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(retired = 2, index)]
-        #[serde(skip)]
-        amount: u64,
-        #[netabase(since = 2)]
-        tier: u8,
-    }
-
-    Simulation::seeds(1).run(async |_| {
-        let mut cluster = single_node::<Price>().await?;
-        let prices = [1, 2].map(|id| Price { id, amount: 3 });
-        cluster.node(0).put_records(prices.clone()).await?;
-        let db = upgrade::<_, Tiered>(&mut cluster, 0).await?;
-        let client = cluster.client_with::<Tiered>().await?;
-        db.update_record::<Tiered>(1, |price| price.tier = 0).await?;
-        let mut results = Vec::new();
-        for db in [&db, &client] {
-            results.push(db.update_record::<Tiered>(2, |price| price.tier = 1).await);
-        }
-        client.shutdown().await?;
-
-        assert_eq!(upgrade::<_, Price>(&mut cluster, 0).await?.query(Price::all()).await?, prices);
-        assert!(results.iter().all(|result| matches!(result, Err(Error::UpgradePending { .. }))), "{results:?}");
         cluster.shutdown().await
     });
 }
