@@ -1,6 +1,5 @@
 //! Random calls and faults from a seed, and exhaustive models, in this process.
 
-mod combined_fields;
 mod contention;
 mod copy_edits;
 mod corrected_functions;
@@ -12,8 +11,6 @@ mod fuzz_corpus;
 mod groups;
 mod locks;
 mod machines;
-mod moved_elements;
-mod moved_structs;
 mod old_copies;
 mod operators;
 mod own_conversions;

@@ -3,6 +3,7 @@
 //! These tests declare hundreds of record types. They have their own executable, so that an edit of `api` does not compile them.
 
 mod changes;
+mod guesses;
 mod hidden;
 mod hints;
 mod key_types;
@@ -20,13 +21,8 @@ use std::path::PathBuf;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::{RecordOf, Result, Schema};
+use netabase_tests::plain;
 use serde::{Deserialize, Serialize};
-
-/// Declares types with the usual derives.
-macro_rules! plain {
-    ($($item:item)*) => { $(#[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)] $item)* };
-}
-use plain;
 
 /// Declares record types.
 macro_rules! records {
