@@ -454,7 +454,7 @@ fn encode<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R) -> Result<Bytes>
     let phase = if failure.is_some() { Phase::FailedCheck } else { Phase::Pending };
 
     match evolution::encode_for_writing(record, Upgrade { active, phase, record_bytes_max: RECORD_BYTES_MAX })? {
-        Choice::AsWritten(value) | Choice::InActive(value) => within_limit(R::NAME, value),
+        Choice::AsWritten(value) | Choice::Converted(value) => within_limit(R::NAME, value),
         Choice::RefuseLoss | Choice::RefuseUntilSwitch => {
             Err(failure.map_or(Error::UpgradePending { record: R::__NAME.to_owned(), active }, |it| it.to_error()))
         }

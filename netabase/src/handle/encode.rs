@@ -62,7 +62,7 @@ pub(super) fn in_phase(
 
     let pending = || Error::UpgradePending { record: name.to_owned(), active };
     match choose(Upgrade { active, phase, record_bytes_max: origin.record_bytes_max() })? {
-        Choice::AsWritten(value) | Choice::InActive(value) => Ok(value),
+        Choice::AsWritten(value) | Choice::Converted(value) => Ok(value),
         Choice::RefuseLoss => Err(failure.unwrap_or_else(pending)),
         Choice::RefuseUntilSwitch => Err(pending()),
     }

@@ -27,7 +27,7 @@ impl Upgrades {
         let written = ValueVersion::of(value);
         match evolution::for_writing(vtable, value.clone(), upgrade) {
             Choice::AsWritten(_) => Ok(None),
-            Choice::InActive(converted) => {
+            Choice::Converted(converted) => {
                 *value = converted;
                 Ok(written.number().map(Writer::ConvertedFrom))
             }

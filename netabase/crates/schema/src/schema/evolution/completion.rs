@@ -6,10 +6,10 @@
 //! and writes            { title: "Sell", euros: 10 }              or  { title: "Buy", euros: 12 }
 //! the result is         { title: "Sell", cents: 1050, due: 7 }    or  { title: "Buy", cents: 1200, due: 7 }
 //! ```
-//! A result with stored parts has the later one of both versions. A list element keeps its unseen fields wherever it moves, if it has
-//! a field `id`. Without one, `guess/` picks the element.
+//! If stored parts are kept, the result has the written or the stored version, whichever is later. A list element keeps its unseen
+//! fields wherever it moves, if it has a field `id`. Without one, `guess/` picks the element.
 //!
-//! A write is stored as it is if its key has no record, or if no [`Writer`] describes it. So a typed put of the newest program
+//! Nothing is added if the key has no record, or if no [`Writer`] describes the write. So a typed put of the newest program
 //! replaces the whole record, also before the switch. A field that `From` drops then gets the value that `into` fills in.
 
 use bytes::Bytes;
@@ -23,11 +23,11 @@ pub enum Writer {
     /// A put or an update of a program with this version. It keeps what later versions have added. It is refused if the record is
     /// [invisible](super::for_reader) to that program.
     OlderProgram(u8),
-    /// The same, but the program has already stored the write in its own copy. So it replaces an invisible record, like any later
-    /// write. With `merge_fields`, only the fields that make the record invisible are left as written, and their times decide.
+    /// The same, but the program has already stored the write in its own copy. So the last write wins, even over an invisible
+    /// record. With `merge_fields`, only the fields that make the record invisible are left as written, and their times decide.
     OlderCopy(u8),
     /// A put or an update of an eventual type that [`for_writing`](super::for_writing) has converted from this version. It is usually
-    /// JSON, which cannot name the fields that this version has retired or dropped. It keeps them.
+    /// JSON, which cannot name the fields that this version has retired or dropped. They keep their stored values.
     ConvertedFrom(u8),
     /// An update of the new program: see [`complete_update`].
     UpdateBeforeSwitch,
@@ -48,7 +48,7 @@ pub enum Incomplete {
     Invisible { writer: u8 },
     #[error("it cannot be converted between version {writer} and the stored version: correct `From` and `into`")]
     ConversionFailed { writer: u8 },
-    /// The edit leaves no room for unseen values, or `into` varies. `merged` is only fit to be shown to the user.
+    /// The edit conflicts with unseen values, or `into` is not deterministic. `merged` is only fit to be shown to the user.
     #[error("{reason}")]
     Conflict { merged: Bytes, reason: String },
     #[error("with the fields that version {writer} lacks, it exceeds {bytes_max} bytes: shorten it")]
@@ -96,8 +96,9 @@ pub fn complete(
     }
 }
 
-/// Gives an update before the switch the stored values back that a hand-written `From` has dropped, since the old program may return.
-/// Any other update stays as it is. A typed put gets no such values, since it may replace the record of another owner.
+/// Restores the stored values that a hand-written `From` has dropped from an update before the switch, since the old program may return.
+/// Any other update stays as it is. A typed put gets no such values, since it may replace an unrelated record with the same key.
+/// A program with `panic = "abort"` gets none either: finding them calls `From` with made-up values, which may panic.
 pub fn complete_update(vtable: &RecordVtable, written: Bytes, stored: &[u8]) -> Bytes {
     if Writer::of_update(vtable, &written).is_none() || ValueVersion::of(stored) > ValueVersion::of(&written) {
         return written;

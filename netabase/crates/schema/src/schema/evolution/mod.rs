@@ -14,7 +14,7 @@
 //!
 //! # Terms
 //! - The *active* version is the one that all nodes read. The *switch* raises it, once all nodes run the new program.
-//!   Until then, the old program may return.
+//!   Until then, the nodes may be rolled back to the old program. Before it, the *check* tries to convert all stored records.
 //! - A version follows the previous one by *attributes* (`since`, `retired`), or by a hand-written `From`. With `into`, the user
 //!   also writes the conversion back.
 //! - Writes of an *agreed* type go through consensus. Those of an *eventual* type go to a local *copy*. A *device* is a client
@@ -23,7 +23,7 @@
 //!
 //! Invariants:
 //! - An agreed record is only written in the active version.
-//! - A stored part survives a write only if the writer would read no difference.
+//! - A stored part survives a write only if keeping it does not change what the writer reads back.
 
 mod completion;
 mod convert;

@@ -2,9 +2,11 @@
 //!
 //! A write in the active version or an earlier one passes as it is. Before the switch, a new program writes a later version. Its
 //! record then has one of these forms in the active version:
-//! - *Exact*: its new fields have their defaults, or `From` restores all that `into` was given. A retired field keeps its value.
+//! - *Exact*: its new fields have their defaults, or `into` followed by `From` gives the same record. A retired field keeps its value.
 //! - *Lossy*: `into` drops something, as when it turns 1,050 cents into 10 euros.
-//! - *None*: it has a new variant or a value in a field with `since`, or its `From` has no `into`.
+//! - *None*: it has a new variant, a field with `since` differs from its default, or its `From` has no `into`.
+//!
+//! Each cell names the version that is stored. Copies have no agreed types.
 //!
 //! | Phase | Exact | Lossy | None, eventual type | None, agreed type |
 //! | --- | --- | --- | --- | --- |
@@ -44,9 +46,9 @@ pub enum Phase {
     FailedCheck,
     /// The handle is a client with a copy, which can be offline long after the switch.
     MaybeSwitched,
-    /// Like `MaybeSwitched`, but the cluster was in a trial at the last contact.
+    /// Like `MaybeSwitched`, but the cluster was in a trial at the last contact. For full copies only.
     TrialOnCopy,
-    /// A device keeps a write until its member accepts the version, so this counts as `MaybeSwitched`. It counts as `TrialOnCopy`
+    /// A device keeps a write until its node accepts the version, so this counts as `MaybeSwitched`. It counts as `TrialOnCopy`
     /// for a type with retired fields, since the new version would drop them.
     TrialOnDevice,
 }
@@ -57,7 +59,7 @@ pub enum Choice {
     /// Store this value, which has the version of its writer.
     AsWritten(Bytes),
     /// Store this value, which is converted to the active version.
-    InActive(Bytes),
+    Converted(Bytes),
     /// Refuse the write, since `into` would lose a value.
     RefuseLoss,
     /// Refuse the write, since it has no form in the active version.
@@ -102,7 +104,7 @@ fn choose(vtable: &RecordVtable, written: Bytes, in_active: Option<Bytes>, upgra
 
     let accepts_loss = matches!(phase, Phase::Pending | Phase::Trial);
     if accepts_loss || !has_lost_values(vtable, &written, &in_active) {
-        Choice::InActive(in_active)
+        Choice::Converted(in_active)
     } else if phase == Phase::MaybeSwitched {
         Choice::AsWritten(written)
     } else {
