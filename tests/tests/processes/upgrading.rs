@@ -9,12 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use netabase::store::Store;
-use netabase::{Error, Event, Netabase, NetabaseSchema, Record as _, RecordStatus, Role, StoreKind};
-use serde::{Deserialize, Serialize};
+use netabase::{Error, Event, Netabase, Record as _, RecordStatus, Role, StoreKind};
+use netabase_tests::{Note, NoteV2, Processes, TestError, record, wait_until};
 
 use tempfile::TempDir;
-
-use netabase_tests::{Note, NoteV2, Processes, TestError, wait_until};
 
 const NODES: usize = 3;
 const CALLERS: usize = 4;
@@ -231,17 +229,11 @@ async fn no_write_is_refused_while_a_version_is_activated() -> netabase::Result<
 /// the log from the beginning, so it joins with a snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_without_the_first_version_can_join() -> netabase::Result<()> {
-    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "note", version = 2, oldest)]
-    struct OnlyNoteV2 {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(index)]
-        writer: String,
+    record!(OnlyNoteV2(name = "note", version = 2, oldest) {
+        #[netabase(index)] writer: String,
         text: String,
-        #[netabase(index)]
-        bytes: u64,
-    }
+        #[netabase(index)] bytes: u64,
+    });
 
     let (dir, other) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let node = Netabase::<Note>::start().data_dir(dir.path()).await?;
@@ -264,6 +256,7 @@ async fn a_program_without_the_first_version_can_join() -> netabase::Result<()> 
 
 mod town {
     use netabase::prelude::*;
+    use netabase_tests::impl_from;
     use serde::{Deserialize, Serialize};
 
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
@@ -288,17 +281,8 @@ mod town {
         pub(crate) country: String,
     }
 
-    impl From<Town> for TownV2 {
-        fn from(Town { id, code, country }: Town) -> Self {
-            TownV2 { id, code: code.parse().unwrap_or(0), country }
-        }
-    }
-
-    impl From<TownV2> for Town {
-        fn from(TownV2 { id, code, country }: TownV2) -> Self {
-            Town { id, code: code.to_string(), country }
-        }
-    }
+    impl_from!(Town => TownV2, |Town { id, code, country }| TownV2 { id, code: code.parse().unwrap_or(0), country });
+    impl_from!(TownV2 => Town, |TownV2 { id, code, country }| Town { id, code: code.to_string(), country });
 }
 
 /// Two versions can have an index with the same name but different keys. A client must get the right records.

@@ -4,45 +4,20 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::Cluster;
 use netabase::{Result, Schema};
-use netabase_tests::wait_until;
+use netabase_tests::{record, wait_until};
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct User {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    fax: String,
-}
+record!(User(name = "user") { #[netabase(index)] fax: String });
+record!(NewUser(name = "user", index(name = "by_nickname_id", fields(nickname, id))) {
+    #[netabase(since = 2, index)] nickname: Option<String>,
+    #[netabase(index, retired = 3)] #[serde(skip)] fax: String,
+});
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "user", index(name = "by_nickname_id", fields(nickname, id)))]
-struct NewUser {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(since = 2, index)]
-    nickname: Option<String>,
-    #[netabase(index, retired = 3)]
-    #[serde(skip)]
-    fax: String,
-}
+record!(TidyUser(name = "user", version = 3, oldest, index(name = "by_nickname_id", fields(nickname, id))) {
+    #[netabase(index)] nickname: Option<String>,
+});
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "user", version = 3, oldest, index(name = "by_nickname_id", fields(nickname, id)))]
-struct TidyUser {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    nickname: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct Coupon {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(unique)]
-    code: u64,
-}
+record!(Coupon(name = "coupon") { #[netabase(unique)] code: u64 });
 
 #[derive(NetabaseSchema)]
 enum Shop {
@@ -185,15 +160,7 @@ fn a_new_field_gets_the_default_that_serde_would_use() -> Result<()> {
 
 #[test]
 fn an_undeclared_field_is_named_with_the_way_out() -> Result<()> {
-    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "user")]
-    struct Changed {
-        #[netabase(key)]
-        id: u64,
-        age: Option<u8>,
-        #[netabase(index)]
-        fax: String,
-    }
+    record!(Changed(name = "user") { age: Option<u8>, #[netabase(index)] fax: String });
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("store");
     Store::<User>::open(&path, StoreKind::Redb)?.put_record(user(1))?;

@@ -8,28 +8,15 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::Cluster;
 use netabase::{ClientRules, NetworkKey, Schema};
-use netabase_tests::wait_until;
-use serde::{Deserialize, Serialize};
+use netabase_tests::{impl_from, record, wait_until};
 
-/// Has fields whose bytes differ each time they are decoded and encoded again.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct Profile {
-    #[netabase(key)]
-    id: u64,
+// Has fields whose bytes differ each time they are decoded and encoded again.
+record!(Profile(name = "profile") { settings: HashMap<String, u8>, tags: HashSet<u8> });
+record!(ProfileV2(name = "profile") {
     settings: HashMap<String, u8>,
     tags: HashSet<u8>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "profile")]
-struct ProfileV2 {
-    #[netabase(key)]
-    id: u64,
-    settings: HashMap<String, u8>,
-    tags: HashSet<u8>,
-    #[netabase(since = 2)]
-    nickname: Option<String>,
-}
+    #[netabase(since = 2)] nickname: Option<String>,
+});
 
 fn profile(id: u64) -> Profile {
     Profile { id, settings: (0..10).map(|n| (n.to_string(), n)).collect(), tags: (0..10).collect() }
@@ -88,22 +75,11 @@ async fn nodes_stay_equal_when_hash_maps_are_converted() -> netabase::Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_agree_although_each_converts_hash_maps_itself() -> netabase::Result<()> {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "labels", consistency = "eventual")]
-    struct Old {
-        #[netabase(key)]
-        id: u64,
+    record!(Old(name = "labels", consistency = "eventual") { labels: HashMap<u8, HashSet<u8>> });
+    record!(New(name = "labels", consistency = "eventual") {
         labels: HashMap<u8, HashSet<u8>>,
-    }
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "labels", consistency = "eventual")]
-    struct New {
-        #[netabase(key)]
-        id: u64,
-        labels: HashMap<u8, HashSet<u8>>,
-        #[netabase(since = 2)]
-        note: String,
-    }
+        #[netabase(since = 2)] note: String,
+    });
     let (directory, key) = (tempfile::tempdir().expect("a temporary directory"), NetworkKey::generate()?);
     let dir = |name: &str| directory.path().join(name);
     let old = Netabase::<Old>::start().data_dir(dir("first")).private_network(key.clone()).await?;
@@ -126,27 +102,9 @@ async fn devices_agree_although_each_converts_hash_maps_itself() -> netabase::Re
     Ok(())
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct User {
-    #[netabase(key)]
-    id: u64,
-    email: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "user", version = 2, from = User)]
-struct UniqueUser {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(unique)]
-    email: String,
-}
-
-impl From<User> for UniqueUser {
-    fn from(User { id, email }: User) -> Self {
-        UniqueUser { id, email }
-    }
-}
+record!(User(name = "user") { email: String });
+record!(UniqueUser(name = "user", version = 2, from = User) { #[netabase(unique)] email: String });
+impl_from!(User => UniqueUser, |User { id, email }| UniqueUser { id, email });
 
 fn duplicates() -> [User; 3] {
     [(71, "ada"), (72, "ada"), (73, "bob")].map(|(id, email)| User { id, email: email.into() })
@@ -206,20 +164,11 @@ fn a_store_names_the_duplicates_of_a_new_unique_index() -> netabase::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrected_program_finishes_a_stuck_conversion() -> netabase::Result<()> {
     static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "user", version = 2, from = User)]
-    struct Indexed {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(index)]
-        email: String,
-    }
-    impl From<User> for Indexed {
-        fn from(User { id, email }: User) -> Self {
-            assert!(id != 73 || IS_CORRECTED.load(Ordering::Relaxed), "a bug in the conversion");
-            Indexed { id, email }
-        }
-    }
+    record!(Indexed(name = "user", version = 2, from = User) { #[netabase(index)] email: String });
+    impl_from!(User => Indexed, |User { id, email }| {
+        assert!(id != 73 || IS_CORRECTED.load(Ordering::Relaxed), "a bug in the conversion");
+        Indexed { id, email }
+    });
     let mut cluster = Cluster::<User>::start(1).await?;
     cluster.node(0).put_records(duplicates()).await?;
     cluster.change_schema::<Indexed>()?;
