@@ -11,3 +11,8 @@ impl std::fmt::Display for TestError {
 }
 
 impl std::error::Error for TestError {}
+
+/// Turns any error or reason into the error of a test.
+pub fn failed(reason: impl std::fmt::Display) -> TestError {
+    TestError(reason.to_string())
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use netabase::{Discovery, Schema, Start, Tuning};
 
-use crate::TestError;
+use crate::{TestError, failed};
 
 /// The heartbeat interval and the election timeout in milliseconds, for example `50,250`.
 const HEARTBEAT_MS: &str = "NETABASE_NODE_HEARTBEAT_MS";
@@ -120,10 +120,6 @@ impl Host {
         command.envs(self.settings.iter().map(|(name, value)| (name, value)));
         command
     }
-}
-
-fn failed(error: std::io::Error) -> TestError {
-    TestError(error.to_string())
 }
 
 /// Returns a random loopback address. Linux has 16 million of them, so no other process takes the port while its node

@@ -4,6 +4,7 @@
 pub mod boards;
 pub mod chain;
 mod error;
+mod eventual;
 mod host;
 mod levels;
 pub mod library;
@@ -19,7 +20,8 @@ mod versions;
 mod waiting;
 pub mod words;
 
-pub use error::TestError;
+pub use error::{TestError, failed};
+pub use eventual::{Draft, Memo, Records};
 pub use host::{Host, apply_environment};
 pub use levels::{LEVEL, draw_level};
 use netabase::testing::Cluster;

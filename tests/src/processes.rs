@@ -28,7 +28,7 @@ use self::acknowledged::Acknowledged;
 pub use self::programs::Program;
 pub use self::usage::cpu_time_of_this_thread;
 use crate::host::LATER_LEVELS;
-use crate::{Host, TestError, words};
+use crate::{Host, TestError, failed, words};
 
 /// The longest time that a node may need for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,10 +43,6 @@ const LINES_MAX: usize = 1024;
 
 /// The environment variable with the latest version of the notes that the program of a node supports.
 pub const VERSION: &str = "NETABASE_TEST_NOTE_VERSION";
-
-fn failed(what: impl std::fmt::Display) -> TestError {
-    TestError(what.to_string())
-}
 
 /// A cluster of node processes.
 #[derive(Debug)]

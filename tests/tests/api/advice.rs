@@ -6,26 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use netabase::tools::diagnose;
-use netabase::{Error, Limits, Netabase, NetabaseSchema, Role, Start, Tuning};
-use netabase_tests::{Host, Note, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase::{Error, Limits, Netabase, Role, Start, Tuning};
+use netabase_tests::{Host, Memo, Note, Records, wait_until};
 use tempfile::TempDir;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 type Db = Netabase<Records>;
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, NetabaseSchema)]
-enum Records {
-    Note(Note),
-    Memo(Memo),
-}
 
 const REFETCH: &str = "only its `identity.key`, with the address of another node in `peers`";
 
@@ -189,7 +175,7 @@ async fn a_single_node_continues_from_a_backup_after_it_has_lost_its_store() -> 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_recovers_without_the_files_that_the_doctor_advises_to_move_away() -> Result {
     let ([site, _second_site, _third_site], [first, second, third]) = cluster(Limits::default()).await?;
-    first.put_record(Memo { id: 1 }).await?;
+    first.put_record(Memo { id: 1, text: String::new() }).await?;
     wait_until(async || matches!(second.get_record::<Memo>(1).await, Ok(Some(_)))).await;
     first.shutdown().await?;
     site.truncate("log.redb")?;

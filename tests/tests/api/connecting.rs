@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use netabase::{ClientRules, Error, Identity, Netabase, NetabaseSchema, Record as _, Role};
-use netabase_tests::{DEADLINE, Note, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{DEADLINE, Draft, Note, record, wait_until};
 use tempfile::TempDir;
 
 fn note(id: u64) -> Note {
@@ -76,31 +75,13 @@ async fn an_invite_admits_one_client_which_returns_with_its_key() -> netabase::R
     db.shutdown().await
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "note")]
-struct OtherNote {
-    #[netabase(key)]
-    id: u64,
-    text: Vec<String>,
-}
+record!(OtherNote(name = "note") { text: Vec<String> });
 
 /// Regression test: the admission with a personal invite asked for every stored type and version, unlike the greeting.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_app_with_fewer_record_types_is_admitted() -> netabase::Result<()> {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "task")]
-    struct OldTask {
-        #[netabase(key)]
-        id: u64,
-    }
-
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    struct Task {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(since = 2)]
-        due: u64,
-    }
+    record!(OldTask(name = "task") {});
+    record!(Task(name = "task") { #[netabase(since = 2)] due: u64 });
 
     #[derive(NetabaseSchema)]
     enum Server {
@@ -158,14 +139,6 @@ async fn a_client_switches_to_a_member_that_its_invite_does_not_name() -> netaba
         node.shutdown().await?;
     }
     Ok(())
-}
-
-/// A record that a client can copy.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Draft {
-    #[netabase(key)]
-    id: u64,
 }
 
 #[tokio::test(flavor = "multi_thread")]

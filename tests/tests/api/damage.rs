@@ -9,9 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use netabase::tools::{Fault, Inspector, diagnose};
-use netabase::{JsonQuery, Netabase, NetabaseSchema, NetworkKey, Recovery, Role, Start, StoreKind, Tuning};
-use netabase_tests::{Note, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase::{JsonQuery, Netabase, NetworkKey, Recovery, Role, Start, StoreKind, Tuning};
+use netabase_tests::{Memo, Note, wait_until};
 use tempfile::TempDir;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -226,14 +225,6 @@ async fn a_check_of_a_directory_finds_a_changed_record() -> Result {
     let checked = Inspector::open(site.dir.path()).await?.check_directory(&["note"]).await;
     assert!(checked.is_err_and(|error| error.to_string().contains("store.redb` is damaged (its rows")));
     Ok(())
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-    text: String,
 }
 
 fn memo(id: u64) -> Memo {

@@ -16,7 +16,7 @@ use netabase::coordination::{Lock, Sequence};
 use netabase::testing::Cluster;
 use netabase::testing::linearize::{self, Call, Op, Outcome, Registers};
 use netabase::{Error, JsonQuery, Netabase, NetabaseSchema, Record as _, Result, Tx};
-use netabase_tests::{HandleKind, Note, Random, test_in_simulation, wait_until};
+use netabase_tests::{Draft, HandleKind, Note, Random, test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -27,13 +27,6 @@ struct Cell {
     #[netabase(key)]
     id: u64,
     value: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Draft {
-    #[netabase(key)]
-    id: u64,
 }
 
 #[derive(NetabaseSchema)]

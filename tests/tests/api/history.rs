@@ -6,6 +6,7 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::{Set, Text, Tuning};
+use netabase_tests::Memo;
 use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "a removed user has written this";
@@ -17,14 +18,6 @@ struct Doc {
     #[netabase(index)]
     title: String,
     body: String,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-    text: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]

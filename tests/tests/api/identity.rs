@@ -8,29 +8,17 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::Cluster;
 use netabase::{Event, NetworkKey, Schema};
-use netabase_tests::{test_in_simulation, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{record, test_in_simulation, wait_until};
 
 test_in_simulation!(nodes_with_different_consistencies_refuse_each_other);
 
 const LOOPBACK: &str = "/ip4/127.0.0.1/tcp/0";
 
-macro_rules! record {
-    ($name:ident, $($attribute:tt)*) => {
-        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase($($attribute)*)]
-        struct $name {
-            #[netabase(key)]
-            id: u64,
-        }
-    };
-}
-
-record!(Note, name = "note");
-record!(EventualNote, name = "note", consistency = "eventual");
-record!(Memo, name = "memo");
-record!(EventualMemo, name = "memo", consistency = "eventual");
-record!(Label, consistency = "eventual");
+record!(Note(name = "note") {});
+record!(EventualNote(name = "note", consistency = "eventual") {});
+record!(Memo(name = "memo") {});
+record!(EventualMemo(name = "memo", consistency = "eventual") {});
+record!(Label(consistency = "eventual") {});
 
 #[derive(Clone, Debug, PartialEq, NetabaseSchema)]
 enum NotesAndMemos {
@@ -198,23 +186,8 @@ async fn a_device_refuses_only_what_looks_like_a_renamed_struct() -> netabase::R
     db.shutdown().await
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Contact {
-    #[netabase(key)]
-    id: u64,
-    name: String,
-    phone: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "contact", consistency = "eventual")]
-struct Swapped {
-    #[netabase(key)]
-    id: u64,
-    phone: String,
-    name: String,
-}
+record!(Contact(consistency = "eventual") { name: String, phone: String });
+record!(Swapped(name = "contact", consistency = "eventual") { phone: String, name: String });
 
 /// Regression: the values of the other device arrived in the wrong fields.
 #[tokio::test(flavor = "multi_thread")]

@@ -11,8 +11,7 @@ use std::time::Duration;
 use netabase::coordination::{Lock, Sequence};
 use netabase::testing::{Cluster, in_own_process, skew_clock};
 use netabase::{Changes, ClientRules, Error, JsonQuery, Netabase, NetabaseSchema, Record, Result, Role, Tuning, Tx};
-use netabase_tests::{HandleKind, Note, NoteV2, test_in_simulation, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{Draft, HandleKind, Note, NoteV2, test_in_simulation, wait_until};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
@@ -31,13 +30,6 @@ test_in_simulation!(
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const ABOVE_THE_TIME_LIMIT: Duration = Duration::from_millis(5_200);
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Draft {
-    #[netabase(key)]
-    id: u64,
-}
 
 #[derive(NetabaseSchema)]
 enum App {

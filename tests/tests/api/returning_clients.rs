@@ -5,9 +5,8 @@ use std::path::Path;
 
 use netabase::testing::{in_own_process, skew_clock};
 use netabase::tools::MemberOverview;
-use netabase::{Error, MemberStatus, Netabase, NetabaseSchema, Role, Schema, Start};
-use netabase_tests::{Note, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase::{Error, MemberStatus, Netabase, Role, Schema, Start};
+use netabase_tests::{Draft, Note, wait_until};
 use tempfile::TempDir;
 
 fn start<S: Schema>(directory: &Path, name: &str) -> Start<S> {
@@ -65,13 +64,6 @@ async fn a_client_with_a_key_file_returns_without_the_members_of_its_invite() ->
     assert_eq!(client.get_record::<Note>(1).await?, Some(Note::of(1)));
     client.shutdown().await?;
     learner.shutdown().await
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Draft {
-    #[netabase(key)]
-    id: u64,
 }
 
 /// The members were not stored if the client stopped soon after their list had arrived, or if the copy was not open yet.

@@ -7,8 +7,7 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::testing::{in_own_process, skew_clock};
 use netabase::{BackupStatus, Identity, NetworkKey, Schema, Start, Tuning};
-use netabase_tests::{DEADLINE, Note, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{DEADLINE, Memo, Note, wait_until};
 use tokio::time::{Instant, sleep};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -17,13 +16,6 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 const YEAR_S: i64 = 365 * 86_400;
 const LOOPBACK: &str = "/ip4/127.0.0.1/tcp/0";
-
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-}
 
 /// The directories of some nodes, and one folder for their backups.
 struct Machine(tempfile::TempDir);
@@ -222,7 +214,7 @@ async fn a_node_of_a_private_network_keeps_the_backups_of_its_lost_disk() -> Res
     let key = NetworkKey::generate()?;
     let plain = |node| Netabase::<Memo>::start().data_dir(machine.path(node)).private_network(key.clone());
     let peer = plain("peer").listen(LOOPBACK).await?;
-    peer.put_records((0..100).map(|id| Memo { id })).await?;
+    peer.put_records((0..100).map(|id| Memo { id, text: String::new() })).await?;
     let address = peer.network()?.listen_addresses().remove(0).to_string();
 
     let identity = Identity::generate();

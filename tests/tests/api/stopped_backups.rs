@@ -7,9 +7,8 @@ use std::process::Command;
 use std::{env, fs};
 
 use netabase::tools::{Inspector, restore, restore_from};
-use netabase::{Error, Netabase, NetabaseSchema, Role, Start, StoreKind};
-use netabase_tests::{DEADLINE, Note, NoteV2};
-use serde::{Deserialize, Serialize};
+use netabase::{Error, Netabase, Role, Start, StoreKind};
+use netabase_tests::{DEADLINE, Memo, Note, NoteV2, Records};
 use tempfile::TempDir;
 
 use crate::damage::change_text;
@@ -24,20 +23,6 @@ const ACCEPT_LOSS: &str = "call `allow_incomplete_backup` on this inspector";
 /// The test that acts as the node in a child process, and the variable with its kind of store.
 const CHILD_TEST: &str = "stopped_backups::the_record_types_save_all_writes_without_the_key";
 const CHILD_KIND: &str = "NETABASE_KILLED_STORE";
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-    text: String,
-}
-
-#[derive(NetabaseSchema)]
-enum Records {
-    Note(Note),
-    Memo(Memo),
-}
 
 fn note(id: u64) -> Note {
     Note { text: format!("<note {id}>"), ..Note::of(id) }

@@ -23,7 +23,7 @@ mod users;
 use std::path::{Path, PathBuf};
 
 use chromium::Chromium;
-use netabase_tests::{Host, Note, Processes, TestError};
+use netabase_tests::{Host, Note, Processes, TestError, failed};
 use page_server::PageServer;
 
 const NODES: usize = 3;
@@ -89,8 +89,4 @@ fn a_store_keeps_its_notes_when_the_browser_is_killed() -> Result<(), TestError>
 
 fn count(text: &str) -> Result<u64, TestError> {
     text.parse().map_err(|error| TestError(format!("`{text}` is not a number: {error}")))
-}
-
-fn failed(error: impl std::fmt::Display) -> TestError {
-    TestError(error.to_string())
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netabase_tests::{TestError, words};
+use netabase_tests::{TestError, failed, words};
 
 /// How long the page may take for one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -153,8 +153,4 @@ fn request(stream: &TcpStream) -> Option<(String, String)> {
     let mut body = String::new();
     lines.take(body_bytes).read_to_string(&mut body).ok()?;
     Some((path, body))
-}
-
-fn failed(error: std::io::Error) -> TestError {
-    TestError(error.to_string())
 }

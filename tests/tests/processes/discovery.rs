@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use netabase::{Discovery, Netabase, NetworkKey, PeerId, Role};
 use netabase_tests::net::{Net, Transport};
-use netabase_tests::{Host, Note, Processes, TestError};
+use netabase_tests::{Host, Note, Processes, TestError, failed};
 
 /// The longest time until all nodes are connected. On an idle machine they need less than two seconds. If the first messages
 /// are lost, the next ones follow within 48 seconds.
@@ -26,10 +26,6 @@ const MEMORY_MAX: u64 = 64 << 20;
 
 fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_netabase-test-node"))
-}
-
-fn failed(error: impl std::fmt::Display) -> TestError {
-    TestError(error.to_string())
 }
 
 fn add_hosts(net: &mut Net, hosts: usize) -> Result<Vec<Host>, TestError> {

@@ -6,14 +6,10 @@ use std::time::{Duration, Instant};
 
 use netabase::NetworkKey;
 use netabase_tests::net::{LinkConditions, NatHost, NatMapping, Net, Transport};
-use netabase_tests::{Host, Processes, TestError};
+use netabase_tests::{Host, Processes, TestError, failed};
 
 /// The longest time until hole punching has succeeded.
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-fn failed(error: impl std::fmt::Display) -> TestError {
-    TestError(error.to_string())
-}
 
 /// A relay, and two nodes behind different NATs that only have its address.
 struct Network {

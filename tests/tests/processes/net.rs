@@ -4,15 +4,11 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-use netabase_tests::TestError;
 use netabase_tests::net::{LinkConditions, Net};
+use netabase_tests::{TestError, failed};
 
 /// How long to wait before a packet counts as lost.
 const LOSS_TIMEOUT: Duration = Duration::from_millis(300);
-
-fn failed(error: impl std::fmt::Display) -> TestError {
-    TestError(error.to_string())
-}
 
 /// Three hosts with a socket each.
 struct Sockets {

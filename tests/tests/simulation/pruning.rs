@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Damage, Simulation};
-use netabase::{Cursor, Error, Netabase, NetabaseSchema, Record, Result, Tuning};
-use netabase_tests::{Note, next_change, test_in_simulation};
-use serde::{Deserialize, Serialize};
+use netabase::{Cursor, Error, Netabase, Record, Result, Tuning};
+use netabase_tests::{Memo, Note, Records, next_change, test_in_simulation};
 use tokio::time::sleep;
 
 test_in_simulation!(
@@ -21,20 +20,6 @@ const PRUNING_TIME: Duration = Duration::from_secs(12);
 /// This many writes make 5.8 MB of changes in each history, of which 4 MiB stay at any age.
 const WRITES: u64 = 15;
 const RECORD_BYTES: usize = 200_000;
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-    text: String,
-}
-
-#[derive(Clone, Debug, PartialEq, NetabaseSchema)]
-enum Records {
-    Note(Note),
-    Memo(Memo),
-}
 
 /// A position in each history.
 #[derive(Clone, Copy)]

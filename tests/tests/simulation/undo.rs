@@ -10,6 +10,7 @@ use netabase::prelude::*;
 use netabase::testing::{Cluster, Simulation, limit_batches, now};
 use netabase::tools::{Removals, UndoOutcome};
 use netabase::{Counter, Result, Schema, Text, Tuning};
+use netabase_tests::record;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -21,19 +22,13 @@ struct Team {
     name: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-struct Person {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(references(Team, cascade))]
-    team: u64,
-    #[netabase(references(Self, cascade))]
-    boss: Option<u64>,
+record!(Person(name = "person") {
+    #[netabase(references(Team, cascade))] team: u64,
+    #[netabase(references(Self, cascade))] boss: Option<u64>,
     /// Each encoding has another order.
-    #[netabase(references(Self, clear))]
-    friends: HashSet<u64>,
+    #[netabase(references(Self, clear))] friends: HashSet<u64>,
     note: String,
-}
+});
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(ttl = "expires")]
@@ -44,16 +39,7 @@ struct Reading {
     expires: SystemTime,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Memo {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(merge)]
-    likes: Counter,
-    #[netabase(merge)]
-    text: Text,
-}
+record!(Memo(consistency = "eventual") { #[netabase(merge)] likes: Counter, #[netabase(merge)] text: Text });
 
 #[derive(NetabaseSchema)]
 enum App {
@@ -313,21 +299,13 @@ fn merged_fields_return_once_even_if_two_nodes_undo() {
 
 #[test]
 fn values_from_before_an_upgrade_are_converted() {
-    #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-    #[netabase(name = "person")]
-    struct NewPerson {
-        #[netabase(key)]
-        id: u64,
-        #[netabase(references(Team, cascade))]
-        team: u64,
-        #[netabase(references(Self, cascade))]
-        boss: Option<u64>,
-        #[netabase(references(Self, clear))]
-        friends: HashSet<u64>,
+    record!(NewPerson(name = "person") {
+        #[netabase(references(Team, cascade))] team: u64,
+        #[netabase(references(Self, cascade))] boss: Option<u64>,
+        #[netabase(references(Self, clear))] friends: HashSet<u64>,
         note: String,
-        #[netabase(since = 2)]
-        age: u8,
-    }
+        #[netabase(since = 2)] age: u8,
+    });
 
     #[derive(NetabaseSchema)]
     enum NewApp {

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use netabase::Result;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
-use netabase::{Result, Schema};
-use netabase_tests::wait_until;
+use netabase_tests::{deploy, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -74,20 +74,11 @@ fn order(id: u64, zip: u32) -> Order {
     Order { state: State::Paid, id, deliveries }
 }
 
-async fn restart<S: Schema>(cluster: &mut Cluster<S>, host: usize) -> Result<()> {
-    cluster.stop(host).await?;
-    cluster.restart(host).await?;
-    cluster.leader().await.map(drop)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn variants_and_nested_fields_are_added_one_node_at_a_time() -> Result<()> {
     let mut cluster = Cluster::<old::Order>::start(3).await?;
     cluster.node(0).put_record(old::order(1)).await?;
-    cluster.change_schema::<Order>()?;
-    restart(&mut cluster, 0).await?;
-
-    let db = cluster.node_with::<Order>(0);
+    let db = deploy::<Order>(&mut cluster, 0).await?;
     db.put_record(order(2, 0)).await?;
     assert_eq!(db.query(Order::all()).await?, [order(1, 0), order(2, 0)]);
     assert_eq!(cluster.node(1).linearizable().query(old::Order::all()).await?, [old::order(1), old::order(2)]);
@@ -98,7 +89,7 @@ async fn variants_and_nested_fields_are_added_one_node_at_a_time() -> Result<()>
     }
 
     for host in [1, 2] {
-        restart(&mut cluster, host).await?;
+        deploy::<Order>(&mut cluster, host).await?;
     }
     wait_until(|| async { db.status().await.is_ok_and(|status| status.records[0].oldest == Some(3)) }).await;
     db.put_records(new.clone()).await?;

@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
 use netabase::{RecordOf, Result, Schema};
-use netabase_tests::wait_until;
+use netabase_tests::{deploy, wait_until};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -101,11 +101,8 @@ async fn upgrade<S: Schema, T: Schema>(mut cluster: Cluster<S>, cells: Vec<Box<d
         faults.extend(cell.first(&db).await);
     }
     drop(db);
-    cluster.change_schema::<T>()?;
     for host in 0..3 {
-        cluster.stop(host).await?;
-        cluster.restart(host).await?;
-        cluster.leader().await?;
+        deploy::<T>(&mut cluster, host).await?;
     }
     for db in (0..3).map(|host| cluster.node_with::<T>(host)) {
         let is_converted = |record: &netabase::RecordStatus| record.oldest == Some(2) || record.stuck.is_some();

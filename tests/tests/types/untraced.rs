@@ -3,7 +3,7 @@
 use netabase::prelude::*;
 use netabase::testing::Cluster;
 use netabase::{Counter, JsonQuery, Result, Set};
-use netabase_tests::{test_in_simulation, wait_until};
+use netabase_tests::{deploy, test_in_simulation, wait_until};
 use serde_json::json;
 
 use super::{StoreFile, assert_refused, plain, records};
@@ -73,11 +73,8 @@ fn a_record_is_indexed_by_the_value_that_is_read() -> Result<()> {
 
 async fn nodes_agree_on_a_variant_that_only_one_of_them_knows() -> Result<()> {
     let mut cluster = Cluster::<Order<Payment>>::start(3).await?;
-    cluster.change_schema::<Order<MorePayments>>()?;
-    cluster.stop(0).await?;
-    cluster.restart(0).await?;
-    cluster.leader().await?;
-    cluster.node_with::<Order<MorePayments>>(0).put_record(order(1, MorePayments::Voucher)).await?;
+    let db = deploy::<Order<MorePayments>>(&mut cluster, 0).await?;
+    db.put_record(order(1, MorePayments::Voucher)).await?;
     cluster.converged().await?;
     let db = cluster.node(1);
     assert_eq!(db.count(Order::<Payment>::by_shop(3)).await?, 1);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use netabase::testing::hostile::{Hostile, VoterCredentials};
 use netabase::{Identity, Netabase};
-use netabase_tests::{Note, Processes, TestError};
+use netabase_tests::{Note, Processes, TestError, failed};
 use tokio::runtime::Runtime;
 
 /// How much more memory a node may use during an attack.
@@ -35,10 +35,6 @@ pub(crate) struct AttackedCluster {
 /// Waits between two attempts, so that the attack loads the node and not the test machine.
 pub(crate) async fn pause() {
     tokio::time::sleep(Duration::from_millis(5)).await;
-}
-
-fn failed(what: impl std::fmt::Display) -> TestError {
-    TestError(what.to_string())
 }
 
 fn runtime() -> Result<Runtime, TestError> {

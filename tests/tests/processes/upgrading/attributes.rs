@@ -1,10 +1,10 @@
 //! Changes of a schema that need only an attribute, and the errors for changes without one.
 
+use netabase::Result;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::Cluster;
-use netabase::{Result, Schema};
-use netabase_tests::{record, wait_until};
+use netabase_tests::{deploy, record, wait_until};
 use serde::{Deserialize, Serialize};
 
 record!(User(name = "user") { #[netabase(index)] fax: String });
@@ -40,20 +40,11 @@ fn coupons() -> impl Iterator<Item = Coupon> {
     (0..600).map(|id| Coupon { id, code: id })
 }
 
-/// Restarts a node with the current program.
-async fn restart<S: Schema>(cluster: &mut Cluster<S>, host: usize) -> Result<()> {
-    cluster.stop(host).await?;
-    cluster.restart(host).await?;
-    cluster.leader().await.map(drop)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn fields_are_added_and_retired_on_three_nodes_under_writes() -> Result<()> {
     let mut cluster = Cluster::<User>::start(3).await?;
     cluster.node(0).put_records((0..300).map(user)).await?;
-    cluster.change_schema::<NewUser>()?;
-    restart(&mut cluster, 0).await?;
-    let db = cluster.node_with::<NewUser>(0);
+    let db = deploy::<NewUser>(&mut cluster, 0).await?;
     let ada = NewUser { id: 1, nickname: Some("ada".into()), fax: String::new() };
     let early = db.put_record(ada.clone()).await;
     assert!(matches!(early, Err(Error::UpgradePending { .. })), "the nickname would be lost: {early:?}");
@@ -74,7 +65,7 @@ async fn fields_are_added_and_retired_on_three_nodes_under_writes() -> Result<()
     let upgrade = async {
         cluster.crash(1).await;
         cluster.restart(1).await?;
-        restart(&mut cluster, 2).await?;
+        deploy::<NewUser>(&mut cluster, 2).await?;
         wait_until(async || db.status().await.is_ok_and(|status| status.records[0].oldest == Some(3))).await;
         Ok(())
     };
@@ -84,8 +75,7 @@ async fn fields_are_added_and_retired_on_three_nodes_under_writes() -> Result<()
     assert_eq!(db.get_record::<NewUser>(2).await?.map(|user| user.fax), Some(String::new()));
     cluster.converged().await?;
 
-    cluster.change_schema::<TidyUser>()?;
-    restart(&mut cluster, 1).await?;
+    deploy::<TidyUser>(&mut cluster, 1).await?;
     assert_eq!(cluster.node_with::<TidyUser>(1).count(TidyUser::by_nickname_id(..)).await?, users);
     cluster.shutdown().await
 }
@@ -94,9 +84,8 @@ async fn fields_are_added_and_retired_on_three_nodes_under_writes() -> Result<()
 async fn a_record_type_is_removed_after_all_nodes_have_retired_it() -> Result<()> {
     let mut cluster = Cluster::<Shop>::start(3).await?;
     cluster.node(0).put_record(user(1)).await?;
-    cluster.change_schema::<NewShop>()?;
-    restart(&mut cluster, 0).await?;
-    restart(&mut cluster, 1).await?;
+    deploy::<NewShop>(&mut cluster, 0).await?;
+    deploy::<NewShop>(&mut cluster, 1).await?;
     cluster.node(2).put_records(coupons()).await?;
     assert_eq!(cluster.node(2).count(Coupon::all()).await?, 600);
     cluster.crash(2).await;
@@ -110,8 +99,7 @@ async fn a_record_type_is_removed_after_all_nodes_have_retired_it() -> Result<()
         wait_until(async || node.status().await.is_ok_and(|status| status.durable_round >= retired)).await;
     }
 
-    cluster.change_schema::<User>()?;
-    restart(&mut cluster, 1).await?;
+    deploy::<User>(&mut cluster, 1).await?;
     let new = cluster.join(1, Role::Learner).await?;
     cluster.converged().await?;
     assert_eq!(cluster.node_with::<User>(new).query(User::all()).await?, [user(1)]);

@@ -11,8 +11,7 @@ use netabase::testing::{
     Cluster, Random, Simulation, fault, in_own_process, keep_tombstones, set_protocol_level, spawn,
 };
 use netabase::{Counter, Netabase, NetabaseSchema, Record, Result, Set};
-use netabase_tests::{LEVEL, draw_level, wait_until};
-use serde::{Deserialize, Serialize};
+use netabase_tests::{LEVEL, draw_level, impl_from, record, wait_until};
 
 use super::wait_between_faults;
 
@@ -27,27 +26,14 @@ const YEAR_S: i64 = 365 * 86_400;
 /// By how many seconds the clock of a node may be wrong.
 const SKEWS_S: [i64; 6] = [-20 * YEAR_S, -300, 0, 0, 300, 20 * YEAR_S];
 
-/// The last write wins.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Page {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    text: u64,
-}
+// The last write wins.
+record!(Page(consistency = "eventual") { #[netabase(index)] text: u64 });
 
-/// Version 2 of the page.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "page", version = 2, from = Page, consistency = "eventual")]
-struct PageV2 {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(index)]
-    text: u64,
-    #[netabase(index)]
-    digits: u64,
-}
+// Version 2 of the page.
+record!(PageV2(name = "page", version = 2, from = Page, consistency = "eventual") {
+    #[netabase(index)] text: u64,
+    #[netabase(index)] digits: u64,
+});
 
 impl PageV2 {
     fn new(id: u64, text: u64) -> Self {
@@ -55,23 +41,10 @@ impl PageV2 {
     }
 }
 
-impl From<Page> for PageV2 {
-    fn from(Page { id, text }: Page) -> Self {
-        PageV2::new(id, text)
-    }
-}
+impl_from!(Page => PageV2, |Page { id, text }| PageV2::new(id, text));
 
-/// All votes count.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-struct Poll {
-    #[netabase(key)]
-    id: u64,
-    #[netabase(merge)]
-    votes: Counter,
-    #[netabase(merge)]
-    voters: Set<u64>,
-}
+// All votes count.
+record!(Poll(consistency = "eventual") { #[netabase(merge)] votes: Counter, #[netabase(merge)] voters: Set<u64> });
 
 #[derive(NetabaseSchema)]
 enum Wiki {
