@@ -7,6 +7,7 @@ mod consistency;
 mod filter;
 mod index;
 mod reference;
+mod retyped;
 mod version;
 
 use proc_macro2::{Ident, TokenStream};
@@ -20,6 +21,7 @@ pub(crate) use self::change::{Added, Json, Renamed};
 pub(crate) use self::filter::filtered;
 pub(crate) use self::index::{CompoundIndex, FieldIndex, FieldList, Versions};
 pub(crate) use self::reference::Reference;
+pub(crate) use self::retyped::Retyped;
 pub(crate) use self::version::{PreviousStruct, VersionNumber};
 use crate::diagnostics::{Mistakes, did_you_mean, one_of};
 use crate::keyword::{self, Position};
@@ -90,6 +92,7 @@ pub(crate) struct Field {
     pub(crate) since: Option<VersionNumber>,
     pub(crate) retired: Option<VersionNumber>,
     pub(crate) renamed: Vec<Renamed>,
+    pub(crate) retyped: Vec<Retyped>,
     pub(crate) store: Option<Ident>,
 }
 
@@ -190,6 +193,7 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
             keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),
             keyword::RENAMED => field.renamed.extend(change::renamed(&item, mistakes)),
+            keyword::RETYPED => field.retyped.extend(retyped::of(&item, mistakes)),
             keyword::STORE => {
                 bare(&item, mistakes);
                 once(&mut field.store, Some(item.word.clone()), &item, mistakes);

@@ -8,6 +8,7 @@
 //! ```
 
 mod field;
+mod retyped;
 
 use std::cell::Cell;
 
@@ -89,13 +90,14 @@ impl<'a> History<'a> {
         if mistakes.count() == before {
             let ttl = self.container.ttl.as_ref().map(LitStr::value);
             self.fields.iter().for_each(|field| field.check(ttl == Some(field.name()), next, mistakes));
+            self.fields.iter().for_each(|field| field.check_retyped(self.has_default(), next, mistakes));
             field::check_merged(&self.fields, mistakes);
         }
     }
 
     /// Generates the code of all versions.
     pub(crate) fn expand(&self, mistakes: &mut Mistakes) -> TokenStream {
-        let mut expansion = TokenStream::new();
+        let mut expansion = self.converters();
         for version in (self.first..=self.last).rev() {
             let input = self.struct_of(version);
             // Earlier versions would repeat the mistakes of later ones.
@@ -124,7 +126,8 @@ impl<'a> History<'a> {
         let names = idents.map(|ident| Some(ident?.unraw().to_string())).collect();
         let has_retired_fields =
             self.fields.iter().any(|field| field.exists_in(version) && !field.is_stored_in(version));
-        Lineage { first_version: self.first, names, has_retired_fields }
+        let retyped = self.fields.iter().map(|field| field.last_retyped(version)).collect();
+        Lineage { first_version: self.first, names, retyped, has_retired_fields }
     }
 
     fn name_of(&self, version: u8) -> Ident {
@@ -154,7 +157,9 @@ impl<'a> History<'a> {
             attributes.push(parse_quote!(#[allow(dead_code)]));
         }
         let fields = self.fields.iter().filter(|field| field.exists_in(version)).map(|versioned| {
-            let (Field { attrs, ty, .. }, is_stored) = (versioned.field, versioned.is_stored_in(version));
+            let is_stored = versioned.is_stored_in(version);
+            let attrs = &versioned.serde_in(version);
+            let ty = versioned.type_in(version);
             let ours = versioned.attributes_in(version);
             let is_retired_later = is_stored && versioned.attributes.retired.is_some();
             let serde = filtered(attrs, SERDE, |word, _| is_kept(word) && !(is_retired_later && word == "skip"));
@@ -228,7 +233,7 @@ impl<'a> History<'a> {
     fn default(&self, version: u8) -> TokenStream {
         let (private, name) = (self.runtime.path(), self.name_of(version));
         let fields = self.fields.iter().filter(|field| field.exists_in(version)).map(|versioned| {
-            let (ident, default) = (versioned.ident_in(version), self.default_of(versioned.field));
+            let (ident, default) = (versioned.ident_in(version), self.default_of(versioned, version));
             quote!(#ident: #default)
         });
         let implementation = quote! {
@@ -259,7 +264,9 @@ impl<'a> History<'a> {
     }
 
     /// Returns the value of a new field in old records: the one that serde would use if the field was missing.
-    fn default_of(&self, Field { attrs, ident, ty, .. }: &Field) -> TokenStream {
+    fn default_of(&self, versioned: &VersionedField<'_>, version: u8) -> TokenStream {
+        let ident = &versioned.field.ident;
+        let ty = versioned.type_in(version);
         let (private, record) = (self.runtime.path(), &self.input.ident);
         let declared = |attributes: &[Attribute], ty: TokenStream| {
             let attribute = filtered(attributes, SERDE, |word, _| word == "default").pop()?;
@@ -271,8 +278,10 @@ impl<'a> History<'a> {
             });
             Some(quote!(#function()))
         };
-        declared(attrs, quote!(#ty))
-            .or_else(|| declared(&self.input.attrs, quote!(#record)).map(|record| quote!(#record.#ident)))
+        // The default of the struct has the newest type of the field.
+        let of_struct = if versioned.retyped_after(version).is_none() { &self.input.attrs[..] } else { &[] };
+        declared(&versioned.serde_in(version), quote!(#ty))
+            .or_else(|| declared(of_struct, quote!(#record)).map(|record| quote!(#record.#ident)))
             .unwrap_or_else(|| quote!(<#ty as #private::Default>::default()))
     }
 
@@ -281,12 +290,25 @@ impl<'a> History<'a> {
         let fields = self.fields.iter().filter(|field| field.exists_in(to)).map(|versioned| {
             let (ident, before) = (versioned.ident_in(to), versioned.ident_in(from));
             if versioned.exists_in(from) {
-                quote!(#ident: __record.#before)
+                let value = self.converted(versioned, quote!(__record.#before), from, to);
+                quote!(#ident: #value)
             } else {
-                let default = self.default_of(versioned.field);
+                let default = self.default_of(versioned, to);
                 quote!(#ident: #default)
             }
         });
+        if to < from && self.fields.iter().any(|field| field.retyped_in(from).is_some()) {
+            return quote! {
+                #[automatically_derived]
+                impl #private::TryFrom<#source> for #target {
+                    type Error = ();
+
+                    fn try_from(__record: #source) -> #private::Result<Self, ()> {
+                        #private::Ok(Self { #(#fields),* })
+                    }
+                }
+            };
+        }
         quote! {
             #[automatically_derived]
             impl #private::From<#source> for #target {

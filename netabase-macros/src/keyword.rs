@@ -3,6 +3,7 @@
 pub(crate) const NETABASE: &str = "netabase";
 pub(crate) const SERDE: &str = "serde";
 
+pub(crate) const BACK: &str = "back";
 pub(crate) const CASCADE: &str = "cascade";
 pub(crate) const CLEAR: &str = "clear";
 pub(crate) const CONSISTENCY: &str = "consistency";
@@ -27,6 +28,7 @@ pub(crate) const REFERENCES: &str = "references";
 pub(crate) const RENAMED: &str = "renamed";
 pub(crate) const RESTRICT: &str = "restrict";
 pub(crate) const RETIRED: &str = "retired";
+pub(crate) const RETYPED: &str = "retyped";
 pub(crate) const SCOPE: &str = "scope";
 pub(crate) const SINCE: &str = "since";
 pub(crate) const STORE: &str = "store";
@@ -84,9 +86,10 @@ impl Position {
                 JSON,
                 SINCE,
             ],
-            Position::Field => {
-                &[KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, RENAMED, STORE]
-            }
+            Position::Field => &[
+                KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, RENAMED, RETYPED,
+                STORE,
+            ],
             Position::Schema | Position::OwnKey => &[CRATE],
             Position::Variant => &[NAME, RETIRED],
         }

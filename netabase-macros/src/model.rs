@@ -81,13 +81,26 @@ pub(crate) struct Lineage {
     pub(crate) first_version: u8,
     /// The name in this version of each field of the user's struct. `None` if this version does not store it.
     pub(crate) names: Vec<Option<String>>,
+    /// For each of those fields, the last version up to this one that has changed its type.
+    pub(crate) retyped: Vec<Option<u8>>,
     pub(crate) has_retired_fields: bool,
 }
 
 impl Lineage {
-    pub(crate) fn position(&self, field: &Field) -> usize {
+    /// Returns the position of a field, and the version of its type if that has changed: `(2)` or `(2)@3`.
+    pub(crate) fn identity(&self, field: &Field) -> String {
         let name = Some(field.name());
-        self.names.iter().take_while(|other| **other != name).count()
+        let position = self.names.iter().take_while(|other| **other != name).count();
+        match self.retyped.get(position) {
+            Some(Some(version)) => format!("({position})@{version}"),
+            _ => format!("({position})"),
+        }
+    }
+
+    /// Returns the names of the fields whose type this version has changed.
+    pub(crate) fn retyped_in(&self, version: u8) -> Vec<&str> {
+        let fields = self.names.iter().zip(&self.retyped).filter(|(_, retyped)| **retyped == Some(version));
+        fields.filter_map(|(name, _)| name.as_deref()).collect()
     }
 }
 

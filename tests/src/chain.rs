@@ -2,10 +2,10 @@
 //!
 //! | Release | Changes |
 //! | --- | --- |
-//! | 2 | renames the unique `login`, adds the indexed field `score`, makes `team` a reference, adds the type `badge` |
+//! | 2 | renames the unique `login`, adds the indexed field `score`, makes `team` a reference, retypes `seen` with a function, adds the type `badge` |
 //! | 3 | adds `lowercase` to the unique `email`, makes the index `phone` unique, retires the field `pager` |
 //! | 4 | has a `From` that changes the keys of `seen` and `phone`, retires the type `fax` |
-//! | 5 | changes the rules of both references, adds an index to `room` |
+//! | 5 | changes the rules of both references, adds an index to `room`, retypes `seen` to a wider integer |
 
 #![allow(missing_docs, reason = "the names of the fields and the calls describe them")]
 

@@ -141,7 +141,7 @@ pub(super) fn vtables(record: &Record, filters: bool) -> TokenStream {
     let private = record.runtime.private();
     let expiry = record.ttl.as_ref().filter(|_| !filters).map(|field| {
         let name = field.name();
-        let definition = defined_as(record, |lineage| format!("ttl({})", lineage.position(field)));
+        let definition = defined_as(record, |lineage| format!("ttl{}", lineage.identity(field)));
         quote!(#private::IndexVtable::new(#private::EXPIRY, false, || #private::expiry_form(#name)) #definition)
     });
     let vtables = record.known(filters).map(|index| vtable(record, index)).chain(expiry);
@@ -228,6 +228,8 @@ fn sources(index: &Index, lineage: &Lineage) -> String {
     if let Indexed::Function { path, key, since } = &index.indexed {
         // The body of the function is unknown here. A user who changes it renames the index, or adds it again.
         let since = since.unwrap_or(lineage.first_version);
+        // It may read any retyped field.
+        let since = lineage.retyped.iter().flatten().copied().fold(since, u8::max);
         return format!("{} since {since} with {}", index.stored_name(), quote!(#path -> #key));
     }
 
@@ -240,7 +242,7 @@ fn sources(index: &Index, lineage: &Lineage) -> String {
             Source::Lowercase => "lowercase",
             Source::Words => "words",
         };
-        format!("{source}({})", lineage.position(&part.field))
+        format!("{source}{}", lineage.identity(&part.field))
     });
     Vec::from_iter(parts).join(" ")
 }

@@ -55,6 +55,15 @@ pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
     } else {
         quote!(#encode(&__record, __version))
     };
+    let copy = quote!(<Self as #private::Record>::__clone(self));
+    let mut earlier_self = quote!(#written(self));
+    let mut earlier_copy = quote!(let __record = #written(#copy););
+    if record.lineage.as_ref().is_some_and(|lineage| !lineage.retyped_in(number).is_empty()) {
+        let try_from = quote!(<#path as #private::TryFrom<Self>>::try_from);
+        earlier_self = quote!(#try_from(self).ok()?);
+        earlier_copy =
+            quote!(let #private::Ok(__record) = #try_from(#copy) else { return #private::Ok(#private::None) };);
+    }
     let retired_fields = matches!(record.consistency, Consistency::Eventual).then(|| {
         let has_retired_fields = record.lineage.as_ref().is_some_and(|lineage| lineage.has_retired_fields);
         quote!(const __HAS_RETIRED_FIELDS: #private::bool = #has_retired_fields;)
@@ -64,7 +73,7 @@ pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
         #retired_fields
 
         fn __step_back(self) -> #private::Option<#private::Vec<#private::u8>> {
-            #private::encode_with_loss(&#written(self))
+            #private::encode_with_loss(&#earlier_self)
         }
 
         fn __encode_as(
@@ -75,7 +84,7 @@ pub(super) fn encode_as(record: &Record) -> Option<TokenStream> {
             #private::Error,
         > {
             if __version < #number {
-                let __record = #written(<Self as #private::Record>::__clone(self));
+                #earlier_copy
                 #encode
             } else {
                 #private::Result::map(
@@ -95,7 +104,10 @@ pub(super) fn with_field_names(record: &Record, vtable: TokenStream) -> TokenStr
         Some(name) => quote!(#private::Some(#name)),
         None => quote!(#private::None),
     });
-    quote!(#private::with_field_names(#vtable, &[#(#names),*]))
+    let vtable = quote!(#private::with_field_names(#vtable, &[#(#names),*]));
+
+    let retyped = lineage.retyped_in(record.version.number);
+    if retyped.is_empty() { vtable } else { quote!(#private::with_retyped_fields(#vtable, &[#(#retyped),*])) }
 }
 
 /// Returns an `Option` with the vtable of the previous version.

@@ -16,9 +16,10 @@ pub(super) struct VersionedField<'a> {
 
 impl VersionedField<'_> {
     pub(super) fn changes(&self) -> impl Iterator<Item = &attr::VersionNumber> {
-        let attr::Field { since, retired, renamed, declarations, .. } = &self.attributes;
+        let attr::Field { since, retired, renamed, retyped, declarations, .. } = &self.attributes;
         let indexes = declarations.iter().flat_map(|declaration| declaration.versions.changes());
-        since.iter().chain(retired).chain(renamed.iter().map(|renamed| &renamed.version)).chain(indexes)
+        let retyped = retyped.iter().map(|retyped| &retyped.version);
+        since.iter().chain(retired).chain(renamed.iter().map(|renamed| &renamed.version)).chain(retyped).chain(indexes)
     }
 
     pub(super) fn exists_in(&self, version: u8) -> bool {
@@ -54,7 +55,8 @@ impl VersionedField<'_> {
 
     /// Reports a `since` or `retired` that would lose records or values. `next` is the next free version.
     pub(super) fn check(&self, is_ttl: bool, next: u8, mistakes: &mut Mistakes) {
-        let (attr::Field { since, retired, key, declarations, .. }, ty) = (&self.attributes, &self.field.ty);
+        let attr::Field { since, retired, key, declarations, .. } = &self.attributes;
+        let ty = since.as_ref().map_or(&self.field.ty, |since| self.type_in(since.value));
         let is_skipped = attr::serde(&self.field.attrs).iter().any(|word| word == "skip");
         let is_option =
             matches!(ty, Type::Path(ty) if ty.path.segments.last().is_some_and(|last| last.ident == "Option"));

@@ -20,15 +20,16 @@ trait Typed: Record + Agreed {
 
 /// Implements `Typed`. The arguments are what differs between the releases.
 macro_rules! typed {
-    ($user:ident, $login:ident, [$($field:ident),*], phone + $shift:literal, seen * $unit:literal, $($by:ident: $query:ident),*) => {
+    ($user:ident, $login:ident, [$($field:ident),*], phone + $shift:literal, seen * $unit:literal as $seen:ident, $($by:ident: $query:ident),*) => {
         impl Typed for $user {
             fn from_plain(User { id, login, email, phone, seen, team, guest_of, room, $($field,)* .. }: User) -> Self {
-                $user { id, $login: login, email, phone: phone + $shift, seen: seen * $unit, team, guest_of, room, $($field),* }
+                $user { id, $login: login, email, phone: phone + $shift, seen: $seen::from(seen * $unit), team, guest_of, room, $($field),* }
             }
 
             fn to_plain(&self) -> User {
                 let $user { id, $login: login, email, phone, seen, team, guest_of, room, $($field),* } = self.clone();
                 let shared = User { id, login, email, team, guest_of, room, ..User::default() };
+                let seen = u64::try_from(seen).expect("it was made from one");
                 User { phone: phone - $shift, seen: seen / $unit, $($field,)* ..shared }
             }
 
@@ -37,7 +38,7 @@ macro_rules! typed {
                     By::Id(range) => Self::range(range),
                     By::Email(email) => Self::by_email(email.as_str()),
                     By::Phone(Range { start, end }) => Self::by_phone(start + $shift..end + $shift),
-                    By::Seen(Range { start, end }) => Self::by_seen(start * $unit..end * $unit),
+                    By::Seen(Range { start, end }) => Self::by_seen($seen::from(start * $unit)..$seen::from(end * $unit)),
                     By::GuestOf(team) => Self::by_guest_of(team),
                     $(By::$by(keys) => Self::$query(keys),)*
                     #[allow(unreachable_patterns, reason = "the last release has all indexes")]
@@ -48,12 +49,12 @@ macro_rules! typed {
     };
 }
 
-typed!(User1, login, [pager], phone + 0, seen * 1, Login: by_login);
-typed!(User2, handle, [pager, score], phone + 0, seen * 1, Login: by_handle, Team: by_team, Score: by_score);
-typed!(User3, handle, [pager, score], phone + 0, seen * 1, Login: by_handle, Team: by_team, Score: by_score);
-typed!(MistakenUser3, handle, [pager, score], phone + 0, seen * 1, Login: by_handle, Team: by_team, Score: by_score);
-typed!(User4, handle, [score], phone + 1, seen * 1_000, Login: by_handle, Team: by_team, Score: by_score);
-typed!(User5, handle, [score], phone + 1, seen * 1_000, Login: by_handle, Team: by_team, Score: by_score, Room: by_room);
+typed!(User1, login, [pager], phone + 0, seen * 1 as u64, Login: by_login);
+typed!(User2, handle, [pager, score], phone + 0, seen * 10 as u64, Login: by_handle, Team: by_team, Score: by_score);
+typed!(User3, handle, [pager, score], phone + 0, seen * 10 as u64, Login: by_handle, Team: by_team, Score: by_score);
+typed!(MistakenUser3, handle, [pager, score], phone + 0, seen * 10 as u64, Login: by_handle, Team: by_team, Score: by_score);
+typed!(User4, handle, [score], phone + 1, seen * 1_000 as u64, Login: by_handle, Team: by_team, Score: by_score);
+typed!(User5, handle, [score], phone + 1, seen * 1_000 as u128, Login: by_handle, Team: by_team, Score: by_score, Room: by_room);
 
 macro_rules! app {
     ($release:literal, $schema:ident, $user:ident, $($table:ident),+) => {

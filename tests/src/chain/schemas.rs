@@ -52,7 +52,7 @@ pub struct User2 {
     pub email: String,
     #[netabase(index)]
     pub phone: u64,
-    #[netabase(index)]
+    #[netabase(index, retyped(2, from = u64, with = |seen| seen * 10, back = |seen| Some(seen / 10)))]
     pub seen: u64,
     #[netabase(references(Team, since = 2))]
     pub team: u64,
@@ -78,7 +78,7 @@ macro_rules! third_user {
             pub email: String,
             #[netabase(index(retired = 3), unique(since = 3))]
             pub phone: u64,
-            #[netabase(index)]
+            #[netabase(index, retyped(2, from = u64, with = |seen| seen * 10, back = |seen| Some(seen / 10)))]
             pub seen: u64,
             #[netabase(references(Team, since = 2))]
             pub team: u64,
@@ -137,8 +137,8 @@ pub struct User5 {
     pub email: String,
     #[netabase(unique)]
     pub phone: u64,
-    #[netabase(index)]
-    pub seen: u64,
+    #[netabase(index, retyped(5, from = u64))]
+    pub seen: u128,
     #[netabase(references(Team, retired = 5), references(Team, cascade, since = 5))]
     pub team: u64,
     #[netabase(references(Team, cascade, retired = 5), references(Team, clear, since = 5))]
@@ -149,18 +149,18 @@ pub struct User5 {
     pub score: u64,
 }
 
-/// `seen` changes from seconds to milliseconds. `phone` grows by 1, so its new key is the old key of another user.
+/// `seen` changes from tenths of seconds to milliseconds. `phone` grows by 1, so its new key is the old key of another user.
 macro_rules! convert_units {
     ($new:ident) => {
         impl From<User3> for $new {
             fn from(User3 { id, handle, email, phone, seen, team, guest_of, room, score, .. }: User3) -> Self {
-                $new { id, handle, email, phone: phone + 1, seen: seen * 1_000, team, guest_of, room, score }
+                $new { id, handle, email, phone: phone + 1, seen: seen * 100, team, guest_of, room, score }
             }
         }
 
         impl From<$new> for User3 {
             fn from($new { id, handle, email, phone, seen, team, guest_of, room, score }: $new) -> Self {
-                User3 { id, handle, email, phone: phone - 1, seen: seen / 1_000, team, guest_of, room, pager: 0, score }
+                User3 { id, handle, email, phone: phone - 1, seen: seen / 100, team, guest_of, room, pager: 0, score }
             }
         }
     };

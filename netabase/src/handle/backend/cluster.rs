@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::client::PredictedRefusals;
 use crate::cluster::{MarkedRemoval, Roots, Submitter};
-use crate::command::{Action, Applied, Call, RequestId, RequestOwner};
+use crate::command::{Action, Applied, Call, RequestId, RequestOwner, Write};
 use crate::error::{Error, Result};
 use crate::handle::Origin;
 use crate::handle::create::NumberPool;
@@ -79,7 +79,16 @@ impl Origin {
 
     /// Submits a write or a transaction, and waits until it is applied.
     pub(crate) async fn submit(&self, action: Action) -> Result<Applied> {
+        let is_new_cluster = self.level().is_ok_and(|level| level == Level::FIRST);
+        if is_new_cluster && action.writes().iter().any(|write| self.has_embedded_json(write)) {
+            Box::pin(self.settled_level()).await?;
+        }
         Arc::clone(self.submitter()?).submit_writes(action, Some(self.record_bytes_max())).await
+    }
+
+    fn has_embedded_json(&self, write: &Write) -> bool {
+        let vtable = self.catalog().ok().and_then(|catalog| catalog.record(write.record()));
+        vtable.zip(write.value()).is_some_and(|(vtable, value)| vtable.has_embedded_json(value))
     }
 
     /// Returns the protocol level of the cluster, as far as it is known here.

@@ -6,6 +6,7 @@
 //! depth (see `bounded`).
 
 mod bounded;
+pub(super) mod embedded;
 mod gaps;
 
 use bincode::config::{Configuration, standard};

@@ -65,6 +65,8 @@ pub struct VersionDescriptor {
     pub key_fields: Vec<String>,
     pub key: KeyForm,
     pub shape: Shape,
+    /// The part of the shape that the exact fingerprint covers, if that is not all of it: see `shape::Mode::Bincode`.
+    pub(super) hashed_shape: Option<Shape>,
     pub indexes: Vec<IndexDescriptor>,
     pub for_tools: ForTools,
     #[cfg(feature = "json")]
@@ -93,6 +95,9 @@ pub struct ForTools {
     /// The fields of the previous version that this one has renamed or retired. `None` unless attributes declare this version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) former_fields: Option<BTreeMap<String, Option<String>>>,
+    /// serde's names of the fields to which `retyped` has given another type in this version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) retyped_fields: Vec<String>,
 }
 
 impl ForTools {
@@ -152,6 +157,7 @@ impl VersionDescriptor {
             key_fields,
             key,
             shape,
+            hashed_shape: None,
             indexes,
             for_tools,
             #[cfg(feature = "json")]
@@ -162,7 +168,7 @@ impl VersionDescriptor {
 
     /// Returns the hash of everything that affects the stored bytes.
     pub fn exact_fingerprint(&self) -> Fingerprint {
-        self.fingerprint_with(&self.shape)
+        self.fingerprint_with(self.hashed_shape.as_ref().unwrap_or(&self.shape))
     }
 
     fn fingerprint_with(&self, shape: &Shape) -> Fingerprint {
@@ -184,7 +190,8 @@ impl VersionDescriptor {
     fn is_same(&self, other: &VersionDescriptor) -> bool {
         let both =
             |version: &VersionDescriptor| (version.fingerprint, version.is_exact.then(|| version.exact_fingerprint()));
-        are_same(both(self), both(other))
+        let both_show_more = self.hashed_shape.is_some() && other.hashed_shape.is_some();
+        are_same(both(self), both(other)) && (!both_show_more || self.shape.canonical() == other.shape.canonical())
     }
 }
 

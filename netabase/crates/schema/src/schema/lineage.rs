@@ -8,7 +8,7 @@ use super::record::RecordVtable;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyChange {
     None,
-    /// A hand-written `From` lies between the versions. Only the records can tell.
+    /// A hand-written `From` or a `retyped` lies between the versions. Only the records can tell.
     Possible,
     /// The type or the source of the keys has changed, as with a new `lowercase`.
     Declared,

@@ -9,6 +9,7 @@ use super::codec::Encoding;
 use super::merge;
 use super::outline::place;
 use super::record::RecordVtable;
+use super::shape::ParsedField;
 use super::value::computed;
 
 const LOG_TARGET: &str = "netabase::schema::recheck";
@@ -20,10 +21,21 @@ impl RecordVtable {
         format.shape.untraced().map(|_| format.id)
     }
 
+    /// Returns the fields of this version whose types accept only some values of their shape.
+    pub fn parsed_fields(&self) -> impl Iterator<Item = &'static ParsedField> {
+        (self.format)().into_iter().flat_map(|format| &format.parsed_fields)
+    }
+
+    /// Returns whether a value of any version has JSON inside of bincode, which needs protocol level 5.
+    pub fn has_embedded_json(&self, value: &[u8]) -> bool {
+        let mut formats = self.versions().filter_map(|known| (known.format)().ok());
+        formats.any(|format| format.has_embedded_json(self.plain(value)))
+    }
+
     /// bincode has no names, so no stored value shows that an untraced part has changed its meaning.
     pub fn warn_if_unchecked(&self) {
         let format = (self.format)().ok().filter(|format| format.encoding == Encoding::Bincode);
-        if let Some(path) = format.and_then(|format| format.shape.untraced()) {
+        if let Some(path) = format.and_then(|format| format.shape.hidden()) {
             tracing::warn!(
                 target: LOG_TARGET,
                 record = self.name,

@@ -203,6 +203,8 @@ pub struct RecordVtable {
     pub scope: Option<ScopeVtable>,
     /// If attributes declare the versions: the name in this one of each field of the struct, or `None` if it is not stored.
     pub field_names: &'static [Option<&'static str>],
+    /// The fields to which `retyped` has given another type in this version.
+    pub retyped_fields: &'static [&'static str],
 }
 
 impl RecordVtable {
@@ -234,6 +236,7 @@ impl RecordVtable {
             separate: None,
             scope: None,
             field_names: &[],
+            retyped_fields: &[],
         }
     }
 

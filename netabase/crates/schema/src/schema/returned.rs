@@ -34,7 +34,9 @@ fn struct_name(shape: &Shape) -> Option<&str> {
 /// Skips the versions that have changed only indexes.
 fn fields_since(newest: &RecordVtable) -> u8 {
     let changes_fields = |later: &&RecordVtable| {
-        later.has_own_from || later.before.is_none_or(|earlier| shape_of(earlier) != shape_of(later))
+        later.has_own_from
+            || !later.retyped_fields.is_empty()
+            || later.before.is_none_or(|earlier| shape_of(earlier) != shape_of(later))
     };
     newest.versions().find(changes_fields).map_or(newest.version, |first| first.version)
 }

@@ -15,6 +15,7 @@ mod fields;
 mod meaning;
 mod mode;
 mod names;
+mod parsed;
 mod passes;
 mod sample;
 mod skipped;
@@ -32,6 +33,7 @@ pub(crate) use self::difference::{Change, Difference, Member};
 pub(crate) use self::meaning::AddressType;
 pub(crate) use self::meaning::Meaning;
 pub(crate) use self::mode::Mode;
+pub use self::parsed::ParsedField;
 pub(crate) use self::passes::{Traced, trace};
 pub(crate) use self::tracer::Tracer;
 use super::merge;
@@ -134,6 +136,15 @@ impl Shape {
         self.path_to(&|form| matches!(form, Form::Unseen | Form::OneOf(_)) || *form == Form::Leaf(UNTRACED.to_owned()))
     }
 
+    /// Like [`untraced`](Self::untraced), without the values that let the format choose.
+    pub(crate) fn hidden(&self) -> Option<Vec<&str>> {
+        self.path_to(&|form| matches!(form, Form::Unseen | Form::OneOf(_)))
+    }
+
+    pub(crate) fn has_self_describing_value(&self) -> bool {
+        self.path_to(&Form::is_self_describing).is_some()
+    }
+
     /// Returns the names of the fields and variants that lead to the first value for which `is_wanted` holds.
     fn path_to(&self, is_wanted: &dyn Fn(&Form) -> bool) -> Option<Vec<&str>> {
         let (mut visited, mut queue) = (vec![false; self.types.len()], VecDeque::from([(&self.root, Vec::new())]));
@@ -168,6 +179,10 @@ impl Form {
     /// Whether only a self-describing format can store this value.
     pub(crate) fn is_self_describing(&self) -> bool {
         matches!(self, Form::Leaf(name) if name == JSON_VALUE || name == UNTRACED)
+    }
+
+    pub(crate) fn is_json_value(&self) -> bool {
+        matches!(self, Form::Leaf(name) if name == JSON_VALUE)
     }
 
     /// Whether this form or one of its parts is wanted. The fields of named types do not count.

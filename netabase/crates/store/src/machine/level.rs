@@ -10,9 +10,10 @@ use super::roster::{MemberInfo, Roster};
 use super::versions::{StoredVersions, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
+use crate::command::Refusal;
 use crate::level::Level;
-use crate::schema::{Catalog, RECORD_TYPES_MAX, RecordId};
-use crate::storage::Draft;
+use crate::schema::{Catalog, RECORD_TYPES_MAX, RecordId, RecordVtable};
+use crate::storage::{Draft, Rows, layout};
 
 const LOG_TARGET: &str = "netabase::machine::level";
 
@@ -44,6 +45,26 @@ pub fn for_second_level(mut announcement: SortedMap<RecordId, u8>) -> SortedMap<
 /// Returns the level that every voter and learner has announced, if it is higher than the active one.
 pub(super) fn due(roster: &Roster, versions: &Versions) -> Option<Level> {
     roster.readable(RecordId::LEVEL).map(Level::new).filter(|announced| *announced > versions.level())
+}
+
+/// Returns the refusal for a value that a node with the active level cannot decode, and so refuses, too.
+pub(super) fn refusal_of_value(
+    rows: &dyn Rows,
+    versions: &Versions,
+    vtable: &RecordVtable,
+    value: &[u8],
+) -> Result<Option<Refusal>, Error> {
+    if versions.level() >= Level::FIFTH || vtable.eventual || !vtable.has_embedded_json(value) {
+        return Ok(None);
+    }
+    let source = rows.get(&layout::meta_key(layout::META_ROUND_SOURCE))?;
+    if source.is_some_and(|source| source == layout::STANDALONE) {
+        return Ok(None);
+    }
+
+    let reason =
+        "a `Decimal` or a JSON value in this record needs protocol level 5: upgrade Netabase on all nodes, and retry";
+    Ok(Some(Refusal::undecodable(RecordId::named(vtable.name), reason.to_owned())))
 }
 
 /// Activates the level that is due, if any.

@@ -2,8 +2,11 @@
 //!
 //! - serde does not show the inside of a tagged enum or of a `flatten`. Such a part never counts as unchanged: each new build of
 //!   the program reads all records of its type once, and must lose nothing.
+//! - A `String`, a `Url` and a date have the same shape. A program with another such type than the last one reads all records of
+//!   that version once.
 //! - Until a record is converted, each read converts it again. So a conversion must always give the same result.
 
+use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
@@ -16,6 +19,61 @@ use crate::storage::{Rows, Store, View, layout};
 /// How many rows are searched for one in an earlier version.
 const SEARCHED_ROWS: usize = 256;
 
+/// One line for each type with a parser in each version of each record type.
+#[derive(Default, PartialEq)]
+struct Parsers(BTreeSet<String>);
+
+impl Parsers {
+    fn load(store: &Store) -> Result<Parsers, Error> {
+        let row = store.meta(layout::META_CHECKED_PARSERS)?.unwrap_or_default();
+        Ok(Parsers(String::from_utf8_lossy(&row).lines().map(str::to_owned).collect()))
+    }
+
+    fn save(self, store: &mut Store) -> Result<(), Error> {
+        store.set_meta(layout::META_CHECKED_PARSERS, Vec::from_iter(self.0).join("\n").into())
+    }
+
+    /// Adds those of a version, and returns the fields with one that `checked` lacks.
+    fn add(&mut self, name: &str, version: &RecordVtable, checked: &Parsers) -> BTreeSet<&'static str> {
+        let mut new_fields = BTreeSet::new();
+        for field in version.parsed_fields() {
+            let line = format!("{name} {} {}", version.version, field.parser);
+            if !checked.0.contains(&line) {
+                new_fields.insert(&*field.name);
+            }
+            self.0.insert(line);
+        }
+        new_fields
+    }
+}
+
+/// A version whose records this program must read.
+struct Unchecked<'v> {
+    vtable: &'v RecordVtable,
+    /// The fields whose parsers have not read them yet.
+    fields: BTreeSet<&'static str>,
+}
+
+impl Unchecked<'_> {
+    fn remedy(&self, next: u8) -> String {
+        let mut steps = Vec::new();
+        if !self.fields.is_empty() {
+            let fields = Vec::from_iter(self.fields.iter().copied()).join("` or `");
+            steps.push(format!(
+                "if the type of `{fields}` has changed, write `#[netabase(retyped({next}, from = OldType, with = convert))]` \
+                 on the field of the record, with a function from the old type to the new one"
+            ));
+        }
+        if self.fields.is_empty() || self.vtable.untraced_type().is_some() {
+            steps.push(format!(
+                "if serde reads the old form correctly, for example with an `alias`, name what is new in \
+                 `#[netabase(since({next}, \"Type::member\"))]`"
+            ));
+        }
+        steps.join("; ")
+    }
+}
+
 pub(super) fn check_records(
     store: &mut Store,
     catalog: &Catalog,
@@ -25,25 +83,36 @@ pub(super) fn check_records(
     let view = store.view();
     let build = build_id(catalog);
     let is_new_build = build.is_none() || build != store.meta(layout::META_CHECKED_BUILD)?;
+    let checked_parsers = Parsers::load(store)?;
+
+    let mut parsers = Parsers::default();
     let mut has_untraced = false;
     for (record, vtable) in catalog.records().filter(|(_, vtable)| !vtable.retired) {
         // A `Store` converts all records before the first read.
         if round_source != RoundSource::Standalone {
             check_conversion(&view, record, vtable)?;
         }
-        let is_unchecked = |known: &&RecordVtable| {
+        let mut unchecked = Vec::new();
+        for known in vtable.versions() {
             has_untraced |= known.untraced_type().is_some();
             // An earlier release may have stored less of the shape than this one traces.
             let is_stored_less = |stored| catalog.descriptor().shows_more(stored, vtable.name, known.version);
-            (is_new_build && known.untraced_type().is_some()) || stored.is_some_and(is_stored_less)
-        };
-        let unchecked: Vec<_> = vtable.versions().filter(is_unchecked).collect();
+            let may_differ = (is_new_build && known.untraced_type().is_some()) || stored.is_some_and(is_stored_less);
+            let fields = parsers.add(vtable.name, known, &checked_parsers);
+            let may_have_records = stored.is_some_and(|stored| stored.version(vtable.name, known.version).is_some());
+            if may_differ || (may_have_records && !fields.is_empty()) {
+                unchecked.push(Unchecked { vtable: known, fields });
+            }
+        }
         if !unchecked.is_empty() {
             read_all(&view, catalog, (record, vtable), &unchecked)?;
         }
     }
     if let Some(build) = build.filter(|_| is_new_build && has_untraced) {
         store.set_meta(layout::META_CHECKED_BUILD, build)?;
+    }
+    if catalog.has_types() && parsers != checked_parsers {
+        parsers.save(store)?;
     }
     Ok(())
 }
@@ -67,21 +136,22 @@ fn read_all(
     view: &View,
     catalog: &Catalog,
     (record, newest): (RecordId, &RecordVtable),
-    versions: &[&RecordVtable],
+    versions: &[Unchecked<'_>],
 ) -> Result<(), Error> {
-    versions.iter().for_each(|known| known.warn_if_unchecked());
+    versions.iter().for_each(|known| known.vtable.warn_if_unchecked());
     for row in records(view, record)? {
         let (key, value) = row?;
-        let Some(vtable) = versions.iter().find(|known| ValueVersion::of(&value) == known.version) else { continue };
+        let Some(unchecked @ Unchecked { vtable, .. }) =
+            versions.iter().find(|known| ValueVersion::of(&value) == known.vtable.version)
+        else {
+            continue;
+        };
         if let Err(reason) = vtable.check_is_read_whole(&value) {
             let described = catalog.descriptor().version(newest.name, vtable.version);
             let key = described.map(|described| shown(&described.key, &key)).unwrap_or_default();
             let (name, version, next) = (newest.name, vtable.version, newest.version.saturating_add(1));
             return Err(Error::SchemaMismatch {
-                ours: format!(
-                    "`{name}` version {version}, with other types: {reason}; if serde reads the old form correctly, for \
-                     example with an `alias`, name what is new in `#[netabase(since({next}, \"Type::member\"))]`"
-                ),
+                ours: format!("`{name}` version {version}, with other types: {reason}; {}", unchecked.remedy(next)),
                 theirs: format!("`{name}` version {version}, as the record {key} has it"),
             });
         }

@@ -72,6 +72,8 @@ pub(crate) const STANDALONE: &str = "alone";
 pub const META_DESCRIPTOR: &str = "descriptor";
 /// A hash of the last build of the program that has read all records whose shape has untraced parts.
 pub(crate) const META_CHECKED_BUILD: &str = "checked build";
+/// The types with a parser, such as dates, that have read all records (`machine::recheck`).
+pub(crate) const META_CHECKED_PARSERS: &str = "checked parsers";
 /// codec(whether each record type is eventually consistent), in the replicated store of a node, a `Store`, and the copy of a client.
 pub const META_CONSISTENCY: &str = "consistency";
 /// The number of starts as BE8, in the `eventual.redb` of a member.

@@ -49,6 +49,13 @@ impl JsonRecords {
                 *checked = Err(error);
             } else if self.names_later_field(record_type, version, record)? {
                 *checked = self.check_as_newest(record_type, version, record, before).await;
+            } else if checked.is_err() && self.has_later_type(record_type, version) {
+                let as_newest = self.check_as_newest(record_type, version, record, before).await;
+                // The other fields of a patch have their old types, and may have other units than the new ones.
+                let is_whole = as_newest.is_ok() && before.is_none();
+                if is_whole || matches!(as_newest, Err(Error::UpgradePending { .. })) {
+                    *checked = as_newest;
+                }
             }
         }
         Ok(checked)

@@ -76,6 +76,11 @@ impl JsonRecords {
         Ok(newest.field_names().iter().any(|name| record.get(name).is_some() && !written.contains(name)))
     }
 
+    /// Such an app may also write a value that only the new type of a retyped field accepts.
+    pub(super) fn has_later_type(&self, record_type: RecordType<'_>, written: &VersionDescriptor) -> bool {
+        record_type.vtable.versions().any(|later| later.version > written.version && !later.retyped_fields.is_empty())
+    }
+
     /// The JSON of an eventually consistent type has the new version before the switch. It would drop a field that is still stored.
     pub(super) fn check_retired_fields(&self, record_type: RecordType<'_>, record: &Value) -> Result<()> {
         if !record_type.vtable.eventual || record_type.descriptor.versions.len() == 1 {

@@ -10,6 +10,8 @@
 //! A wrapper around bincode's deserializer could also apply them. But then each type would be compiled for two layers,
 //! here and in the crates of our users.
 
+use std::any::type_name;
+
 use bincode::BorrowDecode;
 use bincode::error::DecodeError;
 use serde::de::value::U32Deserializer;
@@ -19,7 +21,7 @@ use serde::de::{
 };
 
 use super::gaps::{Fill, Gaps, Owner};
-use super::{CONFIGURATION, CodecError};
+use super::{CONFIGURATION, CodecError, embedded};
 
 /// The maximum nesting depth. serde_json has the same limit.
 pub(super) const DEPTH_MAX: u32 = 128;
@@ -67,6 +69,18 @@ impl<'de> Decoder<'de> {
         let length = self.read()?;
         self.elements = self.elements.checked_sub(length).ok_or_else(too_long)?;
         Ok(length)
+    }
+
+    /// Reads the text of a value with this Rust type.
+    fn embedded_json(&mut self, rust_type: &str) -> Result<&'de str, DecodeError> {
+        self.input = self.input.strip_prefix(&[embedded::MARK]).ok_or_else(not_self_describing)?;
+        let text = self.read()?;
+        if !embedded::is_allowed(text, rust_type == type_name::<serde_json::Value>()) {
+            return Err(DecodeError::custom(
+                "this type takes an object or an array only in a record with `#[netabase(json(since = …))]`",
+            ));
+        }
+        Ok(text)
     }
 
     #[inline]
@@ -195,8 +209,12 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         self.nest(|decoder| visitor.visit_enum(decoder.variant(name, variants)?))
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, DecodeError> {
-        Err(not_self_describing())
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let text = self.embedded_json(type_name::<V::Value>())?;
+        let mut json = serde_json::Deserializer::from_slice(text.as_bytes());
+        let value = json.deserialize_any(visitor).map_err(DecodeError::custom)?;
+        json.end().map_err(DecodeError::custom)?;
+        Ok(value)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, DecodeError> {

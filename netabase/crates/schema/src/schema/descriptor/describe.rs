@@ -24,7 +24,11 @@ pub fn describe(
     merge::check_places(&format.shape, vtable.merged.map_or(0, |fields| fields().len()))?;
     let keys = Keys { format, stored_fields, is_readable: false };
     let mut version = keys.version(vtable, key_fields, key.clone())?;
-    version.fingerprint = version.fingerprint_with(format.released_shape.as_ref().unwrap_or(&format.shape));
+    version.hashed_shape.clone_from(&format.hashed_shape);
+    version.fingerprint = match &format.released_shape {
+        Some(released) => version.fingerprint_with(released),
+        None => version.exact_fingerprint(),
+    };
 
     let mut readable = Keys { is_readable: true, ..keys }.version(vtable, key_fields, key)?;
     if !readable.key_forms().eq(version.key_forms()) {
@@ -33,6 +37,8 @@ pub fn describe(
 
     let mut versions = vtable.before.map_or(Ok(Vec::new()), |before| (before.describe)().map(|all| all.versions))?;
     version.for_tools.former_fields = versions.last().and_then(|previous| former_fields(vtable, previous, &version));
+    let retyped = vtable.retyped_fields.iter().map(|name| version.serde_name(name).unwrap_or(name).to_owned());
+    version.for_tools.retyped_fields = retyped.collect();
     versions.push(version);
     Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
 }

@@ -42,6 +42,8 @@ impl Effects {
                 None => self.erased.push(format!("the values of the field `{name}`")),
             }
         }
+        let retyped = new.for_tools.retyped_fields.iter();
+        self.converted.extend(retyped.map(|name| format!("the field `{name}`, to its new type")));
         let added = new.struct_fields().iter().filter(|field| new.former_name(&field.name, old).is_none());
         self.added.extend(added.map(|field| format!("the field `{}`", field.name)));
         for difference in differences.iter().filter(|difference| !difference.path.is_empty()) {

@@ -148,6 +148,8 @@ impl RecordDescriptor {
                 *name = name.and_then(|name| pair[1].later_name(name, &pair[0]));
             }
             former.extend(pair[1].for_tools.former_fields.iter().flatten().map(|(old, new)| (&**old, new.as_deref())));
+            // A value under an old name has the old type, and may have another unit.
+            former.retain(|(_, name)| pair[1].for_tools.retyped_fields.iter().all(|retyped| Some(&**retyped) != *name));
         }
         former.retain(|(old, _)| !version.has_field(old));
         former

@@ -33,6 +33,9 @@ struct Extension {
     spelled: Vec<KeyForm>,
     /// The root of a version in JSON. The shape has an unknown leaf instead, so that no earlier release reads it as bincode.
     json_root: Option<Form>,
+    /// Only if it differs from the hashed shape, which has the usual place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    whole_shape: Option<Shape>,
     #[serde(skip_serializing_if = "ForTools::is_empty")]
     for_tools: ForTools,
 }
@@ -72,30 +75,34 @@ impl From<VersionDescriptor> for StoredVersion {
             key_fields,
             key,
             mut shape,
+            hashed_shape,
             indexes,
             for_tools,
             ..
         } = descriptor;
+        let whole_shape = hashed_shape.map(|hashed| replace(&mut shape, hashed));
         let json_root = (encoding == Encoding::Json).then(|| replace(&mut shape.root, Form::Leaf("JSON".to_owned())));
         let mut stored = StoredVersion { version, fingerprint, key_fields, key, shape, indexes };
         let mut spelled: Vec<_> = stored.key_forms().map(|form| replace(form, form.bare())).collect();
         if stored.key_forms().zip(&spelled).all(|(bare, spelled)| bare == spelled) {
             spelled.clear();
         }
-        Extension { is_exact, spelled, json_root, for_tools }.add_to(&mut stored.shape);
+        Extension { is_exact, spelled, json_root, whole_shape, for_tools }.add_to(&mut stored.shape);
         stored
     }
 }
 
 impl From<StoredVersion> for VersionDescriptor {
     fn from(mut stored: StoredVersion) -> Self {
-        let Extension { is_exact, spelled, json_root, for_tools } = Extension::take_from(&mut stored.shape);
+        let Extension { is_exact, spelled, json_root, whole_shape, for_tools } =
+            Extension::take_from(&mut stored.shape);
         for (form, spelled) in stored.key_forms().zip(spelled) {
             *form = spelled;
         }
         let StoredVersion { version, fingerprint, key_fields, key, mut shape, indexes } = stored;
         let encoding = if json_root.is_some() { Encoding::Json } else { Encoding::Bincode };
         shape.root = json_root.unwrap_or(shape.root);
+        let hashed_shape = whole_shape.map(|whole| replace(&mut shape, whole));
         VersionDescriptor {
             version,
             fingerprint,
@@ -104,6 +111,7 @@ impl From<StoredVersion> for VersionDescriptor {
             key_fields,
             key,
             shape,
+            hashed_shape,
             indexes,
             for_tools,
             #[cfg(feature = "json")]

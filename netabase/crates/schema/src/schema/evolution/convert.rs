@@ -73,7 +73,8 @@ impl RecordVtable {
     /// Returns whether all records of an earlier version get the same new values. A nested default is only in some of them.
     pub fn adds_same_values_to(&self, version: u8) -> bool {
         let format = self.at(version).and_then(|earlier| (earlier.format)().ok());
-        self.follows_by_attributes(version) && format.is_some_and(|format| format.gaps.is_empty())
+        let keeps_types = self.versions().all(|later| later.version <= version || later.retyped_fields.is_empty());
+        keeps_types && self.follows_by_attributes(version) && format.is_some_and(|format| format.gaps.is_empty())
     }
 
     /// Returns whether this program converts a value to another record than `shown`. Values from a clock or by chance do not count.

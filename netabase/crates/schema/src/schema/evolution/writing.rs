@@ -134,6 +134,7 @@ pub fn encode_without_loss<R: Record + From<E>, E: Record>(
     let whole = record.__encode()?;
     // The record itself can be stored, so an error is about a variant or a nested field that the earlier version lacks.
     let value = earlier.__encode_as(version).ok().flatten();
-    let is_complete = !drops_present_time(record, &earlier) && R::from(earlier).__encode()? == whole;
+    let is_complete =
+        !drops_present_time(record, &earlier) && R::__VTABLE.is_same_record(&R::from(earlier).__encode()?, &whole);
     Ok(value.filter(|_| is_complete))
 }

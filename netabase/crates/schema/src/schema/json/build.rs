@@ -65,6 +65,8 @@ impl Builder<'_> {
         };
         let is_hex = !self.is_json;
         match form {
+            // The elements of a `Set` cannot embed JSON.
+            form if form.is_self_describing() && self.is_in_merged => Node::Untraced,
             form if form.is_self_describing() => Node::Any,
             Form::Leaf(name) => self.leaf(name),
             Form::Option(some) => {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Number, Value};
 
 use super::shape::{DEPTH_MAX, Integer, JsonShape, Node, SAFE_INTEGER_MAX, Variant};
-use crate::schema::codec;
+use crate::schema::codec::{self, embedded};
 use crate::schema::shape::Meaning;
 
 pub(super) struct Reader<'r> {
@@ -82,7 +82,11 @@ impl<'r> Reader<'r> {
                 }
                 (_, stored) => self.read_at_this_level(stored)?,
             },
-            Node::Any | Node::Untraced => {
+            Node::Any => match self.decode::<(u8, String)>()? {
+                (embedded::MARK, text) => serde_json::from_str(&text).map_err(|error| error.to_string())?,
+                _ => return Err("it is damaged".to_owned()),
+            },
+            Node::Untraced => {
                 return Err("a type has its own `Deserialize`, which only the program itself can use".to_owned());
             }
         })

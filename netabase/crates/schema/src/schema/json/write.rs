@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::omissions::Omissions;
 use super::parse::{Result, WrongValue, bytes, expected, float, integer, no_such_field};
 use super::shape::{DEPTH_MAX, Integer, JsonShape, Merged, MergedKind, Node, Object, Variant};
-use crate::schema::codec;
+use crate::schema::codec::{self, embedded};
 use crate::schema::merge::{Counter, Text};
 use crate::schema::shape::{AddressType, Meaning};
 
@@ -81,7 +81,8 @@ impl<'w> Writer<'w> {
             Node::Merged(merged) => (0..=merged.changes.len()).try_for_each(|_| self.encode(&0_u8)),
             Node::Meant { meaning: Meaning::Address(address), stored, .. } => self.address(*address, stored, json),
             Node::Meant { stored, .. } => self.write_at_this_level(stored, json),
-            Node::Any | Node::Untraced => {
+            Node::Any => self.encode(&(embedded::MARK, json.to_string())),
+            Node::Untraced => {
                 Err(WrongValue::new("this type has its own `Deserialize`, so only the program itself can write it"))
             }
         }

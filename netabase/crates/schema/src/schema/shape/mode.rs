@@ -8,8 +8,11 @@ pub(crate) enum Mode {
     /// For bincode, as the releases up to ad177f5b do it: aliases count as members, and a field that rejects every sample
     /// hides the later ones. Their programs and directories know a version by this shape, so it must never change.
     Released,
+    /// For bincode. A value that needs JSON hides the rest of its tuple. The exact fingerprint covers this shape.
     #[default]
     Bincode,
+    /// For bincode with embedded JSON, where such a value hides nothing.
+    Embedding,
     /// For serde_json. The fields of the record at these positions are merged, and stay in bincode.
     Json(&'static [usize]),
     /// For serde_json, with the [meanings](super::meaning) of texts as the names of their leaves. No version has this shape.

@@ -1,13 +1,14 @@
 //! Runs the passes of a trace until they have reached every part of the type.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::mode::{Mode, PassAborted};
 use super::names::Names;
 use super::tracer::Tracer;
 use super::walk::{PassResult, TypeWalk, ValuePath};
-use super::{Form, IDENTIFIER, Kind, Shape, UNTRACED};
+use super::{Form, IDENTIFIER, Kind, ParsedField, Shape, UNTRACED};
 use crate::schema::outline::Outline;
 
 /// The maximum number of passes, far above what any real type needs.
@@ -19,6 +20,7 @@ pub(crate) struct Traced {
     pub(crate) samples: Vec<Outline>,
     /// All names of each field that has aliases.
     pub(crate) field_aliases: Vec<&'static [&'static str]>,
+    pub(crate) parsed_fields: BTreeSet<ParsedField>,
 }
 
 /// Traces the type that `sample` reads. Returns `None` if `Mode::Released` refuses the type, or if it is too large.
@@ -38,10 +40,11 @@ pub(crate) fn trace(mode: Mode, sample: &Sample<'_>) -> Option<Traced> {
             samples.iter().any(|sample| sample.find(&is_it).is_some())
         });
     }
-    let walk = walk.into_inner();
+    let mut walk = walk.into_inner();
+    let parsed_fields = walk.parsed_fields();
     let names = walk.field_names.values().flat_map(Names::groups).map(|(names, _)| names);
     let field_aliases = names.filter(|names| names.len() > 1).collect();
-    Some(Traced { shape: without_identifiers(walk.finish(root)).numbered(), samples, field_aliases })
+    Some(Traced { shape: without_identifiers(walk.finish(root)).numbered(), samples, field_aliases, parsed_fields })
 }
 
 /// Reads a value from the tracer, adds its outline to the list, and returns whether there was a value.

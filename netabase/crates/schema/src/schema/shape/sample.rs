@@ -13,7 +13,7 @@ pub(super) const RELEASED_SAMPLES: usize = 16;
 pub(super) fn count(mode: Mode) -> usize {
     match mode {
         Mode::Released => RELEASED_SAMPLES,
-        Mode::Bincode | Mode::Json(_) => TEXTS.len(),
+        Mode::Bincode | Mode::Embedding | Mode::Json(_) => TEXTS.len(),
         Mode::Described => meaning::SAMPLES.len() + TEXTS.len(),
     }
 }

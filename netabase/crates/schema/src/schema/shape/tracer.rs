@@ -41,6 +41,12 @@ impl<'w, 'f> Tracer<'w, 'f> {
         is_described.then(|| meaning::leaf_of_type(rust_type)).flatten().unwrap_or(usual)
     }
 
+    fn note_parser(&self, rust_type: &'static str) {
+        if self.form.is_some() {
+            self.walk.borrow_mut().note_parser(&self.path, rust_type);
+        }
+    }
+
     fn set_form(&mut self, form: Form) {
         if let Some(slot) = self.form.as_deref_mut() {
             *slot = form;
@@ -73,8 +79,9 @@ impl<'w, 'f> Tracer<'w, 'f> {
         }
         self.leaf(name);
         let tagged = self.walk.borrow_mut().tags.offer(type_name::<V>(), &self.path, self.attempt);
+        let has_types = self.is_json || self.walk.borrow().mode == Mode::Embedding;
         let outcome = match (tagged, self.attempt) {
-            _ if !self.is_json => self.dead_end(),
+            _ if !has_types => self.dead_end(),
             (Some(tagged), _) => tagged.deserialize_any(visitor),
             (_, 0) => visitor.visit_u64(0),
             (_, 2) => visitor.visit_unit(),
@@ -162,6 +169,7 @@ macro_rules! leaves {
     ($($method:ident $visit:ident $name:literal |$tracer:ident| $value:expr;)*) => { $(
         fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, PassAborted> {
             self.leaf($name);
+            self.note_parser(type_name::<V::Value>());
             self.walk.borrow_mut().begin_value(true, &self.path)?;
             let $tracer = self;
             visitor.$visit($value)
@@ -192,6 +200,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     }
 
     fn deserialize_str<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, PassAborted> {
+        self.note_parser(type_name::<V::Value>());
         self.leaf(self.leaf_name("string", type_name::<V::Value>()));
         self.walk.borrow_mut().begin_value(true, &self.path)?;
         visitor.visit_borrowed_str(self.text())
@@ -213,6 +222,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, PassAborted> {
         let is_json_value = type_name::<V::Value>() == type_name::<serde_json::Value>();
         let name = self.leaf_name(if is_json_value { JSON_VALUE } else { UNTRACED }, type_name::<V::Value>());
+        self.note_parser(type_name::<V::Value>());
         self.any(name, visitor)
     }
 
@@ -281,6 +291,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, '_> {
     fn deserialize_tuple<V: Visitor<'de>>(mut self, len: usize, visitor: V) -> Result<V::Value, PassAborted> {
         self.check_depth()?;
         self.set_form(Form::Tuple(vec![Form::Unseen; len]));
+        self.note_parser(type_name::<V::Value>());
         visitor.visit_seq(Tuple::new(self, len))
     }
 

@@ -87,6 +87,8 @@ pub(super) struct TypeWalk {
     pub(super) sampling: Vec<usize>,
     pub(super) progress: bool,
     pub(super) tags: Tags,
+    /// The Rust types that parse a value.
+    pub(super) parsers: HashMap<ValuePath, &'static str>,
     pub(super) field_names: HashMap<Owner, Names>,
     /// For the structs and variants that never produce a value: the field that is traced next.
     pub(super) traced_by_name: HashMap<Owner, usize>,

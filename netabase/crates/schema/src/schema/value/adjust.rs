@@ -1,12 +1,15 @@
 //! Adjusts the outline of a value to the shape that will read it, and notes where the writer and the reader disagree.
 //!
 //! A variant gets the number under which it is read: serde counts skipped variants when it writes, but not when it reads. The
-//! fields that a later version has added are removed.
+//! fields that a later version has added are removed. In bincode, a value that needs JSON is [`embedded`].
 
 use super::ValueFormat;
-use crate::schema::codec::Encoding;
+use crate::schema::codec::{Encoding, embedded};
 use crate::schema::outline::{Outline, WrittenField, WrittenVariant};
 use crate::schema::shape::{Field, Form, Kind, TypeShape};
+
+/// The name of the struct that stands for embedded JSON in an adjusted outline.
+const EMBEDDED: &str = "netabase::Embedded";
 
 /// How `Serialize` deviates from the shape, the most telling way first. Some deviations are harmless, such as a field with one
 /// name for writing and another for reading: only reading the value again decides.
@@ -36,6 +39,20 @@ pub(super) fn adjust<'w>(outline: &mut Outline, format: &'w ValueFormat) -> Opti
     walk.found
 }
 
+impl ValueFormat {
+    /// Returns whether a value without its merged fields contains [`embedded`] JSON.
+    pub(in crate::schema) fn has_embedded_json(&self, plain: &[u8]) -> bool {
+        if !self.may_embed_json {
+            return false;
+        }
+        let Ok((mut outline, _)) = self.split(plain).and_then(|(_, payload)| self.outline_of(payload)) else {
+            return false;
+        };
+        adjust(&mut outline, self);
+        outline.find(&|part| matches!(part, Outline::Struct(EMBEDDED, _))).is_some()
+    }
+}
+
 struct Walk<'w> {
     format: &'w ValueFormat,
     path: Vec<&'w str>,
@@ -52,6 +69,7 @@ impl<'w> Walk<'w> {
     fn value(&mut self, outline: &mut Outline, form: &'w Form) {
         let known = if let Form::Type(id) = form { self.format.shape.types.get(*id as usize) } else { None };
         match (outline, form, known) {
+            (outline, form, _) if form.is_self_describing() && self.format.may_embed_json => self.embed(outline, form),
             (_, form, _) if form.is_self_describing() => self.report(Deviation::NeedsTypes, None),
             (outline, Form::Leaf(name), _) if leaf_name(outline) == Some(name.as_str()) => {}
             (Outline::Option(inner), Form::Option(form), _) => {
@@ -75,6 +93,16 @@ impl<'w> Walk<'w> {
             }
             (Outline::Newtype(inner), form, _) => self.value(inner, form),
             _ => self.report(Deviation::OtherType, None),
+        }
+    }
+
+    fn embed(&mut self, outline: &mut Outline, form: &Form) {
+        match serde_json::to_string(outline) {
+            Ok(text) if embedded::is_allowed(&text, form.is_json_value()) => {
+                let fields = vec![("mark", Some(Outline::U8(embedded::MARK))), ("text", Some(Outline::Text(text)))];
+                *outline = Outline::Struct(EMBEDDED, fields);
+            }
+            _ => self.report(Deviation::NeedsTypes, None),
         }
     }
 

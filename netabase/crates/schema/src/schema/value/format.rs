@@ -1,6 +1,7 @@
 //! Chooses the encoding of one version of a record type, and traces its shape. This happens once per process.
 
 use std::any::TypeId;
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
@@ -13,7 +14,7 @@ use crate::schema::ids::IndexId;
 use crate::schema::index::IndexKeys;
 use crate::schema::outline::Outline;
 use crate::schema::plain_field::PlainField;
-use crate::schema::shape::{self, Added, Mode, Shape, Traced, Tracer};
+use crate::schema::shape::{self, Added, Mode, ParsedField, Shape, Traced, Tracer};
 
 /// What the derive knows about the stored values of a version.
 #[doc(hidden)]
@@ -40,6 +41,10 @@ pub struct ValueFormat {
     pub(in crate::schema) shape: Shape,
     /// The shape by which the releases up to ad177f5b know this version. `None` if they refuse it.
     pub(in crate::schema) released_shape: Option<Shape>,
+    /// The shape in `Mode::Bincode`, if embedded JSON hides a part of it.
+    pub(in crate::schema) hashed_shape: Option<Shape>,
+    pub(super) may_embed_json: bool,
+    pub(in crate::schema) parsed_fields: BTreeSet<ParsedField>,
     /// The shape of the Rust types, with all that later versions have added.
     pub(in crate::schema) shape_of_types: Shape,
     pub(in crate::schema) added_later: &'static [&'static str],
@@ -96,6 +101,9 @@ impl ValueFormat {
             has_computed_keys: serde.has_computed_keys,
             shape: empty.clone(),
             released_shape: None,
+            hashed_shape: None,
+            may_embed_json: false,
+            parsed_fields: BTreeSet::new(),
             shape_of_types: empty,
             added_later: declared.added_later,
             has_untraced_change: false,
@@ -113,9 +121,10 @@ impl ValueFormat {
         let is_released = released.as_ref().is_some_and(|shape| !declared.merged.is_empty() || !format.skips(shape));
         format.encoding = declared.encoding.unwrap_or(if is_released { Encoding::Bincode } else { Encoding::Json });
         let mode = if format.encoding == Encoding::Json { Mode::Json(declared.merged) } else { Mode::Bincode };
-        let Traced { shape, mut samples, field_aliases } = serde
-            .trace(mode)
+        let Traced { shape, mut samples, field_aliases, parsed_fields } = format
+            .trace(serde, mode)
             .ok_or("it cannot be traced, since it has too many types or a `Deserialize` panics: split it up")?;
+        format.parsed_fields = parsed_fields;
         (format.shape, format.shape_of_types, format.field_aliases) = (shape.clone(), shape, field_aliases);
         format.released_shape = released.filter(|_| mode == Mode::Bincode);
         format.check_all_fields_are_written(&samples)?;
@@ -136,6 +145,21 @@ impl ValueFormat {
         }
         format.notes = FieldNotes::of(&format, described.as_ref(), &samples);
         Ok(format)
+    }
+
+    /// Traces the types, and once more if they need JSON inside of bincode.
+    fn trace(&mut self, serde: Serde, mode: Mode) -> Option<Traced> {
+        let traced = serde.trace(mode)?;
+        self.may_embed_json = mode == Mode::Bincode && traced.shape.has_self_describing_value();
+        if !self.may_embed_json {
+            return Some(traced);
+        }
+
+        let Some(whole) = serde.trace(Mode::Embedding) else { return Some(traced) };
+        if whole.shape != traced.shape {
+            self.hashed_shape = Some(traced.shape);
+        }
+        Some(whole)
     }
 
     fn skips(&self, shape: &Shape) -> bool {
@@ -167,6 +191,7 @@ impl ValueFormat {
         }
         self.gaps = self.added.iter().map(|added| added.gap.clone()).collect();
         self.shape = self.shape.clone().without(&self.added);
+        self.hashed_shape = self.hashed_shape.take().map(|shape| shape.without(&self.added));
         self.released_shape = self.released_shape.take().map(|shape| shape.without(&self.added));
         Ok(())
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::Error;
 use crate::command::{Applied, Outcome, RecordKey, Refusal};
+use crate::machine::level;
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::schema::{Catalog, IndexId, IndexVtable, KeyForm, RecordId, RecordVtable, ValueVersion, expiry_of_key};
 use crate::storage::{Change, Lifetimes, Rows, RowsExt, WriteSet, layout};
@@ -145,6 +146,9 @@ impl RecordType {
             Ok(None) => return Ok(Err(Refusal::NotActive { record, active: stored.active })),
             Err(reason) => return Ok(Err(Refusal::undecodable(record, reason))),
         };
+        if let Some(refusal) = level::refusal_of_value(rows, versions, self.vtable(), &value)? {
+            return Ok(Err(refusal));
+        }
         let row_key = layout::record_key(record, &new.key);
         let old_row = rows.get(&row_key)?;
         let existed = old_row.is_some();

@@ -31,13 +31,20 @@ pub(in crate::schema::evolution) fn drops_present_time<R: Record, E: Record>(rec
         added.any(|(_, value)| value.as_ref().is_some_and(has_present_time))
     };
     let has_new_time = match (&whole, &stored) {
-        (Outline::Struct(_, all), Outline::Struct(_, kept)) => all.iter().any(|(_, value)| {
+        (Outline::Struct(_, all), Outline::Struct(_, kept)) => without_retyped::<R>(all).any(|(_, value)| {
             let occurrences = |fields: &[WrittenField]| fields.iter().filter(|(_, other)| other == value).count();
             value.as_ref().is_some_and(has_present_time) && occurrences(all) > occurrences(kept)
         }),
         _ => false,
     };
     has_new_time || stored.find(&has_nested_time).is_some()
+}
+
+/// The earlier version stores a retyped field, although in another form.
+fn without_retyped<R: Record>(fields: &[WrittenField]) -> impl Iterator<Item = &WrittenField> {
+    // From the end, since serde writes a `tag` before the fields.
+    let named = fields.iter().rev().zip(R::__VTABLE.field_names.iter().rev().flatten());
+    named.filter(|(_, name)| !R::__VTABLE.retyped_fields.contains(name)).map(|(field, _)| field)
 }
 
 fn has_present_time(value: &Outline) -> bool {
