@@ -127,7 +127,8 @@ impl<'a> History<'a> {
         let has_retired_fields =
             self.fields.iter().any(|field| field.exists_in(version) && !field.is_stored_in(version));
         let retyped = self.fields.iter().map(|field| field.last_retyped(version)).collect();
-        Lineage { first_version: self.first, names, retyped, has_retired_fields }
+        let retired = self.fields.iter().filter_map(VersionedField::as_retired).collect();
+        Lineage { first_version: self.first, retired, names, retyped, has_retired_fields }
     }
 
     fn name_of(&self, version: u8) -> Ident {

@@ -2,7 +2,7 @@
 
 use proc_macro2::Ident;
 use syn::ext::IdentExt;
-use syn::{DeriveInput, Generics, LitStr, Member, Path, Type, Visibility};
+use syn::{Attribute, DeriveInput, Generics, LitStr, Member, Path, Type, Visibility};
 
 use crate::runtime_path::Runtime;
 
@@ -84,6 +84,18 @@ pub(crate) struct Lineage {
     /// For each of those fields, the last version up to this one that has changed its type.
     pub(crate) retyped: Vec<Option<u8>>,
     pub(crate) has_retired_fields: bool,
+    /// The retired fields of the newest version.
+    pub(crate) retired: Vec<RetiredField>,
+}
+
+pub(crate) struct RetiredField {
+    pub(crate) ident: Ident,
+    pub(crate) name: String,
+    pub(crate) ty: Type,
+    /// The last version that stores it.
+    pub(crate) last_version: u8,
+    /// The attributes of serde that replace the `Serialize` or `Deserialize` of its type.
+    pub(crate) serde_functions: Vec<Attribute>,
 }
 
 impl Lineage {

@@ -7,6 +7,7 @@ use syn::ext::IdentExt;
 use syn::{Attribute, Field, Type};
 
 use crate::diagnostics::Mistakes;
+use crate::model::RetiredField;
 use crate::{attr, keyword};
 
 pub(super) struct VersionedField<'a> {
@@ -40,6 +41,17 @@ impl VersionedField<'_> {
                 declaration.is_some_and(|declaration| declaration.versions.contain(version))
             }
             _ => true,
+        })
+    }
+
+    pub(super) fn as_retired(&self) -> Option<RetiredField> {
+        let is_function = |word: &str| ["with", "serialize_with", "deserialize_with"].contains(&word);
+        Some(RetiredField {
+            last_version: self.attributes.retired.as_ref()?.value - 1,
+            ident: self.field.ident.clone()?,
+            name: self.name(),
+            ty: self.field.ty.clone(),
+            serde_functions: attr::filtered(&self.field.attrs, keyword::SERDE, |word, _| is_function(word)),
         })
     }
 

@@ -28,6 +28,7 @@ mod lineage;
 mod log_entry;
 mod lookup;
 pub mod merge;
+mod migration;
 mod normal_form;
 mod outline;
 mod plain_field;
@@ -86,6 +87,7 @@ pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
     with_merged_fields,
 };
+pub use self::migration::{DeclaredIn, RetiredFields, StepDeclaration, retired_values, with_retired_values};
 pub use self::plan::{After, Plan, Totalled};
 pub use self::query::{EncodedGroups, Query, QueryInternal, TotalsPlan};
 pub use self::question::Question;

@@ -105,6 +105,12 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
     #[doc(hidden)]
     const __HAS_RETIRED_FIELDS: bool = false;
 
+    /// Saves or restores the retired fields of an agreed record.
+    #[doc(hidden)]
+    fn __visit_retired(self, _fields: &mut super::RetiredFields<'_>) -> Self {
+        self
+    }
+
     /// Decodes a stored value of this version, or of an earlier version that this one can read.
     #[doc(hidden)]
     fn __decode(bytes: &[u8]) -> Result<Self, Error>;

@@ -24,9 +24,9 @@ impl MemberInfo {
     }
 }
 
-/// Returns what a program announces in the log: the newest version of each record type, and its level.
+/// Returns what a program announces in the log: the newest version of each record type, its migration steps, and its level.
 pub fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
-    let mut reads = catalog.newest();
+    let mut reads = if program >= Level::FIFTH { catalog.newest_and_steps() } else { catalog.newest() };
     if program > Level::FIRST {
         reads.insert(RecordId::LEVEL, program.number());
     }

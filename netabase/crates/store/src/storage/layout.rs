@@ -11,11 +11,13 @@
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
 //! quiet    [0x07][RecordId BE4][0]                              -> [first round BE8][last round that holds writes BE8]
 //! upgrade  [0x07]                                               -> [0]codec(Preparation)
+//! steps    [0x07][0]                                            -> [0][1]codec(MigrationProgress)
 //! clock    [0x08]                                               -> [milliseconds since 1970 BE8][ExpiryBacklog, if there is one]
 //! number   [0x08][RecordId BE4]                                 -> [the last generated key BE8]
 //! block    [0x08][RecordId BE4][0]                              -> [its id BE8][the last reserved number BE8]
 //! mark     [0x08][RecordId BE4][1: remove | 2: clear][key]      -> nothing
 //! check    [0x08][RecordId BE4][UpgradeRow][key]                -> see `UpgradeRow`
+//! note     [0x08][RecordId BE4][NoteKind][key]                  -> see `NoteKind`
 //! batch    [0x08][0][1: remove | 2: clear][height BE8]          -> codec(MarkBatch)
 //! removal  [0x08][0]                                            -> codec(PendingRemoval)
 //! erasure  [0x08][1]                                            -> codec(Erasure)
@@ -241,6 +243,14 @@ pub(crate) fn version_prefix() -> [u8; 1] {
 /// The key of the state of a schema upgrade. In a cluster, from protocol level 3 on.
 pub(crate) fn preparation_key() -> Bytes {
     Bytes::from_static(&[SPACE_VERSION])
+}
+
+/// The key of the progress of the migration steps. In a cluster, from protocol level 5 on.
+pub(crate) const MIGRATION_KEY: &[u8] = &[SPACE_VERSION, 0];
+
+/// The key of a note that a running migration keeps about a record.
+pub(crate) fn note_key(record: RecordId, kind: u8, key: &[u8]) -> Bytes {
+    mark_key(record, kind, key)
 }
 
 /// The key of the quiet period of a record type (`machine::quiet`). From protocol level 3 on.

@@ -1,5 +1,7 @@
 //! The write rules of one record type: how a write or a conversion changes a record and its index rows.
 
+mod unchecked;
+
 use std::collections::HashMap;
 
 use bytes::Bytes;
