@@ -13,6 +13,7 @@ mod lints;
 mod merge;
 mod own_key;
 mod record;
+mod retired;
 mod schema;
 mod value;
 mod version;

@@ -105,7 +105,7 @@ pub use self::live::Live;
 pub(crate) use self::origin::Origin;
 #[cfg(feature = "dht")]
 pub use self::published::PublishedRecords;
-pub use self::status::{MemberStatus, PeerStatus, RecordStatus, Status};
+pub use self::status::{MemberStatus, MigrationState, MigrationStatus, PeerStatus, RecordStatus, Status};
 pub use self::stream::Records;
 pub use self::watch::{Changes, Watch};
 #[cfg(feature = "paxos")]

@@ -153,6 +153,7 @@
 
 mod deprecated;
 pub mod docs;
+mod migrations;
 mod new_uuid;
 mod read;
 mod receipt;
@@ -228,6 +229,7 @@ pub mod requirement {
     };
 }
 
+pub use crate::migrations::{MigrationTx, Migrations};
 pub use crate::read::{Loaded, Page, PageToken, QueryPlan, Referenced};
 pub use crate::receipt::Receipt;
 pub use crate::storage::StoreKind;
@@ -237,9 +239,9 @@ pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
 pub use schema::merge::Text;
 pub use schema::{
-    Agreed, AnyOf, Between, Counter, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection, Key,
-    KeyError, Leading, LogEntry, Lowercase, Matching, Query, Record, RecordOf, Schema, Set, SortDirection, StartsWith,
-    Summable, Then, Totals, Words, any_of, between, leading, matching, starts_with,
+    Agreed, AnyOf, Between, Counter, DeclaredIn, Generated, IntoKey, IntoPrefix, IntoRange, IntoScope, IntoSelection,
+    Key, KeyError, Leading, LogEntry, Lowercase, Matching, Query, Record, RecordOf, Schema, Set, SortDirection,
+    StartsWith, Summable, Then, Totals, Words, any_of, between, leading, matching, starts_with,
 };
 
 #[cfg(feature = "handle")]
@@ -247,8 +249,8 @@ pub use crate::{
     cluster::{Event, Role, Stall, StallCause},
     eventual::{SyncProgress, WriteRefusal},
     handle::{
-        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, Netabase, PeerStatus, RecordStatus,
-        Records, Status, Watch,
+        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MigrationState, MigrationStatus,
+        Netabase, PeerStatus, RecordStatus, Records, Status, Watch,
     },
     network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };

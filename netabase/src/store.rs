@@ -35,7 +35,8 @@ pub use self::transaction::StoreTx;
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
 pub use crate::machine::Verified;
-use crate::machine::{RoundSource, Versions, WriteRules, bind_schema, stored_descriptor, verify};
+use crate::machine::{Migrator, RoundSource, Step, Versions, WriteRules, bind_schema, stored_descriptor, verify};
+use crate::migrations::with_steps;
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
 use crate::schema::evolution::{self, Choice, Phase, Upgrade};
@@ -130,30 +131,32 @@ impl<S> Store<S> {
         S: Schema,
     {
         const { assert_no_merged_fields::<S>() };
-        let catalog = Catalog::of::<S>()?;
+        Store::open_path(path.as_ref(), kind, Catalog::of::<S>()?, &[])
+    }
+
+    fn open_path(path: &Path, kind: StoreKind, catalog: Catalog, steps: &[Step]) -> Result<Self> {
         let engine: Arc<dyn Engine> = match kind {
-            StoreKind::Redb => storage::open_own_file(path.as_ref()).map_err(StoreError::into_error)?,
+            StoreKind::Redb => storage::open_own_file(path).map_err(StoreError::into_error)?,
             StoreKind::Memory => Arc::new(MemoryEngine::default()),
             #[cfg(feature = "sled")]
             StoreKind::Sled => Arc::new(
-                storage::SledEngine::open_directory(path.as_ref(), storage::CACHE_BYTES)
-                    .map_err(StoreError::into_error)?,
+                storage::SledEngine::open_directory(path, storage::CACHE_BYTES).map_err(StoreError::into_error)?,
             ),
             #[cfg(feature = "fjall")]
             StoreKind::Fjall => Arc::new(
-                storage::FjallEngine::open_directory(path.as_ref(), storage::CACHE_BYTES)
-                    .map_err(StoreError::into_error)?,
+                storage::FjallEngine::open_directory(path, storage::CACHE_BYTES).map_err(StoreError::into_error)?,
             ),
             other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
-        Store::from_engine(engine, catalog)
+        Store::from_engine(engine, catalog, steps)
     }
 
-    fn from_engine(engine: Arc<dyn Engine>, catalog: Catalog) -> Result<Self> {
+    fn from_engine(engine: Arc<dyn Engine>, catalog: Catalog, steps: &[Step]) -> Result<Self> {
+        let catalog = with_steps(catalog, steps)?;
         // 0 bytes for the change table: a store without a node has no watchers.
         let mut store = storage::Store::open_with(engine, 0)?;
         store.keep_removed_numbers(true);
-        let versions = bind_schema(&mut store, &catalog, RoundSource::Standalone, &catalog.newest())?;
+        let versions = bind_schema(&mut store, &catalog, RoundSource::Standalone, &catalog.newest_and_steps())?;
         expire::log_if_clock_ahead(&store.view())?;
         let stored_schema = catalog.descriptor().clone().merged(stored_descriptor(&store)?.as_ref());
         let write_rules = WriteRules::new(&catalog).with_references_of(&stored_schema);
@@ -161,7 +164,9 @@ impl<S> Store<S> {
         let mut writer = Writer { store, failed: false, commits: 0 };
         // Remove expired records before the conversion: in the new version they may expire later, or never.
         expire::remove_expired(&mut writer, &write_rules, &versions)?;
-        let versions = upgrade::to_newest(&mut writer, &catalog, &write_rules, versions)?;
+        let step_rules = WriteRules::new(&catalog).with_references_of(&stored_schema);
+        let migrator = Migrator::new(&catalog, step_rules, steps, RECORD_BYTES_MAX);
+        let versions = upgrade::to_newest(&mut writer, &catalog, &write_rules, &migrator, versions)?;
         let write_rules = write_rules.without_ended_cascades(&catalog, &versions);
         let inner = Inner { catalog, stored_schema, write_rules, versions, views, writer: Mutex::new(writer) };
         Ok(Store { inner: Arc::new(inner), schema: PhantomData })

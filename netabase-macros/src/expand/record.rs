@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 
-use super::{index, index_keys, key, merge, value, version};
+use super::{index, index_keys, key, merge, retired, value, version};
 use crate::check::send_sync_bounds;
 use crate::model::{Consistency, Field, Index, Key, Record};
 
@@ -19,6 +19,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let number = record.version.number;
     let encode_as = version::encode_as(record);
     let own_from = version::own_from(record);
+    let visit_retired = retired::visit(record);
     let previous = version::previous_vtable(record);
     let key_fields = record.key.fields().iter().map(Field::name);
     let stored_fields = record.stored.iter().map(Field::name);
@@ -102,6 +103,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
             }
             #own_from
             #encode_as
+            #visit_retired
             #index_keys
             #merged_fields
             #swap_field

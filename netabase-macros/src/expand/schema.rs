@@ -68,16 +68,21 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
         .collect();
     let members = schema.variants.iter().enumerate().map(|(index, variant)| {
         let (is_retired, variant, ty) = (variant.is_retired, &variant.ident, &variant.ty);
+        // Only migration steps can use a retired type.
+        let (membership, constant) = if is_retired {
+            (quote!(DeclaredIn), quote!(const __STORED_NAME: &'static #private::str = __NAMES[#index];))
+        } else {
+            (quote!(RecordOf), quote!(const __POSITION: #private::usize = #index;))
+        };
         let record_of = quote! {
             #[automatically_derived]
-            impl #private::RecordOf<#ident> for #ty
+            impl #private::#membership<#ident> for #ty
             where
                 for<'__netabase> #ty: #private::RecordFor<'__netabase>,
             {
-                const __POSITION: #private::usize = #index;
+                #constant
             }
         };
-        let record_of = (!is_retired).then_some(record_of);
         let others = if schema.variants.len() > 1 || schema.has_others {
             quote!(__other => #private::Err(__other),)
         } else {

@@ -28,8 +28,9 @@ impl Session<'_> {
 
 fn shown(change: &PlannedChange) -> String {
     let versions = match (change.from, change.to) {
+        (Some(from), Some(to)) if from == to => format!("version {to}"),
         (Some(from), Some(to)) => format!("version {from} to {to}"),
-        (None, _) => "new".to_owned(),
+        (None, Some(_)) => "new".to_owned(),
         (_, None) => "retired".to_owned(),
     };
     let mut lines = vec![format!("{}: {versions}, {} records", change.name, change.records)];

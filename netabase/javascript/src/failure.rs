@@ -53,7 +53,7 @@ fn code_of(error: &Error) -> &'static str {
         Error::NotAuthorized { .. } => "NotAuthorized",
         Error::InvalidInvite { .. } | Error::Removed => "InvalidInvite",
         Error::NoQuorum | Error::Overloaded { .. } | Error::Network { .. } | Error::Conflict => "Unavailable",
-        Error::UpgradePending { .. } | Error::IndexNotReady { .. } => "UpgradePending",
+        Error::UpgradePending { .. } | Error::IndexNotReady { .. } | Error::MigrationFailed { .. } => "UpgradePending",
         Error::ShutDown => "ShutDown",
         Error::Timeout | Error::ConnectionLost => "OutcomeUnknown",
         Error::NotDurable { .. } => "NotDurable",

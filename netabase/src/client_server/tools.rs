@@ -254,6 +254,7 @@ impl Tools {
 fn admin_error(error: Error) -> ServerError {
     match error {
         Error::InvalidCall { reason, .. } => ServerError::Failed { reason },
+        Error::MigrationFailed { .. } => ServerError::Failed { reason: error.to_string() },
         error if error.may_have_happened() => ServerError::OutcomeUnknown,
         error => error.into(),
     }

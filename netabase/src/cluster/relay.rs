@@ -56,6 +56,7 @@ impl CommandKey {
                     | Action::Convert(_)
                     | Action::Removal(_)
                     | Action::Prepare(_)
+                    | Action::Migrate(_)
                     | Action::Erasure(_)
                     | Action::Expire { .. },
                 ..

@@ -109,6 +109,8 @@ pub struct Status {
     /// The record types of this program, sorted by name, each with its version. See
     /// [upgrades](crate::NetabaseSchema#versions).
     pub records: Vec<RecordStatus>,
+    /// The [migration steps](crate::Migrations) of this program, in their order. Empty on a client.
+    pub migrations: Vec<MigrationStatus>,
 }
 
 impl Status {
@@ -146,6 +148,7 @@ impl Status {
             unread_records: 0,
             sync_progress: None,
             records: Vec::new(),
+            migrations: Vec::new(),
         }
     }
 
@@ -178,6 +181,40 @@ pub struct RecordStatus {
     /// cluster tries again as soon as that record is corrected, and every 30 seconds. `None` if there are none, while it
     /// tries, and on a client.
     pub stuck: Option<(u64, String)>,
+}
+
+/// The progress of a [migration step](crate::Migrations).
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct MigrationStatus {
+    /// The name of the step.
+    pub name: String,
+    /// The stored name of the record type that it visits.
+    pub source: String,
+    /// How far it is.
+    pub state: MigrationState,
+    /// The number of records that it has visited. 0 once it is done.
+    pub visited_records: u64,
+    /// The current number of records of its source. 0 once it is done.
+    pub records: u64,
+    /// The members whose program lacks this pending step.
+    pub missing: Vec<PeerId>,
+    /// The key and the cause, if it has failed.
+    pub failure: Option<String>,
+}
+
+/// The state of a [migration step](crate::Migrations).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub enum MigrationState {
+    /// It waits for other members, the switch, or an earlier step.
+    Waiting,
+    /// The leader runs it.
+    Running,
+    /// Its last attempt has failed. The leader tries again every 30 seconds.
+    Failed,
+    /// It has visited all records, or the database was created with it.
+    Done,
 }
 
 /// The state of a member, as reported by this node.

@@ -23,6 +23,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.
+    /// - [`Error::MigrationFailed`] names a migration step that has begun and failed.
     /// - [`Error::InvalidCall`] if a node still runs the old program.
     /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
     pub fn check_upgrade(&self) -> Answer<()> {
@@ -33,11 +34,27 @@ impl<S: Schema> Netabase<S> {
     /// Ends a [trial](crate::Tuning::upgrade_trial), and returns when the new schema is in use. The old program cannot return
     /// after that. If a `ttl` may have changed, this also waits for the conversion of those records. It is safe to repeat the call.
     ///
+    /// It also waits for the [migration steps](crate::Migrations).
+    ///
     /// # Errors
     /// As for [`check_upgrade`](Self::check_upgrade). After [`Error::NoQuorum`] or [`Error::Timeout`], the upgrade may still finish.
     pub fn finish_upgrade(&self) -> Answer<()> {
         let node = self.origin.node("finish_upgrade");
         Answer::pending(async move { node?.upgrade(true).await })
+    }
+
+    /// Returns when all [migration steps](crate::Start::migrations) of this program are done, and local reads return their writes.
+    ///
+    /// This has no time limit: it also waits for the other nodes to run this program, and for the end of a trial. So a rollout must
+    /// not wait for this call before it restarts the next node. A step that has failed is tried once more.
+    ///
+    /// # Errors
+    /// - [`Error::MigrationFailed`] names a step that has failed, or a record that prevents the switch.
+    /// - [`Error::Storage`] if the disk is full.
+    /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`] or [`Error::Timeout`] if no new attempt can be made.
+    pub fn wait_for_migrations(&self) -> Answer<()> {
+        let node = self.origin.node("wait_for_migrations");
+        Answer::pending(async move { node?.wait_for_migrations().await })
     }
 
     /// Erases all values that were removed or replaced so far from the files of every node, and returns when that is done.

@@ -80,6 +80,7 @@ impl Problem {
             | Error::UpgradePending { .. }
             | Error::IndexNotReady { .. }
             | Error::ConversionStuck { .. }
+            | Error::MigrationFailed { .. }
             | Error::Removed
             | Error::ShutDown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             // These messages have paths and addresses.

@@ -31,7 +31,7 @@ use crate::consensus::{
 use crate::directory::{FULL_BYTES, JOURNAL, check_store};
 use crate::error::{Error, Result, damaged_directory, lost_log_advice};
 use crate::event::Hub;
-use crate::machine::{Machine, Roster};
+use crate::machine::{Machine, Roster, Step};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::rights::{Rules, Turns};
 use crate::schema::Catalog;
@@ -43,6 +43,8 @@ use crate::{entropy, tasks};
 #[derive(Debug)]
 pub(crate) struct NodeParts {
     pub(crate) catalog: Catalog,
+    /// The migration steps that the catalog declares.
+    pub(crate) steps: Vec<Step>,
     pub(crate) identity: Identity,
     pub(crate) bootstrap_options: BootstrapOptions,
     /// Fetch all records again from the other members, unless that was done through this round already.

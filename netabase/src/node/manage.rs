@@ -147,7 +147,7 @@ impl Spool for BackupSpool {
     }
 }
 
-/// Returns the records that cannot be converted, from both stores of a node.
+/// Returns the records that cannot be converted, from both stores of a node, and the one at which a migration step has failed.
 pub(super) fn stuck_in(catalog: &Catalog, versions: &Versions, eventual: Option<&View>) -> Result<Vec<StuckRecords>> {
     let mut all = Vec::new();
     for (record, vtable) in catalog.records() {
@@ -157,6 +157,12 @@ pub(super) fn stuck_in(catalog: &Catalog, versions: &Versions, eventual: Option<
             None => agreed.map(|(records, reason)| (records, reason.to_owned())),
         };
         all.extend(stuck.map(|(records, reason)| StuckRecords { name: vtable.name.to_owned(), records, reason }));
+    }
+
+    if let Some(failure) = versions.migration().and_then(|migration| migration.failure.as_ref()) {
+        let name = catalog.record(failure.record).map_or("?", |vtable| vtable.name).to_owned();
+        all.retain(|stuck| stuck.name != name);
+        all.push(StuckRecords { name, records: 1, reason: failure.to_error().to_string() });
     }
     Ok(all)
 }

@@ -53,6 +53,8 @@ mod membership;
 #[cfg(feature = "paxos")]
 mod metadata;
 #[cfg(feature = "paxos")]
+mod migration;
+#[cfg(feature = "paxos")]
 mod ready;
 #[cfg(feature = "paxos")]
 mod recall;

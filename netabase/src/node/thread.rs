@@ -161,6 +161,11 @@ impl Node {
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
             node.wait_until_upgraded().await?;
+            if let Err(error) = node.wait_for_begun_steps().await {
+                // The caller may open the directory again at once. The first error is the cause.
+                let _ = node.shut_down().await;
+                return Err(error);
+            }
             node.restart_stuck_conversions().await?;
         }
         Ok(node)

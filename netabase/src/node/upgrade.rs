@@ -79,6 +79,11 @@ impl Node {
         self.wait_for_upgrade(finishes).await?;
         // That wait also ends if a node returns to the old program.
         self.check_all_programs_are_new()?;
+        let versions = self.replica()?.versions();
+        let has_failed_step = versions.migration().is_some_and(|migration| migration.failure.is_some());
+        if finishes || has_failed_step {
+            self.wait_for_begun_steps().await?;
+        }
         if !finishes {
             return self.check_other_records().await;
         }
@@ -121,6 +126,7 @@ impl Node {
         // The node that was asked may be the old one.
         let own = roster.member(&member_id(&self.peer_id)).map(|member| &member.reads);
         if !are_all_ready
+            || self.catalog.steps().iter().any(|step| roster.readable(step.id()).is_none())
             || self.local_status().has_other_program
             || roster.members().any(|(_, member)| member.role.is_node() && Some(&member.reads) != own)
         {
@@ -137,11 +143,13 @@ impl Node {
         loop {
             let versions = self.replica()?.versions();
             let plan = upgrade_plan(&self.catalog, &*self.replica()?.roster(), &versions);
-            if plan.is_empty() || self.local_status().has_other_program {
+            if plan.is_none() || self.local_status().has_other_program {
                 return Ok(());
             }
 
-            if let Some(preparation) = versions.preparation().filter(|it| it.is_checking() && it.plan == plan) {
+            if let Some(preparation) =
+                versions.preparation().filter(|it| it.is_checking() && Some(&it.plan) == plan.as_ref())
+            {
                 match preparation.violations.first() {
                     _ if preparation.checked_round < Some(since) => {}
                     Some(violations) => return Err(violations.to_error()),

@@ -1,4 +1,4 @@
-//! The task that prepares schema upgrades while this node leads (`machine::prepare`).
+//! The task that prepares schema upgrades and runs migration steps while this node leads (`machine::prepare`, `machine::migration`).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::command::{Action, PrepareStep};
 use crate::consensus::{LocalStatus, Replica};
 use crate::error::{Error, Result};
 use crate::level::Level;
-use crate::machine::{DifferentPrograms, Preparer, upgrade_plan};
+use crate::machine::{DifferentPrograms, Migrator, Preparer, Step, WriteRules, upgrade_plan};
 use crate::schema::Catalog;
 use crate::tasks::{self, time};
 
@@ -18,9 +18,12 @@ use crate::tasks::{self, time};
 const PAUSE: Duration = Duration::from_millis(25);
 /// How often the records that were written during a trial, or that violate the new version, are checked.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a failed migration step is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Upgrader {
     pub(super) catalog: Catalog,
+    pub(super) steps: Vec<Step>,
     pub(super) record_bytes_max: usize,
     pub(super) is_trial: bool,
     pub(super) replica: Weak<Replica>,
@@ -43,9 +46,11 @@ impl Upgrader {
     fn has_work(&self) -> bool {
         let Some(replica) = self.replica.upgrade().filter(|_| self.local_status.borrow().leads) else { return false };
         let versions = replica.versions();
-        versions.level() >= Level::THIRD
-            && (versions.preparation().is_some()
-                || !upgrade_plan(&self.catalog, &*replica.roster(), &versions).is_empty())
+        let needed_level = if self.steps.is_empty() { Level::THIRD } else { Level::FIFTH };
+        versions.preparation().is_some()
+            || versions.migration().is_some()
+            || (versions.level() >= needed_level
+                && upgrade_plan(&self.catalog, &*replica.roster(), &versions).is_some())
     }
 
     /// Returns when there is no upgrade, or this node no longer leads.
@@ -55,6 +60,9 @@ impl Upgrader {
         }
         let mut preparer = Preparer::new(&self.catalog, self.record_bytes_max, self.is_trial);
         let mut reported_at = time::now();
+        let rules = WriteRules::new(&self.catalog);
+        let migrator = Arc::new(Migrator::new(&self.catalog, rules, &self.steps, self.record_bytes_max));
+        let mut retry_at = time::now();
         while self.has_work() {
             let replica = self.replica.upgrade().ok_or(Error::ShutDown)?;
             let view = replica.machine().views().view();
@@ -71,7 +79,9 @@ impl Upgrader {
             let command;
             (command, preparer) = tasks::spawn_blocking(next).await?;
             let Some(command) = command? else {
-                time::sleep(PAUSE).await;
+                if !self.migrate(&migrator, &mut retry_at).await? {
+                    time::sleep(PAUSE).await;
+                }
                 continue;
             };
 
@@ -89,5 +99,27 @@ impl Upgrader {
             Arc::clone(&self.submitter).submit(Action::Prepare(Arc::new(command))).await?;
         }
         Ok(())
+    }
+
+    /// Submits the next command of a migration, and returns whether there was one.
+    async fn migrate(&self, migrator: &Arc<Migrator>, retry_at: &mut time::Instant) -> Result<bool> {
+        let replica = self.replica.upgrade().ok_or(Error::ShutDown)?;
+        if replica.versions().migration().is_none() {
+            return Ok(false);
+        }
+        let view = replica.machine().views().view();
+        drop(replica);
+
+        let migrator = Arc::clone(migrator);
+        let retries = time::now() >= *retry_at;
+        let Some(command) = tasks::spawn_blocking(move || migrator.next(&view, retries)).await?? else {
+            return Ok(false);
+        };
+        if let Some(failure) = command.failure() {
+            *retry_at = time::now() + RETRY_INTERVAL;
+            tracing::error!(failure.step, failure.key, failure.reason, "a migration step has failed");
+        }
+        Arc::clone(&self.submitter).submit(Action::Migrate(Arc::new(command))).await?;
+        Ok(true)
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Store;
 use crate::error::Result;
+use crate::migrations::Migrations;
 use crate::schema::{Catalog, Schema, assert_no_merged_fields};
 use crate::storage::opfs;
 
@@ -25,8 +26,19 @@ impl<S: Schema> Store<S> {
     /// - [`Error::SchemaMismatch`](crate::Error::SchemaMismatch) if the store was written with an incompatible schema.
     /// - [`Error::Storage`](crate::Error::Storage) if the browser grants no more space.
     pub async fn open_in_browser(name: &str) -> Result<Self> {
+        Store::open_in_browser_with_migrations(name, Migrations::new()).await
+    }
+
+    /// Like [`open_in_browser`](Self::open_in_browser), and first runs the migration steps that this store has not finished.
+    ///
+    /// # Cancel safety
+    /// As for that call.
+    ///
+    /// # Errors
+    /// [`Error::MigrationFailed`](crate::Error::MigrationFailed) names a step that has failed. Otherwise as for that call.
+    pub async fn open_in_browser_with_migrations(name: &str, migrations: Migrations<S>) -> Result<Self> {
         const { assert_no_merged_fields::<S>() };
         let catalog = Catalog::of::<S>()?;
-        Store::from_engine(Arc::new(opfs::open(name).await?), catalog)
+        Store::from_engine(Arc::new(opfs::open(name).await?), catalog, &migrations.into_steps())
     }
 }

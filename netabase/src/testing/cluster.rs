@@ -69,6 +69,7 @@ use crate::storage::StoreKind;
 #[derive(Debug)]
 pub struct Cluster<S: Schema> {
     pub(super) catalog: Catalog,
+    steps: Vec<crate::machine::Step>,
     pub(super) network: TestNetwork,
     tuning: Tuning,
     store: StoreKind,
@@ -385,6 +386,7 @@ impl<S: Schema> Cluster<S> {
         }
         Ok(NodeParts {
             catalog: self.catalog.clone(),
+            steps: self.steps.clone(),
             identity,
             bootstrap_options,
             rebuild,

@@ -22,6 +22,7 @@ pub(crate) fn node_parts(
     let (network, events) = fabric.join(identity.peer_id());
     crate::node::NodeParts {
         catalog,
+        steps: Vec::new(),
         identity,
         bootstrap_options: crate::node::BootstrapOptions::default(),
         rebuild: None,

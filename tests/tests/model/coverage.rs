@@ -16,12 +16,15 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     // They return another handle.
     ("Netabase", "start connect json linearizable request_id inspector"),
     ("JsonRecords", "request_id readable ignoring_unknown_fields"),
-    ("Store", "open open_in_browser"),
+    ("Store", "open open_in_browser open_with_migrations open_in_browser_with_migrations"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
     ("Netabase", "set_invite erase_copy sync_status sync_status_after synced pause_sync resume_sync"),
     ("Netabase", "invite shared_invite revoke remove_member move_leader upgrade_plan check_upgrade finish_upgrade"),
-    ("Netabase", "forget_history backup backup_to restore restore_from audit content_hash state_hash"),
+    (
+        "Netabase",
+        "forget_history backup backup_to restore restore_from audit content_hash state_hash wait_for_migrations",
+    ),
     ("Netabase", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "set_token set_invite sync_progress sync_status synced set_sync_paused record_bytes_max"),

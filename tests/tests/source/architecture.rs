@@ -157,6 +157,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
         ],
     ),
     ("read", &["schema", "storage", "tasks"]),
+    ("migrations", &["machine", "new_uuid", "schema"]),
     ("receipt", &["command"]),
     (
         "handle",
@@ -177,6 +178,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "rights",
             "node",
             "client",
+            "migrations",
             "new_uuid",
             "read",
             "receipt",

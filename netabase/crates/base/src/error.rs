@@ -284,6 +284,22 @@ pub enum Error {
         reason: String,
     },
 
+    /// A migration step has failed, or cannot run. Until it succeeds, a cluster also refuses other writes to the types that the
+    /// migration changes with this error. Nothing of them was written.
+    #[error(
+        "the migration step `{step}` has stopped{}: {reason}. No retired value was erased, and the step continues there once \
+         the cause is corrected",
+        key.as_ref().map_or_else(String::new, |key| format!(" at the key {key}"))
+    )]
+    MigrationFailed {
+        /// The name of the step.
+        step: String,
+        /// The key of the record. `None` if no single record is the cause, and in the error of another write.
+        key: Option<String>,
+        /// The error of the closure, or another cause with its remedy.
+        reason: String,
+    },
+
     /// The record, with its key, is larger than the limit. Nothing was written.
     #[error(
         "the `{record}` takes {bytes} bytes, more than the limit of {bytes_max}: make it smaller, or raise \

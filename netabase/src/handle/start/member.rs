@@ -8,6 +8,7 @@ use crate::directory::{Directory, in_directory, wait_until_unlocked};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::migrations::{Migrations, with_steps};
 use crate::network::{Identity, IdentityInternal as _};
 use crate::node::{BackedUpNode, Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
 use crate::schema::{Catalog, Schema};
@@ -201,6 +202,20 @@ impl<S: Schema> Start<S> {
         self
     }
 
+    /// Sets the migration steps of this program.
+    ///
+    /// A single node returns from its start after the pending steps, or with [`Error::MigrationFailed`]. In a cluster, the leader
+    /// runs them once all nodes have the same steps, and
+    /// [`wait_for_migrations`](crate::Netabase::wait_for_migrations) waits for that. A [trial](crate::Tuning::upgrade_trial) delays
+    /// them until its end.
+    ///
+    /// While they run, other writes to a record type wait if the release changes it, if a step visits it, or once a step has written
+    /// to it. Large removals wait, too. Reads continue, and return what the steps have written so far.
+    pub fn migrations(mut self, migrations: Migrations<S>) -> Self {
+        self.options.cluster.steps = migrations.into_steps();
+        self
+    }
+
     /// Sets the engine that stores the records. The default is [`StoreKind::Redb`].
     ///
     /// A directory keeps its engine: the node does not start with another one. The only exception is a change from
@@ -212,6 +227,7 @@ impl<S: Schema> Start<S> {
 }
 
 pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<Arc<Node>> {
+    let catalog = with_steps(catalog, &options.cluster.steps)?;
     let (listen, announced) = (options.listen_addresses()?, options.announced()?);
     let backups = options.backup_plan()?;
     let in_directory = |error| in_directory(&options.data_dir, error);
@@ -248,6 +264,7 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
     }
     let node_parts = NodeParts {
         catalog,
+        steps: options.cluster.steps,
         identity,
         bootstrap_options,
         rebuild: options.cluster.rebuild,

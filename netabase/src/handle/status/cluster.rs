@@ -3,13 +3,15 @@
 use libp2p::PeerId;
 
 use super::private_network::of_node;
-use super::{MemberStatus, RecordStatus, Status, known, with_roles};
+use super::{MemberStatus, MigrationState, MigrationStatus, RecordStatus, Status, known, with_roles};
 use crate::cluster::Role;
 use crate::consensus::{Replica, member_id, peer_of};
 use crate::error::Result;
 use crate::eventual::ClusterNodes as _;
+use crate::machine::pending_steps;
 use crate::node::Node;
-use crate::schema::{Catalog, RecordId};
+use crate::schema::{Catalog, Plan, RecordId, StepDeclaration};
+use crate::storage::RowsExt;
 
 /// Returns the status of a member.
 pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
@@ -54,8 +56,45 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
         recovery: node.recovery.clone(),
         differs: local_status.differs,
         records: records(&node.catalog, &replica),
+        migrations: migrations(&node.catalog, &replica),
         ..of_node(&node.network, node.cluster, role, replica.versions().level(), eventual.as_ref())?
     })
+}
+
+fn migrations(catalog: &Catalog, replica: &Replica) -> Vec<MigrationStatus> {
+    let roster = replica.roster();
+    let versions = replica.versions();
+    let view = replica.machine().views().view();
+    let pending = pending_steps(catalog, &versions);
+    let migration = versions.migration();
+
+    let status = |step: &StepDeclaration| {
+        let vtable = catalog.record(step.source)?;
+        let failure = migration.and_then(|it| it.failure.as_ref()).filter(|failure| failure.step == step.name);
+        let mut status = MigrationStatus {
+            name: step.name.clone(),
+            source: vtable.name.to_owned(),
+            state: MigrationState::Done,
+            visited_records: migration.map_or(0, |migration| migration.visited_records(step)),
+            records: 0,
+            missing: Vec::new(),
+            failure: failure.map(|failure| failure.to_error().to_string()),
+        };
+
+        if pending.contains(&step) {
+            let is_running = migration.is_some_and(|migration| migration.current_step() == Some(step));
+            status.state = if is_running { MigrationState::Running } else { MigrationState::Waiting };
+            // The disk of a stopped node may be unreadable.
+            status.records = view.count(&Plan::all(step.source), vtable).unwrap_or(0);
+            status.missing =
+                roster.members_unable_to_read(step.id(), StepDeclaration::VERSION).filter_map(peer_of).collect();
+        }
+        if failure.is_some() {
+            status.state = MigrationState::Failed;
+        }
+        Some(status)
+    };
+    catalog.steps().iter().filter_map(status).collect()
 }
 
 fn records(catalog: &Catalog, replica: &Replica) -> Vec<RecordStatus> {

@@ -46,6 +46,7 @@ pub(super) async fn run(
 ) {
     let scrub_interval = node_parts.tuning.scrub_interval;
     let catalog = node_parts.catalog.clone();
+    let steps = std::mem::take(&mut node_parts.steps);
     let recalled = node_parts.announces_recall_secret.then(|| node_parts.identity.clone());
     let is_trial = node_parts.tuning.upgrade_trial;
     let history = node_parts.tuning.history;
@@ -92,6 +93,7 @@ pub(super) async fn run(
         tasks::spawn_local(crate::node::recall::announce_secret(identity, Arc::clone(replica), Arc::clone(submitter)));
     }
     let upgrader = crate::node::upgrader::Upgrader {
+        steps,
         catalog: catalog.clone(),
         record_bytes_max: limits.record_bytes(),
         is_trial,

@@ -10,6 +10,8 @@ use super::{Cluster, NodeHost};
 use crate::cluster::Genesis;
 use crate::error::{Error, Result};
 use crate::handle::ClientRules;
+use crate::machine::Step;
+use crate::migrations::{Migrations, with_steps};
 use crate::network::Links;
 use crate::node::{StoredMetadata, Tuning};
 use crate::rights::Rules;
@@ -47,6 +49,7 @@ pub struct Setup<S: Schema> {
     tuning: Tuning,
     store: StoreKind,
     client_rules: Option<Arc<Rules>>,
+    steps: Vec<Step>,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -59,6 +62,7 @@ impl<S: Schema> Setup<S> {
             tuning: Tuning::default(),
             store: StoreKind::Redb,
             client_rules: None,
+            steps: Vec::new(),
             schema: PhantomData,
         }
     }
@@ -96,8 +100,14 @@ impl<S: Schema> Setup<S> {
         self
     }
 
+    /// Sets the migration steps of the founders. A new cluster counts them as done: to run steps, use [`Cluster::change_migrations`].
+    pub fn migrations(mut self, migrations: Migrations<S>) -> Self {
+        self.steps = migrations.into_steps();
+        self
+    }
+
     async fn run(self) -> Result<Cluster<S>> {
-        let Setup { voters, over_sockets, seed, tuning, store, client_rules, schema } = self;
+        let Setup { voters, over_sockets, seed, tuning, store, client_rules, steps, schema } = self;
         let is_simulated = World::current().is_some();
         if over_sockets && is_simulated {
             let reason =
@@ -108,11 +118,12 @@ impl<S: Schema> Setup<S> {
         let network =
             if over_sockets { TestNetwork::Sockets(Links::new(seed)) } else { TestNetwork::Memory(Fabric::new(seed)) };
         let hosts: Vec<NodeHost> = (0..voters).map(|_| NodeHost::new(None)).collect();
-        let catalog = Catalog::of::<S>()?;
+        let catalog = with_steps(Catalog::of::<S>()?, &steps)?;
         let founder = |host: &NodeHost| StoredMetadata::founder(&host.disks.mount(), &host.identity);
         let genesis = Genesis::new(hosts.iter().map(founder).collect::<Result<_>>()?, &catalog);
         let mut cluster = Cluster {
             catalog,
+            steps,
             network,
             tuning,
             store,

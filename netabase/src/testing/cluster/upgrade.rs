@@ -3,6 +3,7 @@
 use super::Cluster;
 use crate::error::Result;
 use crate::handle::{ClientRules, Netabase};
+use crate::migrations::{Migrations, with_steps};
 use crate::schema::{Catalog, Schema};
 
 impl<S: Schema> Cluster<S> {
@@ -13,7 +14,17 @@ impl<S: Schema> Cluster<S> {
     /// [`Error::Configuration`](crate::Error::Configuration) or [`Error::Codec`](crate::Error::Codec) if the schema is
     /// invalid.
     pub fn change_schema<T: Schema>(&mut self) -> Result<()> {
-        self.catalog = Catalog::of::<T>()?;
+        self.change_migrations(Migrations::<T>::new())
+    }
+
+    /// Like [`change_schema`](Self::change_schema), for a program with these migration steps.
+    ///
+    /// # Errors
+    /// As for that call, and if the name of a step is invalid.
+    pub fn change_migrations<T: Schema>(&mut self, migrations: Migrations<T>) -> Result<()> {
+        let steps = migrations.into_steps();
+        self.catalog = with_steps(Catalog::of::<T>()?, &steps)?;
+        self.steps = steps;
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::descriptor::Descriptor;
 use super::fingerprint::Fingerprint;
 use super::ids::{IndexId, RecordId};
+use super::migration::StepDeclaration;
 use super::record::RecordVtable;
 use super::reference::Reference;
 use super::schema_type::Schema;
@@ -21,6 +22,8 @@ use crate::error::Error;
 /// The most record types that a schema may have: every greeting lists them, and each node stores the list of every
 /// member.
 pub const RECORD_TYPES_MAX: usize = 1_024;
+/// The names of pending steps are replicated state.
+const STEP_NAME_BYTES_MAX: usize = 200;
 
 /// The record types of an opened schema. Cheap to clone.
 #[derive(Clone)]
@@ -28,10 +31,12 @@ pub struct Catalog {
     inner: Arc<Inner>,
 }
 
+#[derive(Clone)]
 struct Inner {
     records: SortedMap<RecordId, &'static RecordVtable>,
     descriptor: Descriptor,
     has_types: bool,
+    steps: Vec<StepDeclaration>,
 }
 
 impl Catalog {
@@ -75,7 +80,46 @@ impl Catalog {
             descriptors.push(descriptor);
         }
         let descriptor = Descriptor::new(descriptors);
-        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, has_types: true }) })
+        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, has_types: true, steps: Vec::new() }) })
+    }
+
+    /// Sets the migration steps of the program.
+    pub fn with_steps(mut self, steps: Vec<StepDeclaration>) -> Result<Catalog, Error> {
+        let mut names: SortedMap<RecordId, &str> = self.records().map(|(id, vtable)| (id, vtable.name)).collect();
+        for step in &steps {
+            let name = &step.name;
+            let reason = if !(1..=STEP_NAME_BYTES_MAX).contains(&name.len()) {
+                format!("the name of the step `{name}` must have 1 to {STEP_NAME_BYTES_MAX} bytes")
+            } else if let Some(other) = names.insert(step.id(), name) {
+                format!("the step `{name}` has the same name or id as `{other}`: rename the newer one")
+            } else if names.len() >= RECORD_TYPES_MAX {
+                format!(
+                    "a program must have fewer than {RECORD_TYPES_MAX} steps and record types: delete the oldest steps"
+                )
+            } else {
+                continue;
+            };
+            return Err(Error::Configuration { option: "migrations", reason });
+        }
+
+        Arc::make_mut(&mut self.inner).steps = steps;
+        Ok(self)
+    }
+
+    pub fn steps(&self) -> &[StepDeclaration] {
+        &self.inner.steps
+    }
+
+    /// Returns [`newest`](Self::newest), with an entry for each migration step.
+    pub fn newest_and_steps(&self) -> SortedMap<RecordId, u8> {
+        let mut announced = self.newest();
+        announced.extend(self.steps().iter().map(|step| (step.id(), StepDeclaration::VERSION)));
+        announced
+    }
+
+    /// Returns whether such an entry, of any program, stands for a migration step.
+    pub fn is_step(&self, id: RecordId, version: u8) -> bool {
+        version == StepDeclaration::VERSION && id != RecordId::LEVEL && self.record(id).is_none()
     }
 
     /// Returns the eventually consistent record types. `None` if there are none.
@@ -109,7 +153,9 @@ impl Catalog {
         let is_kept = |name: &str| records.contains_key(&RecordId::named(name));
         let descriptor = Descriptor::new(descriptors.filter(|record| is_kept(&record.name)).cloned().collect());
         let is_empty = records.is_empty();
-        (!is_empty).then(|| Catalog { inner: Arc::new(Inner { records, descriptor, has_types: self.has_types() }) })
+        (!is_empty).then(|| Catalog {
+            inner: Arc::new(Inner { records, descriptor, has_types: self.has_types(), steps: Vec::new() }),
+        })
     }
 
     /// Returns the type of the scopes. `None` if no record type has a scope.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 pub use self::totals::{EncodedGroups, TotalsPlan};
 use super::condition::{Condition, ReferrerType, Target};
 use super::key::{Key, KeyForm, decode_all};
+use super::migration::DeclaredIn;
 use super::plan::{After, Plan};
 use super::record::{Record, RecordVtable, all_rows};
 use super::reference::Link;
@@ -340,7 +341,7 @@ pub trait QueryInternal<R: Record>: Sized {
     /// Converts the query to byte bounds for the schema `S`.
     fn plan<S: Schema>(&self) -> Plan
     where
-        R: RecordOf<S>;
+        R: DeclaredIn<S>;
 
     /// Returns the plan for its groups: see [`Plan::parts_to_group`].
     fn group_plan<S: Schema>(&self) -> Plan
@@ -405,9 +406,9 @@ impl<R: Record> QueryInternal<R> for Query<R> {
 
     fn plan<S: Schema>(&self) -> Plan
     where
-        R: RecordOf<S>,
+        R: DeclaredIn<S>,
     {
-        let mut plan = self.plan_of(RecordId::of_member::<S, R>());
+        let mut plan = self.plan_of(RecordId::named(R::__STORED_NAME));
         name_targets(&mut plan.conditions, &R::__VTABLE, S::__RECORDS);
         plan
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conversion::Conversion;
 use super::membership::{MembershipChange, Seal};
+use super::migration::MigrationCommand;
 use super::numbers::NumbersCommand;
 use super::owner::UserTag;
 use super::prepare::PrepareCommand;
@@ -77,6 +78,7 @@ pub enum Action {
     Numbers(NumbersCommand),
     Removal(Arc<RemovalCommand>),
     Erasure(Arc<ErasureStep>),
+    Migrate(Arc<MigrationCommand>),
 }
 
 /// A step of `machine::erasure`. From protocol level 4 on.
@@ -111,7 +113,7 @@ impl Action {
         match self {
             Action::Write(write) => stores(write),
             Action::Transact(transaction) => transaction.writes.iter().any(stores),
-            other => matches!(other, Action::Convert(_) | Action::TakeNumber(_)),
+            other => matches!(other, Action::Convert(_) | Action::Migrate(_) | Action::TakeNumber(_)),
         }
     }
 }

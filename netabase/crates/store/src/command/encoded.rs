@@ -39,6 +39,7 @@
 //! prepare [19]     "         "         "          codec bytes of a `PrepareCommand`
 //! secret  [20][nonce 16][tag of the user or 0 BE4]
 //! erasure [21]     "         "         "          codec bytes of an `ErasureStep`
+//! migrate [22]     "         "         "          codec bytes of a `MigrationCommand`
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -53,8 +54,8 @@ use super::membership;
 use super::owner::UserTag;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, ERASURE, EXPIRE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, SEAL, TRANSACT,
-    UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
+    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, SEAL,
+    TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -138,6 +139,7 @@ impl Command {
                     Action::Removal(_) => (REMOVAL, 0),
                     Action::Prepare(_) => (PREPARE, 0),
                     Action::Erasure(_) => (ERASURE, 0),
+                    Action::Migrate(_) => (MIGRATE, 0),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
                 out.put_u8(tag);
@@ -159,6 +161,7 @@ impl Command {
                     Action::Convert(conversion) => conversion.encode_into(&mut out),
                     Action::Expire { now_ms } => out.put_u64(*now_ms),
                     Action::Erasure(step) => out.put_slice(&to_codec(&**step)),
+                    Action::Migrate(command) => out.put_slice(&to_codec(&**command)),
                     Action::Numbers(command) => out.put_slice(&to_codec(command)),
                     Action::Removal(command) => out.put_slice(&to_codec(&**command)),
                     Action::Prepare(command) => out.put_slice(&to_codec(&**command)),
@@ -186,7 +189,7 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT..=PREPARE | ERASURE => {
+            PUT..=PREPARE | ERASURE | MIGRATE => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
@@ -195,6 +198,7 @@ impl Command {
                     CONVERT => Action::Convert(Arc::new(Conversion::decode(bytes)?)),
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
                     ERASURE => Action::Erasure(Arc::new(from_codec(&bytes)?)),
+                    MIGRATE => Action::Migrate(Arc::new(from_codec(&bytes)?)),
                     NUMBERS => Action::Numbers(from_codec(&bytes)?),
                     PREPARE => Action::Prepare(Arc::new(from_codec(&bytes)?)),
                     REMOVAL => Action::Removal(Arc::new(from_codec(&bytes)?)),

@@ -18,6 +18,7 @@ mod conversion;
 mod encoded;
 mod entry;
 mod membership;
+mod migration;
 mod numbers;
 mod owner;
 mod removal;
@@ -37,6 +38,9 @@ pub use self::entry::{Entry, EntryId, EntryIds};
 pub use self::membership::{
     ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, KEPT_CLIENTS_MAX, KeptClient, MemberId, MemberRole, MembershipChange,
     Seal, VOTERS_MAX, VoteLogId,
+};
+pub use self::migration::{
+    BatchEnd, MigrationChange, MigrationCommand, NoteKind, StepFailure, StepPosition, StepWrite,
 };
 pub use self::numbers::{NumbersCommand, NumbersStep};
 pub use self::outcome::{Applied, MembershipRefusal, Outcome, Refusal, truncate_reason};

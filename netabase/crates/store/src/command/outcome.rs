@@ -95,6 +95,8 @@ pub enum Refusal {
     OtherToken,
     /// The request id was used for another call. From protocol level 5 on.
     OtherCall,
+    /// The write would have to wait for a step that has failed. Its key and reason are not for clients. From protocol level 5 on.
+    MigrationFailed { step: String },
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -180,6 +182,12 @@ impl Refusal {
                 reason: "this id was used for another kind of call, another record type or another fingerprint, so nothing was \
                          written: take a new id for each write".to_owned(),
             },
+            Refusal::MigrationFailed { step } => Error::MigrationFailed {
+                step,
+                key: None,
+                reason: "this write must follow it, and so was refused. `netabase doctor` or `status().migrations` of a node \
+                         names the cause".to_owned(),
+            },
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
@@ -203,7 +211,7 @@ impl Refusal {
             Refusal::OtherToken if level < Level::FOURTH => {
                 Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
             }
-            Refusal::OtherCall if level < Level::FIFTH => {
+            Refusal::OtherCall | Refusal::MigrationFailed { .. } if level < Level::FIFTH => {
                 Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
             }
             Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,
@@ -223,6 +231,7 @@ impl Refusal {
         match self {
             // Not the real length: the text may come from a user's `Deserialize` and differ between programs.
             Refusal::Undecodable { .. } => REASON_BYTES_MAX,
+            Refusal::MigrationFailed { step } => step.len(),
             _ => 0,
         }
     }

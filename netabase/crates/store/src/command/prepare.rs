@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::schema::{Fingerprint, IndexId, RecordId};
+use crate::schema::{Fingerprint, IndexId, RecordId, StepDeclaration};
 use crate::storage::{UpgradePlan, Violations};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +44,8 @@ pub enum PrepareStep {
     End,
     /// Like `Switch`, with the hash of the new versions. A node that defines them otherwise stops. From protocol level 4 on.
     SwitchTo(Fingerprint),
+    /// Like `SwitchTo`, and begins these migration steps. From protocol level 5 on.
+    SwitchWithSteps(Fingerprint, Vec<StepDeclaration>),
 }
 
 /// A key that a record will have in an index with a new constraint.

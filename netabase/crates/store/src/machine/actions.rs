@@ -13,11 +13,11 @@ use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
-use super::{erasure, level, numbers, prepare, quiet, read_set, removal};
+use super::{erasure, level, migration, numbers, prepare, quiet, read_set, removal};
 use crate::Error;
 use crate::command::{
-    Action, Applied, GroupedRequest, MembershipChange, NumbersCommand, Outcome, RANGE_ROWS_MAX, Read, RecordKey,
-    Refusal, RequestOwner, Transaction, Write,
+    Action, Applied, GroupedRequest, MembershipChange, NumbersCommand, NumbersStep, Outcome, RANGE_ROWS_MAX, Read,
+    RecordKey, Refusal, RequestOwner, Transaction, Write,
 };
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId};
@@ -73,6 +73,9 @@ impl MutableState<'_, '_> {
 
     fn perform(&mut self, action: &Action, log_position: LogPosition) -> Result<Outcome, Error> {
         let round = log_position.round;
+        if let Some(outcome) = self.outcome_during_migration(action, round) {
+            return Ok(outcome);
+        }
         match action {
             Action::Write(write) => return self.write(write, round, &mut CascadeBudget::per_command()),
             Action::Transact(transaction) => return self.transact(transaction, log_position),
@@ -100,12 +103,31 @@ impl MutableState<'_, '_> {
             Action::Prepare(command) => {
                 prepare::execute(self.catalog, &**self.roster, self.versions, self.draft, command, round)?
             }
+            Action::Migrate(command) => {
+                return migration::execute(self.catalog, self.write_rules, self.versions, self.draft, command, round);
+            }
             Action::Erasure(step) => erasure::execute(self.roster, self.draft, step, round)?,
             Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
             Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
             Action::UpgradeAt { record, now_ms } => self.upgrade(*record, *now_ms, round)?,
         }
         Ok(Ok(Applied::new(round, false)))
+    }
+
+    /// Returns the outcome of an action that must not overtake the migration steps. `write` decides that for each write.
+    fn outcome_during_migration(&self, action: &Action, round: u64) -> Option<Outcome> {
+        let running = self.versions.migration()?;
+        match action {
+            Action::Upgrade(RecordId::LEVEL)
+            | Action::Numbers(NumbersCommand { step: NumbersStep::GiveBack { .. }, .. }) => None,
+            // The leader sends these again after the last step.
+            Action::Convert(_) | Action::Upgrade(_) | Action::UpgradeAt { .. } => Some(Ok(Applied::new(round, false))),
+            Action::TakeNumber(record) | Action::Numbers(NumbersCommand { record, .. }) => {
+                migration::refusal_for(self.versions, *record).map(Err)
+            }
+            Action::Removal(_) => Some(Err(running.refusal())),
+            _ => None,
+        }
     }
 
     fn upgrade(&mut self, record: RecordId, now_ms: u64, round: u64) -> Result<(), Error> {
@@ -131,6 +153,12 @@ impl MutableState<'_, '_> {
 
     fn write(&mut self, write: &Write, round: u64, budget: &mut CascadeBudget) -> Result<Outcome, Error> {
         let (write_rules, versions) = (self.write_rules, &*self.versions);
+        if let Some(refusal) = migration::refusal_for(versions, write.record()) {
+            return Ok(Err(refusal));
+        }
+        if migration::has_left_behind(versions, write.record()) && !matches!(write, Write::Clear { .. }) {
+            return Ok(Err(Refusal::UnknownRecord { record: write.record() }));
+        }
         // During a large removal the switch waits, so puts need not.
         if write.value().is_some() && versions.is_frozen(write.record()) && PendingRemoval::load(self.draft)?.is_none()
         {
@@ -141,6 +169,9 @@ impl MutableState<'_, '_> {
         }
         loop {
             let (changes, outcome) = write_rules.apply_within(self.draft, versions, (write, round), budget)?;
+            if let Some(refusal) = changes.cascaded.iter().find_map(|it| migration::refusal_for(versions, it.record)) {
+                return Ok(Err(refusal));
+            }
             if removal::is_locked(write_rules, self.draft, write, &changes)? {
                 return Ok(Err(Refusal::Locked));
             }
@@ -254,7 +285,7 @@ impl MutableState<'_, '_> {
         let is_early = matches!(
             outcome,
             Err(Refusal::UnknownRecord { .. } | Refusal::NotActive { .. } | Refusal::CascadeTooLarge { .. })
-                | Err(Refusal::Locked | Refusal::Conflict)
+                | Err(Refusal::Locked | Refusal::Conflict | Refusal::MigrationFailed { .. })
         );
         // Or once its sender has converted the values.
         let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !self.versions.converts_locally();

@@ -55,6 +55,8 @@ pub struct Attempt {
 pub struct Locks {
     removal: Option<(storage::Ticket, storage::RemovalPhase)>,
     frozen: usize,
+    /// Whether writes wait for migration steps.
+    is_migrating: bool,
     /// The last round in which a quiet period holds writes.
     held_until_round: u64,
 }
@@ -164,6 +166,9 @@ impl Machine {
         if level::due(&self.roster, &self.versions).is_some() {
             return Some((RecordId::LEVEL, DueUpgrade::Activate));
         }
+        if self.versions.migration().is_some() {
+            return None;
+        }
         // From protocol level 3 on, only a checked switch activates a version or retires a type (`prepare`).
         let is_unchecked = self.versions.level() < Level::THIRD;
         let mut records = self.catalog.records().map(|(record, _)| record).filter(|_| is_unchecked);
@@ -212,7 +217,13 @@ impl Machine {
         let frozen = self.catalog.records().filter(|(record, _)| self.versions.is_frozen(*record)).count();
         let held_until_round =
             self.versions.quiet_periods().map(|(_, period)| period.holds_until_round).max().unwrap_or(0);
-        Locks { removal: removal.map(|pending| (pending.ticket, pending.phase)), frozen, held_until_round }
+        let is_migrating = self.versions.migration().is_some_and(|migration| migration.failure.is_none());
+        Locks {
+            removal: removal.map(|pending| (pending.ticket, pending.phase)),
+            frozen,
+            is_migrating,
+            held_until_round,
+        }
     }
 
     /// Returns the work that prepares the leader's next step of this removal, to be run on another thread.

@@ -3,6 +3,7 @@
 //! ```text
 //! check   the old versions and constraints hold; the leader converts each record on trial, and stores its claims
 //! switch  one round activates all new versions, if no record is unchecked; the new constraints then hold through the claims
+//! migrate `machine::migration` runs the program's pending steps
 //! convert `machine::convert` replaces each value, and its claims by index rows
 //! ```
 //! Invariants:
@@ -17,6 +18,7 @@ pub(crate) use self::preparer::Programs;
 pub use self::preparer::{DifferentPrograms, Preparer, upgrade_plan};
 pub use self::report::{PlannedChange, VIOLATIONS_MAX, planned_changes};
 use super::claims::{self, first_keys, has_rows};
+use super::migration;
 use super::upgrade::activate;
 use super::versions::Versions;
 use crate::Error;
@@ -70,7 +72,10 @@ pub fn execute(
             preparation.is_approved |= approves;
         }
         PrepareStep::Freeze => preparation.phase = UpgradePhase::Frozen,
-        PrepareStep::Switch | PrepareStep::SwitchTo(_) | PrepareStep::SwitchDespiteViolations => {
+        PrepareStep::Switch
+        | PrepareStep::SwitchTo(_)
+        | PrepareStep::SwitchWithSteps(..)
+        | PrepareStep::SwitchDespiteViolations => {
             let plan = &preparation.plan;
             find_orphans(draft, plan)?;
             // A node may have returned to the old program since the check.
@@ -87,12 +92,16 @@ pub fn execute(
             for rising in &plan.rising {
                 activate(catalog, versions, draft, rising.record, rising.version)?;
             }
-            if matches!(step, PrepareStep::SwitchTo(theirs) if *theirs != ours) {
+            if matches!(step, PrepareStep::SwitchTo(theirs) | PrepareStep::SwitchWithSteps(theirs, _) if *theirs != ours)
+            {
                 return Err(Error::SchemaMismatch {
                     ours: "a version that was pending".to_owned(),
                     theirs: "another one with that number, which is now in use; start the program of the other nodes"
                         .to_owned(),
                 });
+            }
+            if let PrepareStep::SwitchWithSteps(_, steps) = step {
+                draft.write(migration::begin(versions, plan, steps, round));
             }
             preparation.phase = UpgradePhase::Switched;
             preparation.violations.clear();
@@ -130,6 +139,9 @@ fn is_unwritable(newest: &RecordVtable, version: Option<u8>) -> bool {
 /// Returns whether a switch may have left violating records that the conversion has not tried yet. Fails if one is stuck.
 pub fn awaits_unchecked(rows: &dyn Rows, catalog: &Catalog) -> Result<bool, Error> {
     let versions = Versions::load(rows)?;
+    if versions.migration().is_some() {
+        return Ok(false);
+    }
     let mut awaits = false;
     for (record, vtable) in catalog.records() {
         // A later version may correct the record, and has a check of its own.

@@ -25,7 +25,7 @@ use crate::command::{
     InviteHash, MemberId, MemberRole, MembershipChange, MembershipRefusal, Seal, UserTag, VOTERS_MAX, VoteLogId,
 };
 use crate::level::Level;
-use crate::schema::{RecordId, codec};
+use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Rows, StoreError, WriteSet, layout};
 
 /// Members that store the records: voters and learners.
@@ -429,6 +429,14 @@ impl Programs for Roster {
 
     fn have_retired(&self, record: RecordId) -> bool {
         self.has_retired(record)
+    }
+
+    fn have_steps_of(&self, catalog: &Catalog) -> bool {
+        let steps = catalog.steps();
+        let count =
+            |node: &MemberInfo| node.reads.iter().filter(|(id, version)| catalog.is_step(**id, **version)).count();
+        let mut nodes = self.members.values().filter(|member| member.role.is_node());
+        nodes.all(|node| count(node) == steps.len()) && steps.iter().all(|step| self.readable(step.id()).is_some())
     }
 }
 

@@ -57,7 +57,7 @@ pub fn bind_schema(
         check_names(&store.view(), catalog, (stored, &versions, &last_program), round_source)?;
     }
     if versions.is_empty() && store.applied() == 0 {
-        let founded = Versions::founded(founding);
+        let founded = Versions::founded(founding).with_steps_done(catalog);
         let may_be_retired = founded.stored().keys().any(|record| catalog.record(*record).is_none());
         if round_source == RoundSource::Node && (may_be_retired || founded.are_too_old_for(catalog)) {
             // This node cannot apply the log from the first round: it must start from a snapshot.

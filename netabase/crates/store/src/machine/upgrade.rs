@@ -126,6 +126,9 @@ pub fn next_standalone_clean_up(
     versions: &Versions,
     walked: &HashSet<RecordId>,
 ) -> Option<RecordId> {
+    if versions.migration().is_some() {
+        return None;
+    }
     let is_due = |(record, vtable): &(RecordId, &RecordVtable)| {
         versions.get(*record).is_some_and(|stored| {
             (vtable.retired && versions.is_retiring(*record)) || (stored.is_converting() && !walked.contains(record))

@@ -37,14 +37,18 @@ fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) 
     let versions = Versions::load(rows)?;
     for (record, vtable) in catalog.records() {
         let Some(stored) = versions.get(record) else { continue };
-        let expected = records(rows, catalog, (record, vtable, stored.active), &mut verified, is_wanted)?;
+        // Migration steps may leave records unchecked until the last one has ended.
+        let is_checked = !versions.migration().is_some_and(|migration| migration.has_unchecked(record));
+        let expected =
+            records(rows, catalog, (record, vtable, is_checked.then_some(stored.active)), &mut verified, is_wanted)?;
         // A row has the indexes of its own version, so check those of all versions in use.
         let in_use = || vtable.versions().filter(|vtable| (stored.floor..=stored.active).contains(&vtable.version));
         let indexes: SortedMap<IndexId, &IndexVtable> =
             in_use().flat_map(|vtable| vtable.indexes).map(|index| (IndexId::named(index.name), index)).collect();
         for (&id, index) in &indexes {
-            let unique =
-                !stored.is_claimed(id) && in_use().all(|vtable| vtable.index(id).is_some_and(|index| index.unique));
+            let unique = is_checked
+                && !stored.is_claimed(id)
+                && in_use().all(|vtable| vtable.index(id).is_some_and(|index| index.unique));
             let found = index_rows(rows, record, id, unique, is_wanted)
                 .map_err(|what| damaged(format!("the index `{}` of `{}` {what}", index.name, vtable.name)))?;
             // Every record is in its indexes, so a different number means surplus index rows.
@@ -65,7 +69,7 @@ fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) 
 fn records(
     rows: &dyn Rows,
     catalog: &Catalog,
-    (record, vtable, active): (RecordId, &RecordVtable, u8),
+    (record, vtable, checked_version): (RecordId, &RecordVtable, Option<u8>),
     verified: &mut Verified,
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<SortedMap<IndexId, u64>, Error> {
@@ -78,7 +82,7 @@ fn records(
         let (_, value) = layout::split_record_value(&row_value).ok_or_else(|| wrong("has a truncated row".into()))?;
         let (vtable, stored) =
             vtable.stored_rows(&value).map_err(|reason| wrong(format!("cannot be decoded: {reason}")))?;
-        let is_active = vtable.version == active && !is_retired;
+        let is_active = Some(vtable.version) == checked_version && !is_retired;
         if stored.key != key {
             return Err(wrong("has another key than its row".into()));
         }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::migration::{Migration, MigrationProgress};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
@@ -26,6 +27,7 @@ pub struct Versions {
     of: SortedMap<RecordId, StoredVersions>,
     preparation: Option<Arc<Preparation>>,
     quiet_periods: SortedMap<RecordId, QuietPeriod>,
+    migration_progress: Arc<MigrationProgress>,
 }
 
 /// The rounds in which no record of a type was written (`machine::quiet`).
@@ -130,6 +132,17 @@ impl Versions {
         }
     }
 
+    /// Counts the migration steps as done that the founders have listed among their record types.
+    pub(super) fn with_steps_done(mut self, catalog: &Catalog) -> Versions {
+        for (id, version) in self.all_active() {
+            if catalog.is_step(id, version) {
+                self.of.remove(&id);
+                Arc::make_mut(&mut self.migration_progress).done.insert(id);
+            }
+        }
+        self
+    }
+
     /// Returns the versions with which a program accepts everything that it can read, and converts it to the newest
     /// version.
     pub fn of_program(catalog: &Catalog) -> Versions {
@@ -153,8 +166,13 @@ impl Versions {
         let mut of = SortedMap::new();
         let mut preparation = None;
         let mut quiet_periods = SortedMap::new();
+        let mut migration_progress = Arc::default();
         for row in rows.scan_prefix(&layout::version_prefix())? {
             let (key, row) = row?;
+            if key == layout::MIGRATION_KEY {
+                migration_progress = Arc::new(MigrationProgress::decode(&row)?);
+                continue;
+            }
             if key == layout::preparation_key() {
                 preparation = Some(Arc::new(Preparation::decode(&row)?));
                 continue;
@@ -170,7 +188,7 @@ impl Versions {
             };
             of.insert(record, stored);
         }
-        let mut versions = Versions { of, preparation, quiet_periods };
+        let mut versions = Versions { of, preparation, quiet_periods, migration_progress };
         versions.copy_claimed();
         Ok(versions)
     }
@@ -189,6 +207,28 @@ impl Versions {
         self.preparation = preparation.map(Arc::new);
         self.copy_claimed();
         rows
+    }
+
+    /// Returns the migration steps that a switch has begun, until all have ended.
+    pub fn migration(&self) -> Option<&Migration> {
+        self.migration_progress.running.as_ref()
+    }
+
+    pub(super) fn migration_progress(&self) -> &MigrationProgress {
+        &self.migration_progress
+    }
+
+    /// Sets the progress of the migration steps, and returns the row that stores it.
+    pub(super) fn set_migration_progress(&mut self, progress: MigrationProgress) -> WriteSet {
+        let mut rows = WriteSet::default();
+        rows.put(Bytes::from_static(layout::MIGRATION_KEY), progress.encode());
+        self.migration_progress = Arc::new(progress);
+        rows
+    }
+
+    /// Changes only this copy, for writes that are never stored.
+    pub(super) fn assume_active(&mut self, record: RecordId, version: u8) {
+        self.of.get_or_insert_with(record, || StoredVersions::new(version)).active = version;
     }
 
     pub(super) fn quiet_period(&self, record: RecordId) -> Option<QuietPeriod> {
@@ -241,7 +281,11 @@ impl Versions {
     pub(super) fn rows(&self) -> Result<Vec<(Bytes, Option<Bytes>)>, Error> {
         let row =
             |(&record, stored): (&RecordId, &StoredVersions)| stored.row(record).map(|(key, row)| (key, Some(row)));
-        self.of.iter().map(row).collect()
+        let mut rows = self.of.iter().map(row).collect::<Result<Vec<_>, _>>()?;
+        if *self.migration_progress != MigrationProgress::default() {
+            rows.push((Bytes::from_static(layout::MIGRATION_KEY), Some(self.migration_progress.encode())));
+        }
+        Ok(rows)
     }
 
     pub fn get(&self, record: RecordId) -> Option<&StoredVersions> {

@@ -26,6 +26,8 @@ pub(super) struct Pass {
     reads_all: bool,
     /// The record types that switch with their violating records.
     accepted: Vec<RecordId>,
+    /// The record types whose duplicates and missing references are left to migration steps.
+    migrated: Vec<RecordId>,
     /// The round after which it has begun.
     pub(super) round: u64,
     /// The position of the record type in the plan.
@@ -38,8 +40,17 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    pub(super) fn new(view: &View, reads_all: bool, accepted: Vec<RecordId>) -> Pass {
-        Pass { reads_all, accepted, round: view.applied(), position: 0, rest: None, reads: 0, violations: Vec::new() }
+    pub(super) fn new(view: &View, reads_all: bool, accepted: Vec<RecordId>, migrated: Vec<RecordId>) -> Pass {
+        Pass {
+            reads_all,
+            accepted,
+            migrated,
+            round: view.applied(),
+            position: 0,
+            rest: None,
+            reads: 0,
+            violations: Vec::new(),
+        }
     }
 
     /// Returns `None` at the end.
@@ -85,9 +96,12 @@ impl Pass {
             self.reads += 1;
 
             let claims = match step.check(&key)? {
-                Checked::Valid(claims) if claims.is_empty() && self.reads_all => continue,
                 Checked::Valid(claims) => Some(claims),
                 Checked::Violates(_) if self.accepted.contains(&record) => Some(step.possible_claims(&key)?),
+                // A violation without a second record is one of the conversion. No step could read that record.
+                Checked::Violates(violation) if self.migrated.contains(&record) && violation.causes.len() > 1 => {
+                    Some(step.possible_claims(&key)?)
+                }
                 Checked::Violates(violation) => {
                     match self.violations.last_mut().filter(|known| known.name == violation.name) {
                         Some(known) => known.records += 1,
@@ -96,6 +110,9 @@ impl Pass {
                     None
                 }
             };
+            if self.reads_all && claims.as_ref().is_some_and(Vec::is_empty) {
+                continue;
+            }
             bytes += key.len() + claims.as_deref().map_or(0, claim_bytes);
             records.push(CheckedRecord { key, claims });
             if records.len() == STEP_RESULTS || bytes >= STEP_BYTES {

@@ -1,6 +1,7 @@
 //! Chooses the next step of a preparation, on the leader and in a `Store`.
 //!
-//! A trial switches all record types together. Without one, a violation holds back only its own type: the others switch first, in a run
+//! A trial switches all record types together, and so does a program with pending migration steps.
+//! Otherwise, a violation holds back only its own type: the others switch first, in a run
 //! of their own. A type that the program cannot write before the switch is never held back, since released programs correct its records
 //! after their start. Those records keep the claims that they can have.
 
@@ -10,6 +11,7 @@ use crate::Error;
 use crate::command::{PrepareCommand, PrepareStep};
 use crate::level::Level;
 use crate::machine::claims::has_rows;
+use crate::machine::migration::{Stage, pending_steps};
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::machine::write_rules::WriteRules;
 use crate::schema::{Catalog, IndexId, IndexVtable, RecordId, RecordVtable};
@@ -28,6 +30,9 @@ pub trait Programs {
     fn readable(&self, record: RecordId) -> Option<u8>;
 
     fn have_retired(&self, record: RecordId) -> bool;
+
+    /// Returns whether each has exactly the migration steps of this one.
+    fn have_steps_of(&self, catalog: &Catalog) -> bool;
 }
 
 /// The one program of a `Store`.
@@ -38,6 +43,10 @@ impl Programs for Catalog {
 
     fn have_retired(&self, record: RecordId) -> bool {
         self.record(record).is_some_and(|vtable| vtable.retired)
+    }
+
+    fn have_steps_of(&self, _: &Catalog) -> bool {
+        true
     }
 }
 
@@ -52,24 +61,44 @@ impl Programs for DifferentPrograms {
     fn have_retired(&self, _: RecordId) -> bool {
         false
     }
+
+    fn have_steps_of(&self, _: &Catalog) -> bool {
+        false
+    }
 }
 
-/// Returns the upgrade that all programs support, and that has not switched yet.
-pub fn upgrade_plan(catalog: &Catalog, programs: &dyn Programs, versions: &Versions) -> UpgradePlan {
+/// Returns the upgrade that all programs support, and that has not switched yet. It is empty if it has only migration steps.
+pub fn upgrade_plan(catalog: &Catalog, programs: &dyn Programs, versions: &Versions) -> Option<UpgradePlan> {
+    let has_steps = match Stage::of(catalog, versions) {
+        Stage::Finished => false,
+        Stage::BeforeSwitch => true,
+        Stage::Running | Stage::LacksStep(_) => return None,
+    };
+
     let mut plan = UpgradePlan::default();
     for (record, vtable) in catalog.records() {
         let stored = versions.get(record);
         if vtable.retired && stored.is_some() && programs.have_retired(record) && !versions.is_retiring(record) {
             plan.retired.push(record);
         }
-        if let Some(version) = programs.readable(record).filter(|version| Some(*version) > versions.active(record)) {
+        // Steps write the newest versions.
+        if has_steps && !vtable.retired && programs.readable(record) < Some(vtable.version) {
+            return None;
+        }
+        // The upgrade of a running migration gives way to this one, so its records need their claims again.
+        let is_repeated = versions.migration().is_some() && stored.is_some_and(StoredVersions::is_converting);
+        if let Some(version) =
+            programs.readable(record).filter(|version| is_repeated || Some(*version) > versions.active(record))
+        {
             // This node has just returned to the old program, and is about to announce that.
-            let Some(new) = vtable.at(version) else { return UpgradePlan::default() };
+            let new = vtable.at(version)?;
             let constraints = stored.map(|stored| new_constraints(catalog, new, stored)).unwrap_or_default();
             plan.rising.push(RisingType { record, version, constraints });
         }
     }
-    plan
+
+    // A leader without the steps of another node would erase the values that they copy.
+    ((has_steps || !plan.is_empty()) && programs.have_steps_of(catalog)).then_some(plan)
 }
 
 pub(super) fn new_constraints(catalog: &Catalog, new: &RecordVtable, stored: &StoredVersions) -> Vec<Constraint> {
@@ -141,14 +170,17 @@ impl Preparer {
         is_report_old: bool,
     ) -> Result<Option<PrepareCommand>, Error> {
         let versions = Versions::load(view)?;
-        let plan = self.without_held_back(upgrade_plan(&self.catalog, programs, &versions));
+        let plan = upgrade_plan(&self.catalog, programs, &versions).map(|plan| self.without_held_back(plan));
         let Some(preparation) = versions.preparation() else {
-            return Ok((!plan.is_empty()).then(|| self.begin(&versions, plan)));
+            return Ok(plan.map(|plan| self.begin(&versions, plan)));
         };
 
         let step = if preparation.phase == UpgradePhase::Switched {
-            is_cleaned_up(&preparation.plan, programs, &versions, !plan.is_empty()).then_some(PrepareStep::End)
-        } else if preparation.is_checking() && Some(preparation.run) == self.run && preparation.plan == plan {
+            is_cleaned_up(&preparation.plan, programs, &versions, plan.is_some()).then_some(PrepareStep::End)
+        } else if preparation.is_checking()
+            && Some(preparation.run) == self.run
+            && Some(&preparation.plan) == plan.as_ref()
+        {
             self.check(view, &versions, preparation, is_report_old)?
         } else {
             Some(PrepareStep::Drop)
@@ -170,7 +202,7 @@ impl Preparer {
 
     fn begin(&mut self, versions: &Versions, plan: UpgradePlan) -> PrepareCommand {
         let is_risky = |record| versions.active(record).is_some() && self.is_unwritable(versions, record);
-        if !self.is_trial && plan.rising.iter().any(|rising| is_risky(rising.record)) {
+        if !self.switches_together(versions) && plan.rising.iter().any(|rising| is_risky(rising.record)) {
             tracing::warn!(
                 target: LOG_TARGET,
                 "a record type with `from` and without `into` switches even if records fail the check: to keep the way back \
@@ -201,7 +233,7 @@ impl Preparer {
             None if is_pass_due(view, preparation, may_switch, is_report_old)? => {
                 let is_accepted = |record: &RecordId| self.accepts_violations && self.is_unwritable(versions, *record);
                 let accepted = plan.rising.iter().map(|rising| rising.record).filter(is_accepted).collect();
-                Pass::new(view, self.last_reads.is_none(), accepted)
+                Pass::new(view, self.last_reads.is_none(), accepted, self.migrated_types(versions, plan))
             }
             None => return Ok(None),
         };
@@ -210,7 +242,7 @@ impl Preparer {
             return Ok(Some(step));
         }
 
-        if !self.is_trial && !pass.violations.is_empty() {
+        if !self.switches_together(versions) && !pass.violations.is_empty() {
             let waiting = self.waiting_types(versions, plan, &pass.violations);
             if waiting.is_empty() {
                 self.accepts_violations = true;
@@ -238,6 +270,9 @@ impl Preparer {
             !is_frozen && pass.reads > SHORT_PASS_RECORDS && has_shrunk && has_rows(view, plan, UpgradeRow::Unchecked)?;
         Ok(Some(if waits || is_busy {
             PrepareStep::Report { round: pass.round, violations: pass.violations }
+        } else if is_frozen && Stage::of(&self.catalog, versions) == Stage::BeforeSwitch {
+            let steps = pending_steps(&self.catalog, versions).into_iter().cloned().collect();
+            PrepareStep::SwitchWithSteps(fingerprint(&self.catalog, plan, versions), steps)
         } else if is_frozen && versions.level() >= Level::FOURTH {
             PrepareStep::SwitchTo(fingerprint(&self.catalog, plan, versions))
         } else if is_frozen {
@@ -245,6 +280,27 @@ impl Preparer {
         } else {
             PrepareStep::Freeze
         }))
+    }
+
+    fn switches_together(&self, versions: &Versions) -> bool {
+        self.is_trial || Stage::of(&self.catalog, versions) != Stage::Finished
+    }
+
+    /// Returns the types whose violations the pending steps may correct: their sources, and those that refer to a type that they fill.
+    fn migrated_types(&self, versions: &Versions, plan: &UpgradePlan) -> Vec<RecordId> {
+        let mut migrated = Vec::from_iter(pending_steps(&self.catalog, versions).iter().map(|step| step.source));
+        if migrated.is_empty() {
+            return migrated;
+        }
+
+        // During a migration, a type that was new has its version already.
+        let is_filled = |target| versions.active(target).is_none() || versions.migration().is_some();
+        for rising in &plan.rising {
+            if rising.constraints.iter().filter_map(|constraint| constraint.target).any(is_filled) {
+                migrated.push(rising.record);
+            }
+        }
+        migrated
     }
 
     fn is_unwritable(&self, versions: &Versions, record: RecordId) -> bool {
@@ -287,8 +343,11 @@ fn is_pass_due(view: &View, preparation: &Preparation, may_switch: bool, is_repo
 }
 
 /// Returns whether the records of a switched upgrade are converted or removed. A stuck conversion gives way to the next upgrade,
-/// which may correct it.
+/// which may correct it. So does a running migration, whose steps that upgrade takes over.
 fn is_cleaned_up(plan: &UpgradePlan, programs: &dyn Programs, versions: &Versions, has_next: bool) -> bool {
+    if versions.migration().is_some() {
+        return has_next;
+    }
     let is_converted = |stored: &StoredVersions| !stored.is_converting() || (has_next && stored.stuck().is_some());
     plan.rising.iter().all(|rising| versions.get(rising.record).is_none_or(is_converted))
         && plan.retired.iter().all(|record| versions.get(*record).is_none() || !programs.have_retired(*record))

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::checker::{Checked, Step};
 use super::preparer::new_constraints;
 use crate::Error;
+use crate::machine::migration::pending_steps;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
 use crate::schema::evolution::guess_warnings;
@@ -28,7 +29,7 @@ pub struct PlannedChange {
     pub records: u64,
     /// The new fields, variants and indexes.
     pub added: Vec<String>,
-    /// The values that get another name, type or encoding. Also a warning for each change after which the edits of old apps need a guess.
+    /// The values that get another name, type or encoding, and the pending migration steps for these records with their progress. Also a warning for each change after which the edits of old apps need a guess.
     pub converted: Vec<String>,
     /// The values and indexes that are gone after the upgrade.
     pub erased: Vec<String>,
@@ -50,8 +51,12 @@ pub fn planned_changes(view: &View, catalog: &Catalog, record_bytes_max: usize) 
         let from = stored.map(|stored| stored.floor);
         let to = (!vtable.retired).then_some(vtable.version);
 
+        let mut steps = pending_steps(catalog, &versions);
+        steps.retain(|step| step.source == record);
+
         let Effects { added, mut converted, erased } = match (from, to) {
-            _ if from == to => continue,
+            _ if from == to && steps.is_empty() => continue,
+            _ if from == to => Effects::default(),
             (None, _) => Effects { added: vec!["the record type".to_owned()], ..Effects::default() },
             (_, None) => Effects { erased: vec!["all its records".to_owned()], ..Effects::default() },
             (Some(from), _) => descriptor.effects_after(from),
@@ -73,7 +78,15 @@ pub fn planned_changes(view: &View, catalog: &Catalog, record_bytes_max: usize) 
             violations: Vec::new(),
         };
 
-        if let Some((stored, version)) = stored.zip(to) {
+        for step in steps {
+            let visited = versions.migration().map_or(0, |migration| migration.visited_records(step));
+            let all = change.records.max(visited);
+            change.converted.push(format!("each record with the step `{}` ({visited} of {all} done)", step.name));
+        }
+
+        if let Some((stored, version)) = stored.zip(to)
+            && from != to
+        {
             let rising = RisingType { record, version, constraints: new_constraints(catalog, vtable, stored) };
             add_violations(
                 &mut change,

@@ -1,0 +1,152 @@
+//! What the schema provides for migration steps: their declarations, retired record types, and the values of retired fields.
+//!
+//! A stored value has no retired fields. So if a step rewrites a record, later steps get them from one of these:
+//!
+//! ```text
+//! retired values  [0], and for each field [id of its name BE4][length BE8][its value, encoded as in its last version]
+//! an old value    a stored value of an earlier version, which never begins with 0
+//! ```
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::codec::{self, Encoding};
+use super::ids::{RecordId, id};
+use super::record::{Record, RecordVtable, unknown_version};
+use super::schema_type::{RecordOf, Schema};
+use super::value::codec_error;
+use crate::error::Result;
+
+const RETIRED_VALUES: u8 = 0;
+
+/// A migration step without its closure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepDeclaration {
+    pub name: String,
+    /// The type of the records that it visits.
+    pub source: RecordId,
+}
+
+impl StepDeclaration {
+    /// A program announces each step like a record type with this version. So a node without steps stores them, too.
+    pub const VERSION: u8 = u8::MAX;
+
+    pub fn id(&self) -> RecordId {
+        RecordId(id("step:", &self.name))
+    }
+}
+
+/// A record type of the schema `S`, even a retired one. Migration steps can read and write it.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a record of the schema `{S}`",
+    label = "not in `{S}`",
+    note = "pass the record by value, and add its type to the schema. If only migration steps use it, write \
+            `#[netabase(retired)]` on its variant"
+)]
+pub trait DeclaredIn<S: Schema>: Record {
+    #[doc(hidden)]
+    const __STORED_NAME: &'static str;
+}
+
+#[diagnostic::do_not_recommend]
+impl<S: Schema, R: RecordOf<S>> DeclaredIn<S> for R {
+    const __STORED_NAME: &'static str = R::__NAME;
+}
+
+/// Generated code passes each retired field of a record through this.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct RetiredFields<'v> {
+    vtable: &'v RecordVtable,
+    direction: Direction<'v>,
+    error: Option<String>,
+}
+
+#[derive(Debug)]
+enum Direction<'v> {
+    Save(&'v mut Vec<u8>),
+    Restore(&'v [u8]),
+}
+
+impl RetiredFields<'_> {
+    /// Returns the new value of the field. `last_version` is the last one that stores it.
+    pub fn visit<T: Serialize + DeserializeOwned>(&mut self, name: &str, last_version: u8, mut value: T) -> T {
+        if let Err(reason) = self.try_visit(id("field:", name), last_version, &mut value) {
+            self.error = Some(format!("its retired field `{name}`: {reason}"));
+        }
+        value
+    }
+
+    fn try_visit<T: Serialize + DeserializeOwned>(
+        &mut self,
+        field: u32,
+        version: u8,
+        value: &mut T,
+    ) -> Result<(), String> {
+        let vtable = self.vtable.at(version).ok_or_else(|| unknown_version(version))?;
+        let encoding = (vtable.format)()?.encoding;
+
+        match &mut self.direction {
+            Direction::Save(saved) => {
+                let bytes = match encoding {
+                    Encoding::Bincode => codec::encode(value).map_err(|error| error.to_string())?,
+                    Encoding::Json => serde_json::to_vec(value).map_err(|error| error.to_string())?,
+                };
+                saved.extend(field.to_be_bytes());
+                saved.extend((bytes.len() as u64).to_be_bytes());
+                saved.extend(bytes);
+            }
+            Direction::Restore(saved) => {
+                // If an earlier program has saved the values, the stored record may still have this field.
+                let Some(bytes) = find(saved, field) else { return Ok(()) };
+                *value = match encoding {
+                    Encoding::Bincode => codec::decode(bytes).map_err(|error| error.to_string())?,
+                    Encoding::Json => serde_json::from_slice(bytes).map_err(|error| error.to_string())?,
+                };
+            }
+        }
+        Ok(())
+    }
+}
+
+fn find(mut saved: &[u8], wanted: u32) -> Option<&[u8]> {
+    loop {
+        let (field, rest) = saved.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (bytes, rest) = rest.split_at_checked(u64::from_be_bytes(*length).try_into().ok()?)?;
+        if u32::from_be_bytes(*field) == wanted {
+            return Some(bytes);
+        }
+        saved = rest;
+    }
+}
+
+/// Returns the values of the retired fields of a record, unless its stored `value` gives the same ones.
+pub fn retired_values<R: Record>(record: R, value: &[u8]) -> Result<Option<Vec<u8>>> {
+    if !R::__VTABLE.field_names.contains(&None) {
+        return Ok(None);
+    }
+    let saved = save(record)?;
+    let defaults = save(R::__decode(value)?)?;
+    Ok((saved != defaults).then_some(saved))
+}
+
+/// Fills the retired fields of a record from retired values, or from an old value.
+pub fn with_retired_values<R: Record>(record: R, kept: &[u8]) -> Result<R> {
+    match kept {
+        [RETIRED_VALUES, saved @ ..] => visit_all(record, Direction::Restore(saved)),
+        old_value => with_retired_values(record, &save(R::__decode(old_value)?)?),
+    }
+}
+
+fn save<R: Record>(record: R) -> Result<Vec<u8>> {
+    let mut saved = vec![RETIRED_VALUES];
+    visit_all(record, Direction::Save(&mut saved))?;
+    Ok(saved)
+}
+
+fn visit_all<R: Record>(record: R, direction: Direction<'_>) -> Result<R> {
+    let mut fields = RetiredFields { vtable: &R::__VTABLE, direction, error: None };
+    let record = record.__visit_retired(&mut fields);
+    fields.error.map_or(Ok(record), |reason| Err(codec_error(R::NAME, reason)))
+}

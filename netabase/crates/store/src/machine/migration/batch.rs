@@ -1,0 +1,254 @@
+//! The reads and writes of one step for some records: a view, with the writes so far on top.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::changes_of;
+use super::progress::Migration;
+use crate::collections::SortedMap;
+use crate::command::{NoteKind, Refusal, StepWrite, Write};
+use crate::error::{Error, Result};
+use crate::machine::numbers::last_number;
+use crate::machine::versions::Versions;
+use crate::machine::write_rules::WriteRules;
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable, StepDeclaration, ValueVersion};
+use crate::storage::{Change, Row, Rows, RowsExt, TransactionView, View, WriteSet, layout};
+
+/// What the closures of a program need besides the rows.
+#[derive(Debug)]
+pub(super) struct Program {
+    pub(super) catalog: Catalog,
+    pub(super) rules: WriteRules,
+    pub(super) record_bytes_max: usize,
+}
+
+/// A record as a step sees it.
+#[derive(Debug)]
+pub struct StepRecord {
+    pub value: Bytes,
+    /// `None` if `value` gives them.
+    pub retired_values: Option<Bytes>,
+}
+
+#[derive(Debug)]
+pub struct StepBatch {
+    program: Arc<Program>,
+    versions: Versions,
+    migration: Migration,
+    step: StepDeclaration,
+    rows: TransactionView,
+    /// The key of the record that the step is visiting.
+    current_key: Bytes,
+    /// Whether the batch has changed a record of the source after that one.
+    has_written_ahead: bool,
+    pub(super) writes: Vec<StepWrite>,
+    /// The encoded size of `writes`.
+    pub(super) bytes: usize,
+    /// The number of queries, and of records in cascades. They take more time than their bytes show.
+    pub(super) slow_calls: usize,
+    /// The types that must be paused, each with the version to activate. With any of them, the batch is void.
+    pub(super) unpaused: SortedMap<RecordId, u8>,
+}
+
+impl StepBatch {
+    pub(super) fn new(
+        program: &Arc<Program>,
+        view: &View,
+        versions: &Versions,
+        migration: &Migration,
+        step: &StepDeclaration,
+    ) -> StepBatch {
+        StepBatch {
+            program: Arc::clone(program),
+            versions: versions.clone(),
+            migration: migration.clone(),
+            step: step.clone(),
+            rows: TransactionView::new(view.clone()),
+            current_key: Bytes::new(),
+            has_written_ahead: false,
+            writes: Vec::new(),
+            bytes: 0,
+            slow_calls: 0,
+            unpaused: SortedMap::new(),
+        }
+    }
+
+    /// Moves on to a row of the view, and returns its current record. `None` if the step has removed or added that.
+    pub(super) fn visit(&mut self, row: Row) -> Result<Option<StepRecord>> {
+        let source = self.step.source;
+        self.current_key = row.key.clone();
+        if self.note(NoteKind::Added, source, &row.key)?.is_some_and(|step| step == self.step.name) {
+            return Ok(None);
+        }
+        if self.has_written_ahead {
+            return self.get(source, &row.key);
+        }
+        self.with_retired_values(source, &row.key, row.value).map(Some)
+    }
+
+    pub fn get(&self, record: RecordId, key: &[u8]) -> Result<Option<StepRecord>> {
+        let found = self.rows.record(record, self.vtable(record), key)?;
+        found.map(|(_, value)| self.with_retired_values(record, key, value)).transpose()
+    }
+
+    pub fn query(&mut self, plan: &Plan) -> Result<Vec<StepRecord>> {
+        self.slow_calls += 1;
+        let rows = self.rows.select(plan, self.vtable(plan.record))?;
+        rows.map(|row| row.and_then(|row| self.with_retired_values(plan.record, &row.key, row.value))).collect()
+    }
+
+    pub fn count(&mut self, plan: &Plan) -> Result<u64> {
+        self.slow_calls += 1;
+        self.rows.count(plan, self.vtable(plan.record))
+    }
+
+    /// Returns the next generated key. Storing its record uses it up, since nobody else takes numbers of a paused type.
+    pub fn next_number(&self, record: RecordId) -> Result<u64> {
+        // The batch may have removed the last record, whose key must not return.
+        let last = last_number(&self.rows, record)?.max(last_number(self.rows.below(), record)?);
+        let used_up = || self.error_of(Refusal::undecodable(record, "no number is left for its key".to_owned()));
+        last.checked_add(1).ok_or_else(used_up)
+    }
+
+    /// Stores a record whose value has the newest version.
+    pub fn put(&mut self, record: RecordId, new: StepRecord, may_replace: bool) -> Result<()> {
+        let StepRecord { value, retired_values } = new;
+        let vtable = self.vtable(record);
+        let bytes_max = self.program.record_bytes_max;
+        if value.len() > bytes_max {
+            return Err(Error::RecordTooLarge { record: vtable.name.to_owned(), bytes: value.len(), bytes_max });
+        }
+        self.require_pause(record, vtable.version);
+
+        let unchecked = StepWrite::Unchecked { record, value: value.clone() };
+        let mut write =
+            StepWrite::Record(if may_replace { Write::Put { record, value } } else { Write::Insert { record, value } });
+        let (mut changes, mut outcome) =
+            changes_of(&self.program.rules, &self.versions, &self.rows, &write, self.round())?;
+        let is_unchecked = outcome.as_ref().is_err_and(|refusal| self.is_left_to_later_step(refusal));
+        if is_unchecked {
+            write = unchecked;
+            (changes, outcome) = changes_of(&self.program.rules, &self.versions, &self.rows, &write, self.round())?;
+        }
+        outcome.map_err(|refusal| self.error_of(refusal))?;
+
+        let change = changes.change.take();
+        self.add(write, changes);
+        // A new record that has expired already changes nothing.
+        let Some(change) = change else { return Ok(()) };
+
+        if is_unchecked {
+            self.set_note(NoteKind::Unchecked, &change, Some(self.step.name.clone().into()));
+        }
+        if self.is_ahead(&change) {
+            self.has_written_ahead = true;
+            if change.before.is_none() {
+                self.set_note(NoteKind::Added, &change, Some(self.step.name.clone().into()));
+            }
+        }
+        if retired_values.is_some() || self.note(NoteKind::RetiredValues, record, &change.key)?.is_some() {
+            self.set_note(NoteKind::RetiredValues, &change, retired_values);
+        }
+        Ok(())
+    }
+
+    pub fn remove(&mut self, record: RecordId, key: Bytes) -> Result<()> {
+        // A retired type without a version has no records.
+        let Some(active) = self.versions.active(record) else { return Ok(()) };
+        self.require_pause(record, active);
+
+        let write = Write::Remove { record, key };
+        let (changes, outcome) = self.program.rules.apply(&self.rows, &self.versions, &write, self.round())?;
+        outcome.map_err(|refusal| self.error_of(refusal))?;
+
+        self.slow_calls += changes.cascaded.len();
+        for change in changes.cascaded.iter().chain(&changes.change) {
+            self.require_pause(change.record, self.versions.active(change.record).unwrap_or_default());
+            self.has_written_ahead |= self.is_ahead(change);
+            self.add_cleared(change)?;
+        }
+        self.add(StepWrite::Record(write), changes);
+        Ok(())
+    }
+
+    /// Adds the write for a record that loses its reference. That converts it, so its old value is kept for its retired fields.
+    fn add_cleared(&mut self, change: &Change) -> Result<()> {
+        let (Some((_, old)), Some(cleared)) = (&change.before, &change.after) else { return Ok(()) };
+        let record = change.record;
+        self.add(StepWrite::Record(Write::Clear { record, value: cleared.clone() }), WriteSet::default());
+
+        let is_converted = ValueVersion::of(old) != ValueVersion::of(cleared);
+        if is_converted && self.note(NoteKind::RetiredValues, record, &change.key)?.is_none() {
+            self.set_note(NoteKind::RetiredValues, change, Some(old.clone()));
+        }
+        Ok(())
+    }
+
+    /// Say release 2 rewrites each task, and release 3 adds a required owner and fills it. If a user skips release 2, its step writes
+    /// tasks without an owner. That must work.
+    fn is_left_to_later_step(&self, refusal: &Refusal) -> bool {
+        let (Refusal::UniqueViolation { record, index } | Refusal::MissingReference { record, index }) = *refusal
+        else {
+            return false;
+        };
+        let newest = self.vtable(record);
+        let constraint_in = |version: &RecordVtable| {
+            newest.same_index_in(index, version).map(|index| (index.unique, index.reference.map(|it| it.name)))
+        };
+
+        let was_added = newest.versions().any(|version| constraint_in(version) != constraint_in(newest));
+        was_added && self.migration.steps.iter().skip(1).any(|step| step.declaration.source == record)
+    }
+
+    fn require_pause(&mut self, record: RecordId, version: u8) {
+        let active = self.versions.active(record);
+        if !self.migration.paused.contains(&record) || active < Some(version) {
+            self.unpaused.insert(record, version);
+        }
+        if active < Some(version) {
+            // The closure runs again after the pause. Until then, it should see no error that it might report.
+            self.versions.assume_active(record, version);
+        }
+    }
+
+    fn with_retired_values(&self, record: RecordId, key: &[u8], value: Bytes) -> Result<StepRecord> {
+        Ok(StepRecord { value, retired_values: self.note(NoteKind::RetiredValues, record, key)? })
+    }
+
+    fn note(&self, kind: NoteKind, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
+        if !self.migration.noted.contains(&(kind, record)) {
+            return Ok(None);
+        }
+        self.rows.get(&layout::note_key(record, kind as u8, key))
+    }
+
+    fn set_note(&mut self, kind: NoteKind, change: &Change, value: Option<Bytes>) {
+        let mut changes = WriteSet::default();
+        changes.rows.push((layout::note_key(change.record, kind as u8, &change.key), value.clone()));
+        self.add(StepWrite::Note { kind, record: change.record, key: change.key.clone(), value }, changes);
+    }
+
+    fn add(&mut self, write: StepWrite, changes: WriteSet) {
+        self.rows.write(changes);
+        self.migration.follow(&write);
+        self.bytes += write.bytes();
+        self.writes.push(write);
+    }
+
+    fn is_ahead(&self, change: &Change) -> bool {
+        change.record == self.step.source && change.key > self.current_key
+    }
+
+    pub(super) fn vtable(&self, record: RecordId) -> &'static RecordVtable {
+        self.program.catalog.record(record).expect("the steps and the catalog have the same schema")
+    }
+
+    fn round(&self) -> u64 {
+        self.rows.below().applied() + 1
+    }
+
+    fn error_of(&self, refusal: Refusal) -> Error {
+        refusal.into_error(&self.program.catalog)
+    }
+}

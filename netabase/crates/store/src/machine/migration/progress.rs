@@ -1,0 +1,168 @@
+//! Which migration steps are done, and how far the others are. This is one row of the replicated state.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+use crate::command::{NoteKind, Refusal, StepFailure, StepPosition, StepWrite};
+use crate::machine::versions::Versions;
+use crate::schema::{Catalog, RecordId, StepDeclaration, codec};
+use crate::storage::{StoreError, Violations};
+
+/// The first byte of the row. No row with the versions of a record type begins with it.
+const MARKER: u8 = 0;
+/// The version of this row, and of the notes.
+const VERSION: u8 = 1;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::machine) struct MigrationProgress {
+    /// The ids of the steps.
+    pub(in crate::machine) done: BTreeSet<RecordId>,
+    pub(in crate::machine) running: Option<Migration>,
+}
+
+/// The steps that a switch has begun.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Migration {
+    pub changed_round: u64,
+    /// Those that are not done, in their order.
+    pub(super) steps: Vec<PendingStep>,
+    pub(super) paused: BTreeSet<RecordId>,
+    /// The notes that may exist. Most steps leave none, and so search for none.
+    pub(super) noted: BTreeSet<(NoteKind, RecordId)>,
+    /// The result of the last attempt.
+    pub failure: Option<StepFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PendingStep {
+    pub(super) declaration: StepDeclaration,
+    pub(super) position: StepPosition,
+}
+
+impl MigrationProgress {
+    pub(in crate::machine) fn encode(&self) -> Bytes {
+        codec::encode(&(MARKER, VERSION, self)).expect("plain data always encodes").into()
+    }
+
+    pub(in crate::machine) fn decode(row: &[u8]) -> Result<MigrationProgress, Error> {
+        match codec::decode(row) {
+            Ok((MARKER, VERSION, progress)) => Ok(progress),
+            _ => Err(StoreError::Damaged("the progress of the migration steps is invalid".to_owned()).into_error()),
+        }
+    }
+}
+
+impl Migration {
+    pub fn current_step(&self) -> Option<&StepDeclaration> {
+        self.steps.first().map(|step| &step.declaration)
+    }
+
+    pub fn visited_records(&self, step: &StepDeclaration) -> u64 {
+        self.position(step).map_or(0, |position| position.visited_records)
+    }
+
+    pub(super) fn position(&self, wanted: &StepDeclaration) -> Option<&StepPosition> {
+        self.steps.iter().find(|step| step.declaration == *wanted).map(|step| &step.position)
+    }
+
+    /// Returns the answer to a write that must not overtake the steps. After a failure, its wait would have no end.
+    pub(in crate::machine) fn refusal(&self) -> Refusal {
+        self.failure.as_ref().map_or(Refusal::Locked, |failure| Refusal::MigrationFailed { step: failure.step.clone() })
+    }
+
+    pub(in crate::machine) fn has_unchecked(&self, record: RecordId) -> bool {
+        self.noted.contains(&(NoteKind::Unchecked, record))
+    }
+
+    pub(super) fn follow(&mut self, write: &StepWrite) {
+        if let StepWrite::Note { kind, record, .. } = write {
+            self.noted.insert((*kind, *record));
+        }
+    }
+}
+
+/// Returns the steps of a program that are not done, in their order.
+pub fn pending_steps<'c>(catalog: &'c Catalog, versions: &Versions) -> Vec<&'c StepDeclaration> {
+    catalog.steps().iter().filter(|step| !versions.migration_progress().done.contains(&step.id())).collect()
+}
+
+/// How the stored progress relates to the steps of one program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Finished,
+    /// No switch has begun these steps, or activated the versions that they write.
+    BeforeSwitch,
+    /// This program can continue the running migration.
+    Running,
+    /// The running migration has a step that this program lacks. Skipping it would erase the values that it copies.
+    LacksStep(StepFailure),
+}
+
+impl Stage {
+    pub fn of(catalog: &Catalog, versions: &Versions) -> Stage {
+        let ours = pending_steps(catalog, versions);
+        let Some(migration) = versions.migration() else {
+            return if ours.is_empty() { Stage::Finished } else { Stage::BeforeSwitch };
+        };
+
+        let begun = Vec::from_iter(migration.steps.iter().map(|step| &step.declaration));
+        if let Some(lacking) = begun.iter().find(|step| ours.iter().all(|own| own.name != step.name)) {
+            let reason = "it is unfinished, and this program lacks it: pass it to `Start::migrations` or \
+                          `Store::open_with_migrations`. To skip it, keep its name with a closure that does nothing";
+            let step = lacking.name.clone();
+            return Stage::LacksStep(StepFailure {
+                step,
+                record: lacking.source,
+                key: None,
+                reason: reason.to_owned(),
+            });
+        }
+
+        let is_switched = catalog.newest().iter().all(|(record, newest)| versions.active(*record) >= Some(*newest));
+        if is_switched && begun == ours { Stage::Running } else { Stage::BeforeSwitch }
+    }
+
+    /// Fails if the steps of this program wait for a switch that the last check has refused.
+    pub fn check_not_blocked(catalog: &Catalog, versions: &Versions) -> Result<(), Error> {
+        let violations = versions.preparation().and_then(|preparation| preparation.violations.first());
+        let Some(Violations { name, reason, .. }) = violations else { return Ok(()) };
+        if Stage::of(catalog, versions) != Stage::BeforeSwitch {
+            return Ok(());
+        }
+
+        let step = pending_steps(catalog, versions).first().copied().or(catalog.steps().last());
+        let reason = format!(
+            "it cannot begin, because a `{name}` prevents the upgrade: {reason}. Do that with the previous program. A step for \
+             each `{name}` can also correct references and unique values"
+        );
+        Err(Error::MigrationFailed { step: step.map(|step| step.name.clone()).unwrap_or_default(), key: None, reason })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of this row.
+    #[test]
+    fn stored_progress_stays_valid() {
+        let row = [0, 1, 1, 5, 1, 9, 1, 1, b's', 7, 1, 1, 4, 3, 1, 7, 1, 2, 7, 1, 1, b's', 7, 1, 1, b'k', 1, b'r'];
+        let record = RecordId(7);
+        let declaration = StepDeclaration { name: "s".into(), source: record };
+        let position = StepPosition { after: Some(Bytes::from_static(&[4])), visited_records: 3 };
+        let migration = Migration {
+            changed_round: 9,
+            steps: vec![PendingStep { declaration, position }],
+            paused: [record].into(),
+            noted: [(NoteKind::RetiredValues, record)].into(),
+            failure: Some(StepFailure { step: "s".into(), record, key: Some("k".into()), reason: "r".into() }),
+        };
+        let progress = MigrationProgress { done: [RecordId(5)].into(), running: Some(migration) };
+
+        assert_eq!(MigrationProgress::decode(&row).unwrap(), progress);
+        assert_eq!(progress.encode(), row[..]);
+    }
+}
