@@ -150,3 +150,31 @@ fn visit_all<R: Record>(record: R, direction: Direction<'_>) -> Result<R> {
     let record = record.__visit_retired(&mut fields);
     fields.error.map_or(Ok(record), |reason| Err(codec_error(R::NAME, reason)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NetabaseSchema;
+
+    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(crate = "crate")]
+    struct Note {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(retired = 2)]
+        #[serde(skip)]
+        stars: u8,
+    }
+
+    /// The fixture of both forms.
+    #[test]
+    fn kept_values_stay_valid() {
+        let saved = [&[0], &blake3::hash(b"field:stars").as_bytes()[..4], &[0, 0, 0, 0, 0, 0, 0, 1, 5]].concat();
+        assert_eq!(retired_values(Note { id: 7, stars: 5 }, &[2, 7]).unwrap().as_ref(), Some(&saved));
+        assert_eq!(retired_values(Note { id: 7, stars: 0 }, &[2, 7]).unwrap(), None);
+
+        for kept in [saved, vec![1, 7, 5]] {
+            assert_eq!(with_retired_values(Note { id: 7, stars: 0 }, &kept).unwrap().stars, 5);
+        }
+    }
+}

@@ -108,3 +108,26 @@ impl StepFailure {
         Error::MigrationFailed { step: self.step.clone(), key: self.key.clone(), reason: self.reason.clone() }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::wire::from_codec;
+
+    /// The fixture of this command.
+    #[test]
+    fn a_logged_batch_stays_valid() {
+        let logged = [9, 1, 3, 0, 2, 7, 1, 4, 1, 7, 1, 5, 2, 1, 7, 1, 4, 0, 1, 1, 1, 4, 3, 1];
+        let record = RecordId(7);
+        let key = Bytes::from_static(&[4]);
+        let writes = vec![
+            StepWrite::Record(Write::Remove { record, key: key.clone() }),
+            StepWrite::Unchecked { record, value: Bytes::from_static(&[5]) },
+            StepWrite::Note { kind: NoteKind::Added, record, key: key.clone(), value: None },
+        ];
+        let position = Some(StepPosition { after: Some(key), visited_records: 3 });
+        let change = MigrationChange::Batch { writes, position, end: BatchEnd::StepDone };
+
+        assert_eq!(from_codec(&logged), Ok(MigrationCommand { changed_round: 9, change }));
+    }
+}
