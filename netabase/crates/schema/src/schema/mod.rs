@@ -59,9 +59,9 @@ pub use self::catalog::{Catalog, RECORD_TYPES_MAX};
 pub use self::check::{Check, Follow, Indexed, LinkCheck};
 pub use self::codec::Encoding;
 pub use self::condition::{Condition, ReferrerType, Target};
-pub use self::descriptor::{Descriptor, Effects, describe, missing_version_remedy};
+pub use self::descriptor::{Descriptor, Effects, RecordDescriptor, describe, missing_version_remedy};
 #[cfg(any(test, feature = "json", feature = "testing"))]
-pub use self::descriptor::{IndexDescriptor, RecordDescriptor, VersionDescriptor};
+pub use self::descriptor::{IndexDescriptor, VersionDescriptor};
 pub use self::evolution::{ValueVersion, VersionGap, encode_without_loss, invisible_in};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
