@@ -5,10 +5,13 @@ mod declaration;
 mod describe;
 mod difference;
 mod effects;
+mod field_life;
 mod field_names;
+mod field_remedy;
 mod index_remedy;
 mod remedy;
 mod stored;
+mod type_remedy;
 
 use std::collections::BTreeMap;
 
@@ -288,7 +291,19 @@ impl Descriptor {
 
     /// Compares the versions that both schemas have. The error names all differences, and has a line for each step of the remedy.
     pub fn check(&self, stored: &Descriptor) -> Result<(), Error> {
-        let mismatches = self.records.iter().filter_map(|ours| Mismatch::find(ours, stored.record(&ours.name)?));
+        self.check_with_consistency(stored, &|_| false)
+    }
+
+    /// The remedies for eventually consistent types differ, and a descriptor does not show which those are.
+    pub(super) fn check_with_consistency(
+        &self,
+        stored: &Descriptor,
+        is_eventual: &dyn Fn(&str) -> bool,
+    ) -> Result<(), Error> {
+        let mismatches = self
+            .records
+            .iter()
+            .filter_map(|ours| Mismatch::find(ours, stored.record(&ours.name)?, is_eventual(&ours.name)));
         let mismatches = Vec::from_iter(mismatches);
         if mismatches.is_empty() {
             return Ok(());
@@ -298,7 +313,7 @@ impl Descriptor {
             [0, 1].map(|side| Vec::from_iter(mismatches.iter().map(|it| it.sides()[side].clone())).join(", and "));
         for mismatch in &mismatches {
             let name = mismatch.newest().struct_name().unwrap_or(&mismatch.program.name);
-            ours.extend(mismatch.steps(self).iter().map(|step| format!("\n- {name}: {step}")));
+            ours.extend(mismatch.steps(self, stored).iter().map(|step| format!("\n- {name}: {step}")));
         }
         Err(Error::SchemaMismatch { ours, theirs })
     }

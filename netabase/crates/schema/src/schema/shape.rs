@@ -28,7 +28,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::added::Added;
-pub(crate) use self::difference::{Change, Difference, Member};
+pub(crate) use self::difference::{Change, Difference, FieldComparison, Member};
 #[cfg(feature = "json")]
 pub(crate) use self::meaning::AddressType;
 pub(crate) use self::meaning::Meaning;
