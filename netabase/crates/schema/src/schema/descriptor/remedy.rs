@@ -2,24 +2,28 @@
 //!
 //! Invariants:
 //! - The steps cover all changes of a record type, under one new version. So the program starts after it has followed them once.
-//! - A step that erases values says so. A rename is always offered before it.
+//! - A step that erases values says so, and how to keep them. A rename is always offered before it.
+//! - A step corrects an attribute that a field already has, since a second one would not compile or have no effect.
 
-use std::collections::BTreeSet;
-
-use super::field_names::{Case, to_snake_case};
+use super::field_names::to_snake_case;
+use super::field_remedy::FieldRemedy;
 use super::index_remedy::index_steps;
+use super::type_remedy::TypeChanges;
 use super::{Descriptor, RecordDescriptor, VersionDescriptor};
 use crate::schema::codec::Encoding;
 use crate::schema::expiry::EXPIRY;
 use crate::schema::key::KeyForm;
 use crate::schema::shape::{Change, Difference, Form, Member};
 
+pub(super) const MIGRATION_STEP: &str = "a migration step (`Migrations::for_each`)";
+
 /// Says what to do with a program whose newest version of a record type is `newest`, and that lacks a version in use.
 pub fn missing_version_remedy(newest: u8, missing: u8) -> String {
     if missing > newest {
         format!(
             "this program is older than the data: run a release with version {missing}. If you have deleted what that version \
-             has added, put it back with its `since`, and declare it `retired`, which erases its values"
+             has added, put it back with its `since`, and declare it `retired`, which erases its values. In an agreed type, \
+             {MIGRATION_STEP} can copy them first"
         )
     } else {
         format!("this program no longer reads version {missing}: first run a release that converts those records")
@@ -33,47 +37,62 @@ pub(super) struct Mismatch<'d> {
     pub(super) ours: &'d VersionDescriptor,
     pub(super) theirs: &'d VersionDescriptor,
     pub(super) differences: Vec<Difference<'d>>,
+    /// Migration steps cannot read or write such a type.
+    pub(super) is_eventual: bool,
 }
 
 impl<'d> Mismatch<'d> {
-    pub(super) fn find(program: &'d RecordDescriptor, stored: &'d RecordDescriptor) -> Option<Self> {
+    pub(super) fn find(program: &'d RecordDescriptor, stored: &'d RecordDescriptor, is_eventual: bool) -> Option<Self> {
         let mut pairs = program.versions.iter().filter_map(|ours| Some((ours, stored.version(ours.version)?)));
         let (ours, theirs) = pairs.rfind(|(ours, theirs)| !ours.is_same(theirs))?;
-        Some(Mismatch { program, stored, ours, theirs, differences: ours.shape.differences(&theirs.shape) })
+        Some(Mismatch {
+            program,
+            stored,
+            ours,
+            theirs,
+            differences: ours.shape.differences(&theirs.shape),
+            is_eventual,
+        })
     }
 
     pub(super) fn newest(&self) -> &'d VersionDescriptor {
         self.program.versions.last().unwrap_or(self.ours)
     }
 
-    fn newest_stored(&self) -> u8 {
+    pub(super) fn newest_stored(&self) -> u8 {
         self.stored.versions.last().unwrap_or(self.theirs).version
     }
 
     /// Returns the version that has the changes. It is a stored one if the user has deleted their attributes.
-    fn next(&self) -> u8 {
+    pub(super) fn next(&self) -> u8 {
         let is_in_the_past = self.ours.version < self.newest_stored();
         if is_in_the_past { self.ours.version + 1 } else { self.newest().version.saturating_add(1) }
     }
 
-    pub(super) fn steps(&self, schema: &Descriptor) -> Vec<String> {
-        if let Some(step) = self.only_step() {
+    pub(super) fn steps(&self, schema: &Descriptor, stored_schema: &Descriptor) -> Vec<String> {
+        let types = TypeChanges::of(self, stored_schema);
+        if let Some(step) = self.only_step(&types) {
             return vec![step];
         }
 
         let mut differences = Vec::from_iter(&self.differences);
+        differences.retain(|difference| !difference.path.first().is_some_and(|field| types.converts(field)));
         differences.sort_by_key(|difference| match difference.change {
             Change::Renamed { .. } => 0,
             Change::Reordered(_) => 1,
             _ => 2,
         });
-        let mut steps = self.renames_in_rust();
+        let mut steps = FieldRemedy::new(self).renames_in_rust();
         steps.extend(differences.into_iter().filter_map(|difference| self.step(difference)));
+        steps.extend(types.steps(self));
 
         match (self.ours.encoding, self.theirs.encoding) {
             (Encoding::Bincode, Encoding::Json) => steps.push("add `#[netabase(json)]` to the record".to_owned()),
             (Encoding::Json, Encoding::Bincode) => {
-                steps.push(format!("add `#[netabase(json(since = {}))]` to the record", self.next()));
+                steps.push(format!(
+                    "add `#[netabase(json(since = {}))]` to the record, and delete any other `json`",
+                    self.next()
+                ));
             }
             _ => {}
         }
@@ -82,7 +101,7 @@ impl<'d> Mismatch<'d> {
     }
 
     /// Returns the remedy if attributes on fields cannot declare all changes.
-    fn only_step(&self) -> Option<String> {
+    fn only_step(&self, types: &TypeChanges<'_>) -> Option<String> {
         let Mismatch { ours, theirs, .. } = *self;
         let newest = self.newest();
         if newest.version < self.newest_stored() {
@@ -94,19 +113,50 @@ impl<'d> Mismatch<'d> {
             ));
         }
 
-        // A type such as `Uuid` has another shape in JSON.
-        let has_other_type = ours.encoding == theirs.encoding
-            && self.differences.iter().any(|difference| matches!(difference.change, Change::Retyped { .. }));
         // An enum in the key can get a variant.
         let has_nested_change = self.differences.iter().any(|difference| !difference.path.is_empty());
         if !theirs.key_fields.iter().map(|field| self.successor_of(field)).eq(ours.key_fields.iter().cloned())
-            || (ours.key.bare() != theirs.key.bare() && (has_other_type || !has_nested_change))
+            || (ours.key.bare() != theirs.key.bare() && !has_nested_change)
+            || types.converts_key()
         {
-            return Some(
-                "no version can change the key: add a record type with another name, and copy the records".to_owned(),
-            );
+            return Some(self.new_key());
         }
-        (has_other_type || self.has_other_ttl()).then(|| self.conversion())
+
+        // `rename_all` holds for all versions of a struct, and so does a `rename` on each field.
+        if self.has_other_spelling() {
+            let undo = "undo the new spelling of the fields, such as a `rename_all`";
+            if !ours.shape.merged_parts().is_empty() {
+                return Some(format!("{undo}: a record with a merged field keeps it"));
+            }
+            return Some(format!("{undo}. To store the new names instead, {}", self.conversion()));
+        }
+
+        // `retyped` needs field names. A type such as `Uuid` has another shape in JSON.
+        let has_other_unnamed_type = ours.struct_fields().first().is_none_or(|field| field.name == "0")
+            && ours.encoding == theirs.encoding
+            && self.differences.iter().any(|difference| matches!(difference.change, Change::Retyped { .. }));
+        (has_other_unnamed_type || self.has_other_ttl()).then(|| self.conversion())
+    }
+
+    fn new_key(&self) -> String {
+        let copy = if self.is_eventual {
+            "in your program".to_owned()
+        } else {
+            format!(
+                "in {MIGRATION_STEP}. With `#[netabase(retired)]` on the old variant of the schema, the old records are erased after that step"
+            )
+        };
+        format!(
+            "no version can change the key: undo that change. For the new key, add a record type with \
+             another name, and copy the records {copy}"
+        )
+    }
+
+    fn has_other_spelling(&self) -> bool {
+        self.changes_of_record().filter(|change| change.is_respelling()).any(|change| {
+            let Change::Renamed { old, new } = change else { return false };
+            self.stored_rust_name(old.name) == self.ours.rust_name(new.name)
+        })
     }
 
     fn has_other_ttl(&self) -> bool {
@@ -119,7 +169,7 @@ impl<'d> Mismatch<'d> {
         let old = format!("{name}V{}", self.newest_stored());
         format!(
             "copy the struct of the last release as `{old}`, with the old form of each changed type. In `{name}`, delete each \
-             `since`, each `renamed` and what is retired, and write `#[netabase(version = {}, from = {old}, into = {old})]` on it. \
+             `since`, `renamed` and `retyped`, and what is retired, and write `#[netabase(version = {}, from = {old}, into = {old})]` on it. \
              Implement `From` in both directions: a value that it does not copy is erased, also by a put during a trial",
             self.newest_stored().saturating_add(1)
         )
@@ -127,11 +177,12 @@ impl<'d> Mismatch<'d> {
 
     fn step(&self, Difference { owner, path, change }: &Difference<'_>) -> Option<String> {
         let next = self.next();
+        let fields = FieldRemedy::new(self);
         Some(match (change, path.is_empty()) {
             (Change::Retyped { .. }, _) => return None,
-            (Change::Renamed { old, new }, true) => self.rename(old, new),
-            (Change::Removed(old), true) => self.other_renames(owner, old) + &self.removal(old),
-            (Change::Added(new), true) => self.addition(new) + self.unless_renamed(owner, new),
+            (Change::Renamed { old, new }, true) => fields.rename(old, new),
+            (Change::Removed(old), true) => fields.other_renames(owner, old) + &fields.removal(old),
+            (Change::Added(new), true) => fields.addition(new) + self.unless_renamed(owner, new),
             (Change::Reordered(names), true) => {
                 let names = Vec::from_iter(names.iter().map(|name| self.name_in_source(name)));
                 format!("restore the order `{}` in `{owner}`", names.join(", "))
@@ -148,10 +199,22 @@ impl<'d> Mismatch<'d> {
                     Some(_) => false,
                 };
                 let default = if has_default { "" } else { ", and `#[serde(default)]` to that field" };
+                let taken = self
+                    .nested_since(owner, new.name)
+                    .map(|taken| format!(". Delete that name from `since({taken}, …)`"));
                 format!("add `#[netabase(since({next}, \"{owner}::{}\"))]` to the record{default}", new.name)
+                    + &taken.unwrap_or_default()
                     + self.unless_renamed(owner, new)
             }
         })
+    }
+
+    /// Returns the version in which the program already declares a nested field or a variant as new.
+    fn nested_since(&self, owner: &str, name: &str) -> Option<u8> {
+        let adds =
+            |it: &Difference<'_>| it.owner == owner && matches!(&it.change, Change::Added(new) if new.name == name);
+        let mut pairs = self.program.versions.windows(2).filter(|pair| pair[1].for_tools.former_fields.is_some());
+        pairs.find(|pair| pair[1].shape.differences(&pair[0].shape).iter().any(adds)).map(|pair| pair[1].version)
     }
 
     /// Only the user knows which new member has replaced an old one.
@@ -180,156 +243,7 @@ impl<'d> Mismatch<'d> {
         )
     }
 
-    fn addition(&self, new: &Member<'_>) -> String {
-        let field = self.ours.rust_name(new.name);
-        let mut indexes = self.ours.indexes.iter().filter(|index| index.unique || index.name == EXPIRY);
-        let condition = match new.form() {
-            Some(Form::Option(_)) => "",
-            _ if indexes.any(|index| index.covers_only(field)) => ", and make it an `Option`",
-            Some(Form::Type(_)) => ". Its type needs a `Default`",
-            _ => "",
-        };
-        format!("add `#[netabase(since = {})]` to `{}`{condition}", self.next(), self.name_in_source(new.name))
-    }
-
-    fn rename(&self, old: &Member<'_>, new: &Member<'_>) -> String {
-        let from = self.stored_rust_name(old.name);
-        let to = self.ours.rust_name(new.name);
-        let mut attributes = Vec::from_iter((from != to).then(|| self.renamed(&from)));
-        // `renamed` changes the name in Rust, from which serde derives the stored one.
-        if !self.ours.cases().any(|case| case.apply(&from) == old.name && case.apply(to) == new.name) {
-            attributes.push(serde_rename(old.name));
-        }
-
-        let attributes = attributes.join(" ");
-        let field = self.name_in_source(new.name);
-        if from == to {
-            return format!("write `{attributes}` on `{field}`: the records have that name");
-        }
-        let others = self.added().filter(|other| other.form() == new.form());
-        let others = others.map(|other| self.name_in_source(other.name)).chain(self.declared_as_new());
-        let others = String::from_iter(others.map(|other| format!(" or `{other}`")));
-        // The other candidates have lines of their own.
-        let addition = if others.is_empty() {
-            String::new()
-        } else {
-            format!(". If `{field}` is a new field, {}", self.addition(new))
-        };
-        format!(
-            "if `{from}` was renamed, add `{attributes}` to its new name, `{field}`{others}, without a `since`. If not, put `{from}` back, and declare it \
-             `retired`, which erases its values{addition}"
-        )
-    }
-
-    /// Returns the steps for fields that have kept serde's name. The name in Rust is stored, too, if a key or an index has it.
-    fn renames_in_rust(&self) -> Vec<String> {
-        let kept = self.theirs.struct_fields().iter().filter(|field| self.ours.has_field(&field.name));
-        let step = |name: &str| {
-            let from = self.stored_rust_name(name);
-            let is_renamed = from != self.ours.rust_name(name) && self.theirs.is_in_a_key(&from);
-            is_renamed.then(|| format!("add `{}` to `{}`", self.renamed(&from), self.name_in_source(name)))
-        };
-        kept.filter_map(|field| step(&field.name)).collect()
-    }
-
-    fn renamed(&self, from: &str) -> String {
-        format!("#[netabase(renamed({}, from = \"{from}\"))]", self.next())
-    }
-
-    /// A new name may belong to this field, and not to the one for which another line offers it.
-    fn other_renames(&self, owner: &str, old: &Member<'_>) -> String {
-        let from = self.stored_rust_name(old.name);
-        let names = Vec::from_iter(self.changes_in(owner).filter_map(|change| match change {
-            Change::Renamed { old: other, new } if other.form() == old.form() => Some(self.name_in_source(new.name)),
-            _ => None,
-        }));
-        if names.is_empty() {
-            return String::new();
-        }
-        format!(
-            "if it is `{from}` that was renamed to `{}`, add `{}` there. Otherwise ",
-            names.join("` or `"),
-            self.renamed(&from)
-        )
-    }
-
-    fn removal(&self, old: &Member<'_>) -> String {
-        let field = self.stored_rust_name(old.name);
-        let is_derived = self.ours.cases().any(|case: Case| case.apply(&field) == old.name);
-        let rename = if is_derived { String::new() } else { format!(" {}", serde_rename(old.name)) };
-        let previous = Vec::from_iter(self.predecessors(&field)).join("` and `");
-        let retirement = format!(
-            "put `{}` back {}, with its former type in Rust and `#[netabase({}retired = {})] #[serde(skip)]{rename}`. This erases its values",
-            old.declaration.replacen(old.name, &field, 1),
-            place(Some(&*previous).filter(|previous| !previous.is_empty())),
-            self.history_of(old.name),
-            self.next()
-        );
-
-        let new = Vec::from_iter(self.added().map(|new| self.name_in_source(new.name)).chain(self.declared_as_new()))
-            .join("` or `");
-        if new.is_empty() {
-            return retirement;
-        }
-        format!(
-            "if `{field}` was renamed to `{new}`, give that field the old type and no `since`, and start again. To convert its \
-             values, keep the old struct and use `version` with `from`. Otherwise {retirement}"
-        )
-    }
-
-    /// Returns the fields that came right before this one in some version. The struct still has those that are retired.
-    fn predecessors(&self, field: &str) -> BTreeSet<String> {
-        let is_of_struct = |stored: &&VersionDescriptor| {
-            self.program.version(stored.version).is_some_and(|ours| ours.struct_name() == self.ours.struct_name())
-        };
-        let versions = self.stored.versions.iter().filter(|it| it.version <= self.theirs.version).filter(is_of_struct);
-        let predecessor = |version: &VersionDescriptor| {
-            let later = |name| {
-                to_snake_case(
-                    &self.stored.later_rust_name(version.rust_name(name), version.version..=self.theirs.version),
-                )
-            };
-            let pair = version.struct_fields().windows(2).find(|pair| later(&pair[1].name) == field)?;
-            Some(self.stored_name_in_source(&later(&pair[0].name)))
-        };
-        versions.filter_map(predecessor).collect()
-    }
-
-    /// Returns the fields whose `since` names a version that the data lacks.
-    fn declared_as_new(&self) -> Vec<String> {
-        let Some(last) = self.program.version(self.newest_stored()) else { return Vec::new() };
-        let in_source = |name| self.program.later_rust_name(last.rust_name(name), last.version..=u8::MAX);
-        let known = Vec::from_iter(last.struct_fields().iter().map(|field| in_source(&field.name)));
-        let all = self.newest().struct_fields().iter().map(|field| self.newest().rust_name(&field.name).to_owned());
-        all.filter(|name| !known.contains(name)).collect()
-    }
-
-    /// Returns the attributes that a deleted field has had for the versions that the program still reads.
-    fn history_of(&self, field: &'d str) -> String {
-        let mut name = field;
-        let mut items = String::new();
-        for later in self.stored.versions.iter().rev().filter(|later| later.version <= self.theirs.version) {
-            let is_generated =
-                self.program.version(later.version).is_some_and(|it| it.for_tools.former_fields.is_some());
-            let Some(earlier) = self.stored.version(later.version.wrapping_sub(1)).filter(|_| is_generated) else {
-                break;
-            };
-            let Some(former) = later.former_name(name, earlier) else {
-                return format!("since = {}, {items}", later.version);
-            };
-            if former != name {
-                items = format!(
-                    "renamed({}, from = \"{}\"), {items}",
-                    later.version,
-                    to_snake_case(earlier.rust_name(former))
-                );
-            }
-            name = former;
-        }
-        items
-    }
-
-    fn changes_in(&self, owner: &str) -> impl Iterator<Item = &Change<'d>> {
+    pub(super) fn changes_in(&self, owner: &str) -> impl Iterator<Item = &Change<'d>> {
         self.differences.iter().filter(move |difference| difference.owner == owner).map(|difference| &difference.change)
     }
 
@@ -337,7 +251,7 @@ impl<'d> Mismatch<'d> {
         self.differences.iter().filter(|difference| difference.path.is_empty()).map(|difference| &difference.change)
     }
 
-    fn added(&self) -> impl Iterator<Item = &Member<'d>> {
+    pub(super) fn added(&self) -> impl Iterator<Item = &Member<'d>> {
         self.changes_of_record().filter_map(|change| if let Change::Added(new) = change { Some(new) } else { None })
     }
 
@@ -347,19 +261,24 @@ impl<'d> Mismatch<'d> {
     }
 
     /// A directory of an earlier release has only serde's names.
-    fn stored_rust_name(&self, serde_name: &str) -> String {
+    pub(super) fn stored_rust_name(&self, serde_name: &str) -> String {
         to_snake_case(self.theirs.rust_name(serde_name))
+    }
+
+    /// Follows serde's name of a stored field through a probable rename.
+    pub(super) fn new_serde_name(&self, stored: &'d str) -> &'d str {
+        let renamed = self.changes_of_record().find_map(|change| match change {
+            Change::Renamed { old, new } if old.name == stored => Some(new.name),
+            _ => None,
+        });
+        renamed.unwrap_or(stored)
     }
 
     /// Follows the name in Rust of a stored field to the program's form of the same version.
     fn successor_of(&self, field: &str) -> String {
         let stored = self.theirs.struct_fields().iter().find(|stored| self.stored_rust_name(&stored.name) == field);
-        let renamed = self.changes_of_record().find_map(|change| match change {
-            Change::Renamed { old, new } if old.name == stored?.name => Some(new.name),
-            _ => None,
-        });
-        let kept = stored.map(|stored| &*stored.name).filter(|name| self.ours.has_field(name));
-        renamed.or(kept).map_or(field, |name| self.ours.rust_name(name)).to_owned()
+        let successor = stored.map(|stored| self.new_serde_name(&stored.name)).filter(|name| self.ours.has_field(name));
+        successor.map_or(field, |name| self.ours.rust_name(name)).to_owned()
     }
 
     /// Follows it further, to the struct that the user sees.
@@ -367,7 +286,7 @@ impl<'d> Mismatch<'d> {
         self.program.later_rust_name(&self.successor_of(field), self.ours.version..=u8::MAX)
     }
 
-    fn name_in_source(&self, serde_name: &str) -> String {
+    pub(super) fn name_in_source(&self, serde_name: &str) -> String {
         self.program.later_rust_name(self.ours.rust_name(serde_name), self.ours.version..=u8::MAX)
     }
 }
@@ -382,10 +301,10 @@ fn has_variant(key: &KeyForm, variant: &str) -> bool {
     }
 }
 
-fn serde_rename(name: &str) -> String {
+pub(super) fn serde_rename(name: &str) -> String {
     format!("#[serde(rename = \"{name}\")]")
 }
 
-fn place(previous: Option<&str>) -> String {
+pub(super) fn place(previous: Option<&str>) -> String {
     previous.map_or("at the top".to_owned(), |previous| format!("below `{previous}`"))
 }

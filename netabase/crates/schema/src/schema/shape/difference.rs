@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::{Field, Form, Kind, Shape};
+use super::{Field, Form, JSON_VALUE, Kind, Shape};
 
 /// A field or a variant.
 #[derive(Clone, Debug)]
@@ -46,11 +46,27 @@ pub(crate) enum Change<'s> {
     Removed(Member<'s>),
     /// The members that both shapes have, in the stored order, with their new names.
     Reordered(Vec<&'s str>),
-    /// No attribute declares this. It has both declarations.
+    /// It has both declarations.
     Retyped {
         old: String,
         new: String,
     },
+}
+
+impl Change<'_> {
+    /// Returns `true` for `home_town` and `homeTown`, as after a new `rename_all`.
+    pub(crate) fn is_respelling(&self) -> bool {
+        matches!(self, Change::Renamed { old, new } if letters(old.name) == letters(new.name))
+    }
+}
+
+/// How the type of one field of the record differs from the stored one.
+pub(crate) struct FieldComparison<'s> {
+    /// Whether the types are equal outside of their structs and enums.
+    pub(crate) is_same_outside: bool,
+    pub(crate) nested: Vec<Change<'s>>,
+    /// The newtypes that were compared as their fields.
+    pub(crate) newtypes: Vec<&'s str>,
 }
 
 /// A change in one struct, enum or variant.
@@ -87,6 +103,31 @@ impl Shape {
         comparison.found
     }
 
+    /// Also finds the changes of a type that an earlier field has, too. `differences` lists those only once.
+    pub(crate) fn compare_field<'s>(
+        &'s self,
+        form: &'s Form,
+        stored: &'s Shape,
+        stored_form: &'s Form,
+        may_unwrap: &dyn Fn(&str) -> bool,
+    ) -> FieldComparison<'s> {
+        let mut comparison = Comparison::new(self, stored);
+        comparison.unwrappable = self.types.iter().map(|known| &*known.name).filter(|name| may_unwrap(name)).collect();
+        let is_same_outside = comparison.forms(form, stored_form);
+        let nested = comparison.found.into_iter().map(|difference| difference.change).collect();
+        FieldComparison { is_same_outside, nested, newtypes: comparison.unwrapped }
+    }
+
+    /// Returns the name and the field of a struct such as `Email(String)`.
+    fn newtype(&self, form: &Form) -> Option<(&str, &Form)> {
+        let Form::Type(id) = form else { return None };
+        let known = self.types.get(*id as usize)?;
+        match &known.kind {
+            Kind::Struct(fields) if fields.len() == 1 && fields[0].name == "0" => Some((&known.name, &fields[0].form)),
+            _ => None,
+        }
+    }
+
     fn members<'s>(&self, kind: &'s Kind) -> Vec<Member<'s>> {
         match kind {
             Kind::Struct(fields) => self.field_members(fields),
@@ -110,20 +151,36 @@ impl Shape {
         members.map(member).collect()
     }
 
-    /// Writes a form as a Rust type that has it.
     fn shown(&self, form: &Form) -> String {
-        let inner = Vec::from_iter(form.children().into_iter().map(|child| self.shown(child))).join(", ");
+        self.rust_type(form, "")
+    }
+
+    /// Writes a form as a Rust type that has it, with a prefix such as `v1::` before each struct and enum.
+    pub(crate) fn rust_type(&self, form: &Form, prefix: &str) -> String {
+        let inner = Vec::from_iter(form.children().into_iter().map(|child| self.rust_type(child, prefix))).join(", ");
         match form {
-            Form::Leaf(name) if name == "string" => "String".to_owned(),
-            Form::Leaf(name) => name.clone(),
+            Form::Leaf(name) => rust_leaf(name).to_owned(),
             Form::Option(_) => format!("Option<{inner}>"),
             Form::Seq(_) => format!("Vec<{inner}>"),
             Form::Map(..) => format!("BTreeMap<{inner}>"),
             Form::Array(length, _) => format!("[{inner}; {length}]"),
             Form::Tuple(_) | Form::OneOf(_) => format!("({inner})"),
-            Form::Type(id) => self.types.get(*id as usize).map_or("_", |known| &known.name).to_owned(),
+            Form::Type(id) => prefix.to_owned() + self.types.get(*id as usize).map_or("_", |known| &known.name),
             Form::Unseen => "_".to_owned(),
         }
+    }
+}
+
+/// Takes serde's name of a primitive, or the name of a meaning.
+fn rust_leaf(leaf: &str) -> &str {
+    match leaf {
+        "string" | "text" => "String",
+        "unit" => "()",
+        JSON_VALUE => "serde_json::Value",
+        "Date" => "NaiveDate",
+        "LocalTime" => "NaiveDateTime",
+        "Instant" => "DateTime<Utc>",
+        other => other,
     }
 }
 
@@ -134,15 +191,36 @@ struct Comparison<'s> {
     visited: BTreeSet<(u32, u32)>,
     path: Vec<&'s str>,
     found: Vec<Difference<'s>>,
+    /// The types that count as their only field where the old shape has no newtype.
+    unwrappable: BTreeSet<&'s str>,
+    unwrapped: Vec<&'s str>,
 }
 
 impl<'s> Comparison<'s> {
     fn new(new: &'s Shape, old: &'s Shape) -> Self {
-        Comparison { new, old, visited: BTreeSet::new(), path: Vec::new(), found: Vec::new() }
+        Comparison {
+            new,
+            old,
+            visited: BTreeSet::new(),
+            path: Vec::new(),
+            found: Vec::new(),
+            unwrappable: BTreeSet::new(),
+            unwrapped: Vec::new(),
+        }
     }
 
     /// Returns whether the forms are equal outside of their structs and enums, and notes the differences inside of those.
     fn forms(&mut self, new: &'s Form, old: &'s Form) -> bool {
+        if let Some((name, inner)) = self.new.newtype(new)
+            && self.unwrappable.contains(name)
+            && self.old.newtype(old).is_none()
+            // A newtype of itself would never end.
+            && self.new.newtype(inner).is_none()
+        {
+            self.unwrapped.push(name);
+            return self.forms(inner, old);
+        }
+
         match (new, old) {
             (Form::Type(new), Form::Type(old)) => self.types(*new, *old),
             (Form::Leaf(new), Form::Leaf(old)) => new == old,
@@ -261,6 +339,10 @@ impl<'s> Comparison<'s> {
 
 /// Returns `true` for `name` and `fullName`, and for `home_town` and `homeTown`.
 fn are_similar(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|name| name.to_lowercase().replace(['_', '-'], ""));
+    let [one, other] = [one, other].map(letters);
     one.contains(&other) || other.contains(&one)
+}
+
+fn letters(name: &str) -> String {
+    name.to_lowercase().replace(['_', '-'], "")
 }
