@@ -394,7 +394,8 @@ impl Inner {
             return Error::SchemaMismatch {
                 ours: format!("one without `{}`", lacking.name),
                 theirs: "one with records of that type, which refer to this record; remove it with a program that has both types, \
-                         or keep the variant with `#[netabase(retired)]`, which erases all those records".to_owned(),
+                         or keep the variant with `#[netabase(retired)]`, which erases all those records. A migration \
+                         step (`Migrations::for_each`) can copy them first".to_owned(),
             };
         }
         refusal.into_error(&self.catalog)

@@ -422,7 +422,7 @@ fn general_remedy(ours: &str, theirs: &str) -> &'static str {
         return "";
     }
     ": use the program that wrote the data, or declare the change: `name` on a renamed struct, `since` on a new field, \
-     `version` and `from` for the rest"
+     `retyped` on a field with another type, `version` and `from` for the rest"
 }
 
 impl Error {

@@ -122,6 +122,12 @@ impl Catalog {
         version == StepDeclaration::VERSION && id != RecordId::LEVEL && self.record(id).is_none()
     }
 
+    /// Compares this schema with a stored one. The error has the remedies that fit the consistency of each type.
+    pub fn check_stored(&self, stored: &Descriptor) -> Result<(), Error> {
+        let is_eventual = |name: &str| self.record(RecordId::named(name)).is_some_and(|vtable| vtable.eventual);
+        self.descriptor().check_with_consistency(stored, &is_eventual)
+    }
+
     /// Returns the eventually consistent record types. `None` if there are none.
     pub fn only_eventual(&self) -> Result<Option<Catalog>, Error> {
         let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| vtable.eventual).collect();
@@ -131,7 +137,8 @@ impl Catalog {
                  them, or use `netabase::store::Store`"
             } else if !self.keeps_merged_fields(vtable) {
                 "has other fields with `merge` than an earlier version, or other types in them, which cannot be converted: \
-                 give the new record type another `name`, and copy the records"
+                 give the new record type another `name`, and copy the records in your program (migration steps take only \
+                 agreed types)"
             } else {
                 continue;
             };

@@ -41,7 +41,7 @@ pub fn bind_schema(
     }
     let stored = stored_descriptor(store)?;
     if let Some(stored) = &stored {
-        catalog.descriptor().check(stored)?;
+        catalog.check_stored(stored)?;
     }
     let mut versions = Versions::load(&store.view())?;
     // A tool has only the schema that it found in the data.

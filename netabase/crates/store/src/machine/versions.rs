@@ -390,7 +390,8 @@ impl Versions {
                     ours: format!("one without {}", name(record)),
                     theirs: format!(
                         "one with {} version {}, which is in use; if this program is older than the data, run a release \
-                         with that record type; to remove its records, keep its variant with `#[netabase(retired)]`",
+                         with that record type; to remove its records, keep its variant with `#[netabase(retired)]`. \
+                         A migration step (`Migrations::for_each`) can first copy those of an agreed type",
                         name(record),
                         stored.active
                     ),
