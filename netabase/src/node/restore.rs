@@ -189,7 +189,7 @@ fn begin<'a>(archive: &'a FilePart, backup: &Path, catalog: &Catalog) -> Result<
     let rows = ArchiveReader::begin(archive).map_err(|error| unusable(backup, error))?;
     let theirs: Descriptor = codec::decode(&rows.header().descriptor)
         .map_err(|_| unusable(backup, ArchiveError::Damaged("its schema cannot be decoded")))?;
-    catalog.descriptor().check(&theirs)?;
+    catalog.check_stored(&theirs)?;
     Ok(rows)
 }
 

@@ -52,7 +52,7 @@ impl<Before, T: Into<Before>> DowngradeTo<Before> for T {
     message = "the key of a record cannot change between versions",
     label = "the key of this version has other types",
     note = "declare the same `key` fields in both versions; to change the key, store the record under a new `name` and \
-            copy the data"
+            copy the records, for an agreed type in a migration step (`Migrations::for_each`)"
 )]
 pub trait SameKeyAs<Parts> {
     /// Generated code names this constant, so that the compiler checks the bound.

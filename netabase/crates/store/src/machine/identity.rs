@@ -83,7 +83,7 @@ pub fn other_consistency(vtable: &RecordVtable) -> Error {
         ours: format!("`{name}` {ours} `consistency = \"eventual\"`"),
         theirs: format!(
             "`{name}` {theirs} it; a record type keeps its consistency, so undo that change, add a record type with another \
-             name and the new consistency, and copy the records to it"
+             name and the new consistency, and copy the records to it in your program (migration steps take only agreed types)"
         ),
     }
 }

@@ -358,7 +358,8 @@ impl WriteRules {
         let target = self.vtable(target).map_or("?", |vtable| vtable.name);
         format!(
             "the record with the key {key} cannot be converted (its `{index}` refers to a record that does not exist): change \
-             it, remove it, or store a `{target}` with the key {missing}"
+             it, remove it, or store a `{target}` with the key {missing}. A new field takes no value before the switch, so \
+             set it in a migration step (`Migrations::for_each`), or make it an `Option`"
         )
     }
 

@@ -21,7 +21,7 @@ pub(super) enum FetchError {
     Refused(RefusedRow),
     #[error(
         "this program has {ours} and the peer has {theirs}, so this node takes no records from it: a struct was changed \
-         without a new version; undo that change, or declare it with `since`, or with `version` and `from`"
+         without a new version; undo that change, or declare it with `since` or `retyped`, or with `version` and `from`"
     )]
     OtherSchema { ours: String, theirs: String },
     /// No peer has everything of a writer whose disk was lost, so they send each other its rows again and again.
