@@ -40,6 +40,11 @@ impl FlushSchedule {
         FlushSchedule { next_check: now, next_small_flush: now, written: (0, now), checked_bytes: 0, jitter }
     }
 
+    /// Brings the next check forward, for a caller that waits.
+    pub(super) fn check_at(&mut self, now: Instant) {
+        self.next_check = now;
+    }
+
     /// Returns whether to flush these rounds now. `is_needed`: the log is above its limit, or a backup waits.
     pub(super) fn take_due(
         &mut self,

@@ -136,6 +136,9 @@ impl Retention {
         }
 
         let unflushed = context.replica.machine().unflushed();
+        if context.replica.is_flush_awaited() {
+            self.flush_schedule.check_at(now);
+        }
         let is_needed = self.over_limit_round(context) > self.durable_round(context)
             || self.has_pruned_history
             || context.replica.is_flush_awaited()

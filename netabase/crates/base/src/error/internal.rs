@@ -14,6 +14,9 @@ pub trait ErrorInternal: Sized {
     /// Returns whether the operation can succeed once the disk has free space.
     fn is_disk_full(&self) -> bool;
 
+    /// Adds to a refused schema that deleting this place starts over. It must have the only copy of the database.
+    fn or_start_over(self, place: &str) -> Error;
+
     fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self;
 }
 
@@ -29,6 +32,14 @@ impl ErrorInternal for Error {
     fn is_disk_full(&self) -> bool {
         let Error::Storage { source: Some(source), .. } = self else { return false };
         source.downcast_ref().is_some_and(is_disk_full)
+    }
+
+    fn or_start_over(self, place: &str) -> Error {
+        let Error::SchemaMismatch { ours, theirs } = self else { return self };
+        let ours = format!(
+            "{ours}\n\nIf this is a prototype, you can instead delete {place} to start over. That erases all records"
+        );
+        Error::SchemaMismatch { ours, theirs }
     }
 
     fn storage(reason: impl Into<String>, source: impl StdError + Send + Sync + 'static) -> Self {
