@@ -33,9 +33,9 @@ use bytes::Bytes;
 
 pub use self::transaction::StoreTx;
 use crate::command::{Refusal, Write};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
 pub use crate::machine::Verified;
-use crate::machine::{Migrator, RoundSource, Step, Versions, WriteRules, bind_schema, stored_descriptor, verify};
+use crate::machine::{Migrator, Step, Versions, WriteRules, bind_standalone, stored_descriptor, verify};
 use crate::migrations::with_steps;
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
@@ -123,7 +123,8 @@ impl<S> Store<S> {
     ///
     /// # Errors
     /// - [`Error::DataDirectory`] if the file is locked, damaged, or belongs to a node or another program.
-    /// - [`Error::SchemaMismatch`] if the file was written with an incompatible schema.
+    /// - [`Error::SchemaMismatch`] if the file was written with an incompatible schema. An agreed type without records
+    ///   may change in any way.
     /// - [`Error::Storage`] if the disk fails.
     pub fn open(path: impl AsRef<Path>, kind: StoreKind) -> Result<Self>
     // The bound is here and not on the type: there, the compiler would report a missing `Schema` twice.
@@ -149,6 +150,7 @@ impl<S> Store<S> {
             other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
         };
         Store::from_engine(engine, catalog, steps)
+            .map_err(|error| error.or_start_over(&format!("`{}`", path.display())))
     }
 
     fn from_engine(engine: Arc<dyn Engine>, catalog: Catalog, steps: &[Step]) -> Result<Self> {
@@ -156,7 +158,7 @@ impl<S> Store<S> {
         // 0 bytes for the change table: a store without a node has no watchers.
         let mut store = storage::Store::open_with(engine, 0)?;
         store.keep_removed_numbers(true);
-        let versions = bind_schema(&mut store, &catalog, RoundSource::Standalone, &catalog.newest_and_steps())?;
+        let versions = bind_standalone(&mut store, &catalog, &catalog.newest_and_steps())?;
         expire::log_if_clock_ahead(&store.view())?;
         let stored_schema = catalog.descriptor().clone().merged(stored_descriptor(&store)?.as_ref());
         let write_rules = WriteRules::new(&catalog).with_references_of(&stored_schema);

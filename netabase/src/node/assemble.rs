@@ -18,7 +18,7 @@ use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
 use super::volume::Volume;
-use super::{consistency, format_5, snapshot_files};
+use super::{format_5, snapshot_files};
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
 };
@@ -97,7 +97,7 @@ impl NodeParts {
         }
         let me = self.identity.peer_id();
         let (is_new, admitted) = (arrival.is_some(), arrival.as_ref().map_or(0, |arrival| arrival.admission.applied));
-        let metadata = match (arrival, NodeMetadata::read(&*self.volume)?) {
+        let mut metadata = match (arrival, NodeMetadata::read(&*self.volume)?) {
             (Some(BootstrapResult { incarnation, admission }), _) => {
                 let others = admission.peers.into_iter().filter(|(peer, _)| *peer != me).collect();
                 NodeMetadata {
@@ -114,10 +114,7 @@ impl NodeParts {
         if !self.rebuild.is_some_and(|round| metadata.needs_rebuild(round)) {
             check_store(&*self.volume)?;
         }
-        let mut store = Store::open(self.volume.open_store(self.store)?)?;
-        store.set_history_rule(self.tuning.history);
-        consistency::check_member(&*self.volume, &store, &self.catalog)?;
-        let machine = Machine::open(store, self.catalog.clone(), founding_roster(&metadata))?;
+        let machine = self.open_machine(&mut metadata, !is_new && installing.is_none()).await?;
         let metadata = match self.rebuild {
             // A new directory fetches all records anyway.
             Some(round) if is_new => NodeMetadata { rebuilt: round, ..metadata },

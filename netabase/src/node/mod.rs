@@ -12,6 +12,8 @@
 mod consistency;
 mod damage;
 #[cfg(feature = "paxos")]
+mod empty_types;
+#[cfg(feature = "paxos")]
 mod eraser;
 mod memory;
 mod node_events;

@@ -167,6 +167,7 @@ impl Node {
                 return Err(error);
             }
             node.restart_stuck_conversions().await?;
+            node.settle_upgrade().await?;
         }
         Ok(node)
     }

@@ -204,7 +204,7 @@ pub enum Error {
     #[error("{}", schema_mismatch(.ours, .theirs))]
     SchemaMismatch {
         /// The record types that differ, in this program: with the fields that differ, or with a fingerprint. A remedy may
-        /// follow after a semicolon, or with one line for each step.
+        /// follow after a semicolon, or with one line for each step. An alternative may follow after an empty line.
         ours: String,
         /// The same for the other schema.
         theirs: String,
@@ -408,9 +408,12 @@ impl fmt::Debug for Error {
 }
 
 fn schema_mismatch(ours: &str, theirs: &str) -> String {
+    let (ours, alternative) = ours.split_at(ours.rfind("\n\n").unwrap_or(ours.len()));
     match ours.split_once('\n') {
-        Some((ours, steps)) => format!("the schemas differ (ours: {ours}, theirs: {theirs}):\n{steps}"),
-        None => format!("the schemas differ (ours: {ours}, theirs: {theirs}){}", general_remedy(ours, theirs)),
+        Some((ours, steps)) => format!("the schemas differ (ours: {ours}, theirs: {theirs}):\n{steps}{alternative}"),
+        None => {
+            format!("the schemas differ (ours: {ours}, theirs: {theirs}){}{alternative}", general_remedy(ours, theirs))
+        }
     }
 }
 

@@ -102,6 +102,17 @@ impl Machine {
         limits: SessionLimits,
     ) -> Result<Machine, Error> {
         let versions = bind_schema(&mut store, &catalog, RoundSource::Node, founders.founding_versions())?;
+        Machine::with_versions(store, catalog, founders, limits, versions)
+    }
+
+    /// Does not check the schema.
+    pub(super) fn with_versions(
+        store: Store,
+        catalog: Catalog,
+        founders: Roster,
+        limits: SessionLimits,
+        versions: Versions,
+    ) -> Result<Machine, Error> {
         let level = Level::of_program();
         level::check(level, versions.level())?;
         let roster = Arc::new(Roster::load(&store.view())?.unwrap_or(founders));

@@ -10,6 +10,7 @@
 
 mod claims;
 mod convert;
+mod empty_types;
 mod erasure;
 mod expire;
 mod identity;
@@ -45,6 +46,7 @@ mod owners;
 #[cfg(test)]
 mod replay;
 
+pub use empty_types::{EmptyTypes, bind_standalone};
 pub use erasure::Erasure;
 pub use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};
 pub use identity::{

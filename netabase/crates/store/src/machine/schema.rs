@@ -4,13 +4,15 @@
 //! - Records are never read under a schema that is incompatible with the one they were written with.
 //! - A store whose rounds come from consensus is only written by a node, and any other store never is.
 
-use super::identity::{check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency};
+use super::identity::{
+    Consistencies, check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency,
+};
 use super::recheck::check_records;
 use super::versions::{RoundSource, Versions};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
-use crate::storage::{Store, StoreError, layout};
+use crate::storage::{Rows, Store, StoreError, layout};
 
 /// Opens the schema of a store and returns the versions of its records. A store with an incompatible schema is refused.
 ///
@@ -40,22 +42,9 @@ pub fn bind_schema(
         }
     }
     let stored = stored_descriptor(store)?;
-    if let Some(stored) = &stored {
-        catalog.check_stored(stored)?;
-    }
     let mut versions = Versions::load(&store.view())?;
-    // A tool has only the schema that it found in the data.
-    let has_consistencies = round_source != RoundSource::Eventual && catalog.has_types();
     let last_program = stored_consistencies(store)?;
-    if has_consistencies
-        && round_source == RoundSource::Node
-        && let Some(vtable) = with_other_consistency(catalog, &last_program)
-    {
-        return Err(other_consistency(vtable));
-    }
-    if let Some(stored) = &stored {
-        check_names(&store.view(), catalog, (stored, &versions, &last_program), round_source)?;
-    }
+    check_program(&store.view(), catalog, stored.as_ref(), &versions, &last_program, round_source)?;
     if versions.is_empty() && store.applied() == 0 {
         let founded = Versions::founded(founding).with_steps_done(catalog);
         let may_be_retired = founded.stored().keys().any(|record| catalog.record(*record).is_none());
@@ -76,10 +65,33 @@ pub fn bind_schema(
     if stored.as_ref() != Some(&in_use) {
         store.set_meta(layout::META_DESCRIPTOR, encoded(&in_use)?.into())?;
     }
+    let has_consistencies = round_source != RoundSource::Eventual && catalog.has_types();
     if has_consistencies && last_program != consistencies(catalog) {
         store.set_meta(layout::META_CONSISTENCY, encoded(&consistencies(catalog))?.into())?;
     }
     Ok(versions)
+}
+
+/// Fails if the program has changed the definition, the consistency or the name of a stored record type.
+pub(super) fn check_program(
+    rows: &dyn Rows,
+    catalog: &Catalog,
+    stored: Option<&Descriptor>,
+    versions: &Versions,
+    last_program: &Consistencies,
+    round_source: RoundSource,
+) -> Result<(), Error> {
+    let Some(stored) = stored else { return Ok(()) };
+    catalog.check_stored(stored)?;
+
+    // A tool has only the schema that it found in the data.
+    if round_source == RoundSource::Node
+        && catalog.has_types()
+        && let Some(vtable) = with_other_consistency(catalog, last_program)
+    {
+        return Err(other_consistency(vtable));
+    }
+    check_names(rows, catalog, (stored, versions, last_program), round_source)
 }
 
 /// Returns `None` for a new store.
@@ -108,7 +120,7 @@ fn in_use(catalog: &Catalog, versions: &Versions, stored: Option<&Descriptor>) -
     catalog.descriptor().only_active(active).merged(stored)
 }
 
-fn encoded(schema: &impl serde::Serialize) -> Result<Vec<u8>, Error> {
+pub(super) fn encoded(schema: &impl serde::Serialize) -> Result<Vec<u8>, Error> {
     let encoded = codec::encode(schema);
     encoded.map_err(|error| StoreError::Failed(format!("the schema cannot be encoded: {error}")).into_error())
 }
