@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 
+use super::empty_types::has_one_node;
 use super::thread::Node;
 use crate::cluster::{Role, StallCause};
 use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
-use crate::machine::for_second_level;
+use crate::machine::{DueUpgrade, Versions, for_second_level};
 use crate::schema::RecordId;
 use crate::tasks::time;
 
@@ -21,6 +22,8 @@ const LEAD_TIMEOUT: Duration = Duration::from_secs(30);
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 /// How long a joining node may make no progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the start of a single node waits for its conversions, and then for the flush. Both continue in the background.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Waits until the only voter leads. Before that, some acknowledged writes are accepted in its log but not yet
@@ -71,6 +74,26 @@ impl Node {
             if let Err(error) = Arc::clone(&self.submitter).submit(Action::Convert(Arc::new(restart))).await {
                 tracing::debug!(%error, "cannot restart a conversion");
             }
+        }
+        Ok(())
+    }
+
+    /// Gives a single node time to convert its records, and to store its new schema. A tool exits right after its work, often
+    /// without a shutdown, and the next program may be unable to replay the upgrade from the log.
+    pub(super) async fn settle_upgrade(&self) -> Result<()> {
+        let replica = self.replica()?;
+        if self.is_trial || !has_one_node(&replica.roster()) {
+            return Ok(());
+        }
+
+        let mut applied = replica.follow();
+        let is_converting = || replica.machine().due_upgrade(|_, due| due == DueUpgrade::Rows).is_some();
+        let converted = async { while is_converting() && applied.changed().await.is_ok() {} };
+        let _ = time::timeout(SETTLE_TIMEOUT, converted).await;
+
+        let durable = Versions::load(&replica.machine().store().durable_view())?;
+        if durable != replica.versions() {
+            let _ = time::timeout(SETTLE_TIMEOUT, replica.flush()).await;
         }
         Ok(())
     }
