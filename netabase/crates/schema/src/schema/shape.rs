@@ -33,7 +33,7 @@ pub(crate) use self::difference::{Change, Difference, FieldComparison, Member};
 pub(crate) use self::meaning::AddressType;
 pub(crate) use self::meaning::Meaning;
 pub(crate) use self::mode::Mode;
-pub use self::parsed::ParsedField;
+pub(crate) use self::parsed::ParsedField;
 pub(crate) use self::passes::{Traced, trace};
 pub(crate) use self::tracer::Tracer;
 use super::merge;
