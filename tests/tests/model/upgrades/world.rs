@@ -209,6 +209,10 @@ impl World {
             (Error::InvalidCall { reason, .. }, Call::RemoveAll(_)) if self.client_level == 1 => {
                 reason.contains("update the nodes first")
             }
+            // Large removals came with level 3, and with small batches a team is large.
+            (Error::CascadeTooLarge { .. } | Error::Codec { .. }, Call::RemoveTeam(_)) if self.client_level < 3 => {
+                caller >= self.releases.len() && error.to_string().contains("the removal would concern more than")
+            }
             (Error::InvalidCall { reason, .. }, _) => is_outdated && reason.contains("update the program"),
             (Error::Codec { reason, .. }, _) => is_outdated && reason.contains("which this program cannot read"),
             // Only a client can reach a node that lacks its index.
