@@ -41,18 +41,27 @@ macro_rules! follow {
     };
 }
 
+// After the macros, which it uses.
+mod values;
+
 fn attributes(text: &str) -> Vec<String> {
     let text: String = text.split_whitespace().collect();
     text.split("#[").skip(1).filter_map(|rest| Some(rest.split_once(']')?.0.to_owned())).collect()
 }
 
-/// Asserts that the error has exactly the attributes that are new in the corrected source.
+/// Returns the likeliest of the alternatives in a line.
+fn main_advice(line: &str) -> &str {
+    let line = line.rsplit_once("Otherwise ").map_or(line, |(_, last)| last);
+    line.split_once(". If ").map_or(line, |(first, _)| first)
+}
+
+/// Asserts that the main advice has exactly the attributes that are new in the corrected source.
 #[track_caller]
 fn assert_hinted(error: Option<Error>, refused: &str, corrected: &str) {
     let error = error.expect("the start is refused").to_string();
     let mut new = attributes(corrected);
     new.retain(|attribute| !attributes(refused).contains(attribute));
-    assert_eq!(attributes(&error), new, "{error}");
+    assert_eq!(attributes(&String::from_iter(error.lines().map(main_advice))), new, "{error}");
 }
 
 #[test]
@@ -190,6 +199,7 @@ async fn an_older_program_is_told_that_it_is_older() -> Result<()> {
     let root = tempfile::tempdir().expect("a directory");
     let older = |name| Netabase::<Post>::start().data_dir(root.path().join(name)).listen("/ip4/127.0.0.1/tcp/0");
     let db = Netabase::<Newer>::start().data_dir(root.path().join("first")).listen("/ip4/127.0.0.1/tcp/0").await?;
+    db.put_record(Newer { id: 1, age: 7 }).await?;
 
     let client = Netabase::<Post>::connect(db.invite(Role::Client).await?).await;
     let joined = older("second").join(db.invite(Role::Learner).await?).await;

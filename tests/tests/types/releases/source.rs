@@ -75,7 +75,8 @@ impl Source {
     pub(super) fn follow(&mut self, hint: &str) {
         // No change here renames a field and changes its type at once.
         let hint = hint.rsplit_once("Otherwise ").map_or(hint, |(_, otherwise)| otherwise);
-        let quoted = Vec::from_iter(hint.split('`').skip(1).step_by(2));
+        let edit = hint.split_once("This erases").map_or(hint, |(edit, _)| edit);
+        let quoted = Vec::from_iter(edit.split('`').skip(1).step_by(2));
         match (hint.split(' ').next(), &quoted[..]) {
             (Some("add"), [attribute]) => self.attributes += attribute,
             (Some("add"), [attribute, field]) | (Some("if"), [_, attribute, field, ..]) => {
@@ -83,7 +84,7 @@ impl Source {
             }
             (Some("declare"), [field, attribute]) => self.field(field).index = (*attribute).to_owned(),
             (Some("put"), [declaration, previous @ .., attributes]) => {
-                assert!(hint.contains("erases"), "{hint}");
+                assert!(hint.contains("erases") && hint.contains("migration step"), "{hint}");
                 let (name, rust_type) = declaration.split_once(": ").expect("a field has a type");
                 let field = Field {
                     name: name.into(),

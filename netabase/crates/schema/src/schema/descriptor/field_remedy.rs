@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::VersionDescriptor;
 use super::field_names::{Case, to_snake_case};
 use super::remedy::{MIGRATION_STEP, Mismatch, place, serde_rename};
-use super::type_remedy::{Conversion, TypedField};
+use super::type_remedy::{Conversion, KEEP_WITH, TypedField};
 use crate::schema::expiry::EXPIRY;
 use crate::schema::shape::{Change, Form, Member};
 
@@ -178,13 +178,13 @@ impl<'d> FieldRemedy<'d> {
             items.push(format!("renamed({version}, from = \"{}\")", self.mismatch.stored_rust_name(old.name)));
         }
 
-        let mut explanation = String::new();
+        let mut explanation = self.former_with(old).to_owned();
         let types =
             TypedField::find(self.mismatch.theirs, old.name).zip(TypedField::find(successor.version, successor.name));
         if let Some((old, new)) = types.filter(|(old, new)| old.rust_type() != new.rust_type()) {
             let conversion = Conversion::new(version, old, new);
             items.push(conversion.item);
-            explanation = conversion.explanation;
+            explanation += &conversion.explanation;
         }
 
         if items.is_empty() {
@@ -204,12 +204,18 @@ impl<'d> FieldRemedy<'d> {
         let mut items = self.history_of(old.name);
         items.push(format!("retired = {}", self.mismatch.next()));
         format!(
-            "put `{field}: {}` back {}, with its former type in Rust and `#[netabase({})] #[serde(skip)]{rename}`. {}",
+            "put `{field}: {}` back {}, with its former type in Rust and `#[netabase({})] #[serde(skip)]{rename}`{}. {}",
             TypedField::find(self.mismatch.theirs, old.name).map_or("_".to_owned(), TypedField::rust_type),
             place(Some(&*previous).filter(|previous| !previous.is_empty())),
             items.join(", "),
+            self.former_with(old),
             self.erasure()
         )
+    }
+
+    fn former_with(&self, old: &Member<'_>) -> &'static str {
+        let life = self.mismatch.stored.life_of(self.mismatch.theirs, old.name);
+        if life.retyped.is_empty() { "" } else { KEEP_WITH }
     }
 
     fn erasure(&self) -> String {

@@ -8,6 +8,9 @@ use crate::schema::codec::Encoding;
 use crate::schema::merge;
 use crate::schema::shape::{Change, Field, FieldComparison, Form};
 
+/// No descriptor shows the function of a `retyped`, so a hint that repeats that item cannot name it.
+pub(super) const KEEP_WITH: &str = ". If a `retyped` has had a `with`, keep that";
+
 /// A field of the record, in one version.
 #[derive(Clone, Copy)]
 pub(super) struct TypedField<'d> {
@@ -153,7 +156,7 @@ impl Retyped<'_> {
             });
             let Conversion { item, explanation } = Conversion::new(later, self.old, converted.unwrap_or(self.new));
             return format!(
-                "write `#[netabase({item})]` on `{field}` instead of `retyped({later}, …)`{explanation}. Repeat the serde \
+                "write `#[netabase({item})]` on `{field}` instead of `retyped({later}, …)`{explanation}{KEEP_WITH}. Repeat the serde \
                  attributes of the former type inside of it, as in `serde(with = \"module\")`"
             );
         }
@@ -164,7 +167,9 @@ impl Retyped<'_> {
         let Conversion { item, explanation } = Conversion::new(next, self.old, self.new);
         let stored = mismatch.stored.life_of(self.old.version, &self.old.field.name);
         if let Some(taken) = life.retyped.iter().find(|version| !stored.retyped.contains(version)) {
-            return format!("write `#[netabase({item})]` on `{field}` instead of `retyped({taken}, …)`{explanation}");
+            return format!(
+                "write `#[netabase({item})]` on `{field}` instead of `retyped({taken}, …)`{explanation}{KEEP_WITH}"
+            );
         }
 
         let step = format!("add `#[netabase({item})]` to `{field}`{explanation}");
@@ -196,7 +201,9 @@ impl Conversion {
             explanation += ". `from` must be its former type in Rust";
         }
 
-        if to == format!("Option<{from}>") || is_wider(&from, &to) {
+        // A new name may mean a new unit: `From` would turn 3 `euros` into 3 `cents`.
+        let has_from = to == format!("Option<{from}>") || is_wider(&from, &to);
+        if has_from && old.field.name == new.field.name {
             return Conversion { item: format!("retyped({version}, from = {from})"), explanation };
         }
         explanation += ". Write the function `convert` from the old type to the new one";
