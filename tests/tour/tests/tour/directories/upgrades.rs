@@ -25,6 +25,11 @@ fn employee(id: u64) -> Employee {
     old_employee(id).into()
 }
 
+/// With this option, a start does not wait for the conversion.
+fn unconverted(start: Start<Staff>) -> Start<Staff> {
+    start.tuning(Tuning::default().upgrade_trial(true))
+}
+
 async fn check_constraints(db: &Netabase<Staff>) {
     let duplicate = db.put_record(Employee { phone: 5, ..employee(4) }).await;
     assert!(matches!(duplicate, Err(Error::UniqueViolation { .. })), "{duplicate:?}");
@@ -47,7 +52,7 @@ async fn finish(db: Netabase<Staff>, employees: u64) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_conversion_finishes() {
-    for_each_node("converting", |start| async { finish(start.await?, MANY).await }).await;
+    for_each_node("converting", |start| async { finish(unconverted(start).await?, MANY).await }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +95,7 @@ async fn the_old_program_returns_after_a_trial() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_claims_hold_after_the_switch() {
     for_each_node("switched", |start| async {
-        let db = start.await?;
+        let db = unconverted(start).await?;
         check_constraints(&db).await;
         finish(db, FEW).await
     })
