@@ -246,13 +246,14 @@ pub enum Error {
     /// Nothing was written.
     #[error(
         "`{record}` cannot be written{} yet, because its upgrade has not finished: start the new program on every member \
-         (`status()` lists those that are missing, and records in the way), end a trial with `finish_upgrade`, then retry",
-        shown_version(*active)
+         (`status()` lists those that are missing, and records in the way), end a trial with `finish_upgrade`, then retry{}",
+        shown_version(*active),
+        if active.is_none() { ". If the nodes have retired this type, upgrade this program instead" } else { "" }
     )]
     UpgradePending {
         /// The stored name of the record type.
         record: String,
-        /// The version that is written at the moment; `None` if the cluster does not have this record type yet.
+        /// The version that is written at the moment; `None` if the cluster does not have this record type yet, or has retired it.
         active: Option<u8>,
     },
 

@@ -210,7 +210,8 @@ impl<S: Schema> Start<S> {
     /// them until its end.
     ///
     /// While they run, other writes to a record type wait if the release changes it, if a step visits it, or once a step has written
-    /// to it. Large removals wait, too. Reads continue, and return what the steps have written so far.
+    /// to it. Large removals wait, too. Reads continue, and return what the steps have written so far. So an update does not find a
+    /// record that a step has yet to write: wait for the steps before you use their results.
     pub fn migrations(mut self, migrations: Migrations<S>) -> Self {
         self.options.cluster.steps = migrations.into_steps();
         self

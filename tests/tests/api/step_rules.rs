@@ -1,0 +1,205 @@
+//! Migration steps in rare cases: steps that change their own source, skipped releases with new constraints, and programs that
+//! change while a migration is running.
+
+use netabase::prelude::*;
+use netabase::store::Store;
+use netabase::{Migrations, Result, Tuning};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+struct User {
+    #[netabase(key, generated)]
+    id: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "task")]
+struct OldTask {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(references(User, clear))]
+    helper: Option<u64>,
+    #[serde(with = "as_text")]
+    hours: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+struct Task {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(references(User, clear))]
+    helper: Option<u64>,
+    #[netabase(retired = 2)]
+    #[serde(skip, with = "as_text")]
+    hours: u64,
+    #[netabase(since = 2, references(User))]
+    owner: u64,
+    #[netabase(since = 2, unique(since = 3))]
+    minutes: u64,
+}
+
+mod as_text {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(number: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&number.to_string())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+        Ok(String::deserialize(deserializer)?.parse().unwrap_or_default())
+    }
+}
+
+#[derive(NetabaseSchema)]
+enum Old {
+    User(User),
+    Task(OldTask),
+}
+
+#[derive(NetabaseSchema)]
+enum New {
+    User(User),
+    Task(Task),
+}
+
+fn old_tasks() -> impl Iterator<Item = OldTask> {
+    (1..=4).map(|id| OldTask { id, helper: Some(2), hours: id })
+}
+
+fn old_store() -> Result<TempDir> {
+    let directory = tempfile::tempdir().or_abort()?;
+    let store = open(&directory, Migrations::<Old>::new())?;
+    store.put_records([User { id: 1 }, User { id: 2 }])?;
+    store.put_records(old_tasks())?;
+    Ok(directory)
+}
+
+fn open<S: netabase::Schema>(directory: &TempDir, steps: Migrations<S>) -> Result<Store<S>> {
+    Store::open_with_migrations(directory.path().join("store"), StoreKind::Redb, steps)
+}
+
+fn with_minutes(steps: Migrations<New>) -> Migrations<New> {
+    steps.for_each("minutes", |tx, task: Task| tx.put_record(Task { owner: 1, minutes: task.hours * 60, ..task }))
+}
+
+fn minutes(store: &Store<New>) -> Result<Vec<u64>> {
+    store.verify()?;
+    Ok(store.query(Task::by_owner(1))?.iter().map(|task| task.minutes).collect())
+}
+
+#[track_caller]
+fn assert_stops<T>(result: Result<T>, expected: &str) {
+    let error = result.err().expect("the steps stop");
+    assert!(matches!(error, Error::MigrationFailed { .. }) && error.to_string().contains(expected), "{error}");
+}
+
+#[test]
+fn a_step_skips_the_records_that_it_adds_or_removes() -> Result<()> {
+    let directory = old_store()?;
+    let steps = |failing_id| {
+        Migrations::<Old>::new().for_each("copy", move |tx, task: OldTask| {
+            tx.remove_record::<OldTask>(2)?;
+            tx.update_record::<OldTask>(3, |third| third.hours += 100)?;
+            tx.insert_record(OldTask { id: task.id + 10, ..task })?;
+            if task.id == failing_id { Err(Error::abort("not yet")) } else { Ok(()) }
+        })
+    };
+    assert_stops(open(&directory, steps(4)), "`copy` has stopped at the key 4: not yet");
+
+    let tasks = open(&directory, steps(0))?.query(OldTask::all())?;
+    let hours = Vec::from_iter(tasks.iter().map(|task| (task.id, task.hours)));
+    assert_eq!(hours, [(1, 1), (3, 303), (4, 4), (11, 1), (13, 103), (14, 4)]);
+    Ok(())
+}
+
+#[test]
+fn a_later_release_takes_over_a_failed_step() -> Result<()> {
+    let directory = old_store()?;
+    let failing = Migrations::<Old>::new().for_each("double", |tx, task: OldTask| {
+        assert!(task.id < 3, "a bug");
+        tx.put_record(OldTask { hours: task.hours * 2, ..task })
+    });
+    assert_stops(open(&directory, failing), "at the key 3: it panicked: a bug");
+    assert_stops(open(&directory, Migrations::<New>::new()), "this program lacks it");
+
+    // These puts have no owner yet, and the same minutes.
+    let double = Migrations::<New>::new()
+        .for_each("double", |tx, task: Task| tx.put_record(Task { hours: task.hours * 2, ..task }));
+    assert_eq!(minutes(&open(&directory, with_minutes(double))?)?, [120, 240, 360, 480]);
+    Ok(())
+}
+
+#[test]
+fn a_violation_that_no_step_corrects_stops_the_erasure() -> Result<()> {
+    let directory = old_store()?;
+    let steps = Migrations::<New>::new()
+        .for_each("rewrite", |tx, task: Task| tx.put_record(task))
+        .for_each("forgetful", |_, _: Task| Ok(()));
+    assert_stops(open(&directory, steps.clone()), "Do that in a new step");
+
+    assert_eq!(minutes(&open(&directory, with_minutes(steps))?)?, [60, 120, 180, 240]);
+    Ok(())
+}
+
+#[test]
+fn a_cleared_reference_keeps_the_retired_values() -> Result<()> {
+    let directory = old_store()?;
+    let steps = Migrations::<New>::new().for_each("replace the helper", |tx, user: User| {
+        if user.id == 2 {
+            tx.remove_record::<User>(2)?;
+            assert_eq!(tx.create_record(user)?.id, 3);
+        }
+        Ok(())
+    });
+
+    let store = open(&directory, with_minutes(steps))?;
+    assert_eq!(minutes(&store)?, [60, 120, 180, 240]);
+    assert_eq!(store.count(Task::by_helper(2))?, 0);
+    Ok(())
+}
+
+#[test]
+fn a_refused_program_changes_nothing() -> Result<()> {
+    let directory = old_store()?;
+    let unrelated = Migrations::<New>::new().for_each("users", |_, _: User| Ok(()));
+    assert_stops(open(&directory, unrelated), "a `task` prevents the upgrade");
+
+    let twice = with_minutes(with_minutes(Migrations::new()));
+    assert!(matches!(open(&directory, twice), Err(Error::Configuration { option: "migrations", .. })));
+
+    assert_eq!(open(&directory, Migrations::<Old>::new())?.get_record::<OldTask>(4)?.map(|task| task.hours), Some(4));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restored_backup_runs_only_the_steps_that_it_lacks() -> Result<()> {
+    let directory = tempfile::tempdir().or_abort()?;
+    let backup = directory.path().join("backup");
+    let founding = Migrations::<Old>::new().for_each("founding", |_, _: User| Err(Error::abort("it is done")));
+    let db = Netabase::<Old>::start().data_dir(directory.path().join("old")).migrations(founding).await?;
+    db.put_records([User { id: 1 }, User { id: 2 }]).await?;
+    db.put_records(old_tasks()).await?;
+    db.backup(&backup).await?;
+    db.shutdown().await?;
+
+    let restored = &directory.path().join("restored");
+    Netabase::<New>::restore(&backup, restored).await?;
+    let start = || Netabase::<New>::start().data_dir(restored);
+    let founding = Migrations::<New>::new().for_each("founding", |_, _: User| Err(Error::abort("it is done")));
+    let failing = founding.clone().for_each("minutes", |_, _: Task| Err(Error::abort("a bug")));
+
+    let trial = start().migrations(failing.clone()).tuning(Tuning::default().upgrade_trial(true)).await?;
+    trial.check_upgrade().await?;
+    assert_eq!(trial.upgrade_plan().await?[0].converted, ["each record with the step `minutes` (0 of 4 done)"]);
+    assert_stops(trial.finish_upgrade().await, "a bug");
+    assert_stops(trial.remove_record::<Task>(1).await, "was refused");
+    trial.put_record(User { id: 3 }).await?;
+    trial.shutdown().await?;
+
+    assert_stops(start().migrations(failing).await, "a bug");
+    assert_stops(start().await, "this program lacks it");
+    let db = start().migrations(with_minutes(founding)).await?;
+    assert_eq!(db.get_record::<Task>(4).await?.map(|task| task.minutes), Some(240));
+    db.shutdown().await
+}
