@@ -31,6 +31,7 @@ mod slow_transactions;
 mod sqlite;
 mod standards;
 mod starting;
+mod step_rules;
 mod stopped_backups;
 mod stuck_records;
 mod upgrading_eventual;
