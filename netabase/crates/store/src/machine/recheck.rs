@@ -45,11 +45,17 @@ impl Parsers {
         }
         new_fields
     }
+
+    fn of_version(&self, name: &str, version: u8) -> Vec<&String> {
+        let prefix = format!("{name} {version} ");
+        self.0.iter().filter(|line| line.starts_with(&prefix)).collect()
+    }
 }
 
 /// A version whose records this program must read.
 struct Unchecked<'v> {
     vtable: &'v RecordVtable,
+    has_other_parsers: bool,
     /// The fields whose parsers have not read them yet.
     fields: BTreeSet<&'static str>,
 }
@@ -57,14 +63,15 @@ struct Unchecked<'v> {
 impl Unchecked<'_> {
     fn remedy(&self, next: u8) -> String {
         let mut steps = Vec::new();
-        if !self.fields.is_empty() {
+        if self.has_other_parsers {
             let fields = Vec::from_iter(self.fields.iter().copied()).join("` or `");
+            let fields = if fields.is_empty() { "a field".to_owned() } else { format!("`{fields}`") };
             steps.push(format!(
-                "if the type of `{fields}` has changed, write `#[netabase(retyped({next}, from = OldType, with = convert))]` \
+                "if the type of {fields} has changed, write `#[netabase(retyped({next}, from = OldType, with = convert))]` \
                  on the field of the record, with a function from the old type to the new one"
             ));
         }
-        if self.fields.is_empty() || self.vtable.untraced_type().is_some() {
+        if !self.has_other_parsers || self.vtable.untraced_type().is_some() {
             steps.push(format!(
                 "if serde reads the old form correctly, for example with an `alias`, name what is new in \
                  `#[netabase(since({next}, \"Type::member\"))]`"
@@ -99,9 +106,12 @@ pub(super) fn check_records(
             let is_stored_less = |stored| catalog.descriptor().shows_more(stored, vtable.name, known.version);
             let may_differ = (is_new_build && known.untraced_type().is_some()) || stored.is_some_and(is_stored_less);
             let fields = parsers.add(vtable.name, known, &checked_parsers);
+            // A parser that is gone counts, too: chrono's `TimeDelta` reads a plain tuple, and checks it afterwards.
+            let has_other_parsers = parsers.of_version(vtable.name, known.version)
+                != checked_parsers.of_version(vtable.name, known.version);
             let may_have_records = stored.is_some_and(|stored| stored.version(vtable.name, known.version).is_some());
-            if may_differ || (may_have_records && !fields.is_empty()) {
-                unchecked.push(Unchecked { vtable: known, fields });
+            if may_differ || (may_have_records && has_other_parsers) {
+                unchecked.push(Unchecked { vtable: known, has_other_parsers, fields });
             }
         }
         if !unchecked.is_empty() {
