@@ -15,6 +15,7 @@ mod merging;
 mod modelling;
 mod monitoring;
 mod private_network;
+mod prototypes;
 mod recovering;
 mod request_ids;
 mod transactions;
