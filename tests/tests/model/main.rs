@@ -19,6 +19,7 @@ mod coverage;
 mod devices;
 mod edits;
 mod generate;
+mod migrations;
 mod observers;
 mod reference;
 mod schema;

@@ -12,6 +12,7 @@ mod http;
 mod joining;
 mod locks;
 mod merging;
+mod migrating;
 mod modelling;
 mod monitoring;
 mod private_network;
