@@ -17,10 +17,11 @@ use crate::Checked;
 
 const NODES: usize = 3;
 const TICK: Duration = Duration::from_millis(5);
-/// Longer than an election, and than the pause before a conversion.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than an election.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// A wait for the conversion costs more than the rest of a seed.
-const LONG_WAITS_PER_THOUSAND: u64 = 60;
+const LONG_WAITS_PER_THOUSAND: u64 = 50;
 
 pub(super) async fn run(mut random: Random) -> Checked {
     let batch_size = [2, 3, 5, usize::MAX][random.index(4)];
@@ -29,7 +30,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
     limit_batches(batch_size);
 
     // Most of the virtual time is spent in waits, which cost less with few heartbeats.
-    let tuning = Tuning::default().heartbeat(Duration::from_millis(250), Duration::from_secs(1));
+    let tuning = Tuning::default().heartbeat(Duration::from_millis(250), ELECTION_TIMEOUT);
     let cluster = Cluster::<Old>::start(NODES).tuning(tuning).await?;
     Old::load(&Database::Node(cluster.node(0)), &sqlite::tables(1, "")?).await?;
     let old_client = cluster.client().await?;
@@ -109,6 +110,7 @@ impl World {
             note(format!("the leader {leader} is isolated"));
             let others = Vec::from_iter((0..NODES).filter(|host| *host != leader));
             self.cluster.partition([&[leader], &others]);
+            sleep(ELECTION_TIMEOUT).await;
         }
         self.write_until_called().await?;
         Ok(())
@@ -165,10 +167,10 @@ impl World {
         assert_eq!(failed.name, bug.step);
         assert_eq!(failed.visited_records, bug.key - 1);
 
-        // A conversion that ignored the failure would now erase what the other steps need.
+        // A conversion begins after 10 seconds. If it ignored the failure, it would erase what the other steps need.
         self.start_write();
         if self.random.happens(LONG_WAITS_PER_THOUSAND) {
-            sleep(PATIENCE).await;
+            sleep(4 * PATIENCE).await;
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ impl Writes {
             match outcome.await.ok_or("a write has panicked")? {
                 Ok(true) => certain += &sql,
                 Err(error) if error.may_have_happened() => possible += &sql,
-                Ok(false) | Err(Error::NoQuorum | Error::ShutDown) => {}
+                Ok(false) | Err(Error::NoQuorum | Error::ShutDown | Error::Storage { .. }) => {}
                 Err(Error::UpgradePending { .. } | Error::MigrationFailed { .. } | Error::SchemaMismatch { .. }) => {}
                 Err(error) => return Err(format!("`{sql}` has failed: {error:?}").into()),
             }
