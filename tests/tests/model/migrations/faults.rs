@@ -167,7 +167,7 @@ impl World {
         assert_eq!(failed.name, bug.step);
         assert_eq!(failed.visited_records, bug.key - 1);
 
-        // A conversion begins after 10 seconds. If it ignored the failure, it would erase what the other steps need.
+        // A conversion begins within this time. If it ignored the failure, it would erase what the other steps need.
         self.start_write();
         if self.random.happens(LONG_WAITS_PER_THOUSAND) {
             sleep(4 * PATIENCE).await;
