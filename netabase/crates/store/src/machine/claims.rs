@@ -15,7 +15,7 @@ use crate::command::Claim;
 use crate::schema::IndexId;
 use crate::schema::{RecordId, codec};
 use crate::storage::layout::{self, UpgradeRow};
-use crate::storage::{Constraint, RisingType, Rows, RowsExt, UpgradePlan, WriteSet, decode_claims};
+use crate::storage::{Constraint, RisingType, Rows, RowsExt, UpgradePhase, UpgradePlan, WriteSet, decode_claims};
 
 /// Why a record cannot have a claim.
 pub(super) enum Clash {
@@ -93,10 +93,14 @@ pub(super) fn set_flag(rows: &dyn Rows, row_key: Bytes, is_set: bool, changes: &
 /// Adds the rows that keep the invariants after these changes of records.
 pub(super) fn follow(rows: &dyn Rows, versions: &Versions, changes: &mut WriteSet) -> Result<(), Error> {
     let Some(preparation) = versions.preparation() else { return Ok(()) };
+    // A switch with steps leaves no record unchecked. Searching for rows that cannot exist would take a fifth of a step's time.
+    let has_only_claims = preparation.phase == UpgradePhase::Switched && versions.migration().is_some();
+    let may_have_rows = |rising: &RisingType| !has_only_claims || !rising.constraints.is_empty();
+
     let changed: Vec<_> = changes.cascaded.iter().chain(&changes.change).cloned().collect();
     for change in changed {
         let record = change.record;
-        if preparation.plan.rising(record).is_some() {
+        if preparation.plan.rising(record).is_some_and(may_have_rows) {
             remove(rows, record, &change.key, changes)?;
             let is_unchecked = preparation.is_checking() && change.after.is_some();
             set_flag(rows, UpgradeRow::Unchecked.key(record, &change.key), is_unchecked, changes)?;
