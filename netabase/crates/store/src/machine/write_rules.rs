@@ -328,7 +328,7 @@ impl WriteRules {
         match self.records.get(&record).ok_or_else(|| NOT_IN_SCHEMA.to_owned()).and_then(|known| Ok((known, new?))) {
             Ok((record_type, new)) => {
                 let mut converted = record_type.convert_row(rows, (stored, now_ms), old, &new, taken)?;
-                if let (Ok(changes), Some(_)) = (&mut converted, &stored.claimed) {
+                if let (Ok(changes), Some([_, ..])) = (&mut converted, stored.claimed.as_deref()) {
                     claims::remove(rows, record, old.1, changes)?;
                 }
                 Ok(converted)
