@@ -1,5 +1,6 @@
 //! Indexes with several keys, generated keys, references, conditions, removals and live queries.
 
+mod field_types;
 mod indexes;
 mod keys;
 mod lists;
