@@ -3,6 +3,7 @@
 //! These tests declare hundreds of record types. They have their own executable, so that an edit of `api` does not compile them.
 
 mod changes;
+mod embedded;
 mod guesses;
 mod hidden;
 mod hints;
@@ -11,9 +12,11 @@ mod matrix;
 mod pairs;
 mod random_schemas;
 mod releases;
+mod retyped;
 #[path = "../api/select.rs"]
 mod select;
 mod untraced;
+mod usual_types;
 mod wide;
 
 use std::path::PathBuf;
