@@ -4,6 +4,8 @@
 //! - The value depends only on the last contribution of each writer, not on the order in which they were received.
 //! - An invalid contribution counts in no field.
 
+use std::any::Any;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -61,6 +63,9 @@ pub trait Joined<F>: Default + Send + 'static {
     /// Returns the value to which all contributions add up.
     fn value(&mut self) -> F;
 
+    /// Takes over what an earlier join of the same field has recorded about its readers.
+    fn continue_history(&mut self, _earlier: Self) {}
+
     /// Folds all contributions. `writers` has their writers, in ascending order.
     fn fold(&mut self, writers: &[u64]) -> Self::Fold;
 
@@ -78,7 +83,7 @@ pub trait Joined<F>: Default + Send + 'static {
 
 /// A [`Joined`] with encoded values, for code that does not know the type.
 #[doc(hidden)]
-pub trait JoinedField: Send {
+pub trait JoinedField: Any + Send {
     fn receive(&mut self, writer: u64, contribution: &[u8]) -> Result<(), String>;
 
     fn exclude(&mut self, writer: u64, sequence: u64);
@@ -100,6 +105,8 @@ pub trait JoinedField: Send {
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool;
 
     fn value(&mut self) -> Result<Bytes, String>;
+
+    fn continue_history(&mut self, earlier: Box<dyn Any>);
 
     fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String>;
 
@@ -159,6 +166,12 @@ impl<F: Merge> JoinedField for Encoded<F> {
 
     fn value(&mut self) -> Result<Bytes, String> {
         encode(&self.0.value())
+    }
+
+    fn continue_history(&mut self, earlier: Box<dyn Any>) {
+        if let Ok(earlier) = earlier.downcast::<Self>() {
+            self.0.continue_history(earlier.0);
+        }
     }
 
     fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String> {
@@ -225,6 +238,11 @@ impl JoinedFields {
             let fields: Result<Vec<Bytes>, String> = self.0.iter_mut().map(|field| field.value()).collect();
             parts::joined(plain, &fields?).map(Bytes::from)
         })
+    }
+
+    /// See [`Joined::continue_history`].
+    pub fn continue_history(&mut self, earlier: JoinedFields) {
+        self.0.iter_mut().zip(earlier.0).for_each(|(field, earlier)| field.continue_history(earlier));
     }
 
     /// Returns the fold of each field.

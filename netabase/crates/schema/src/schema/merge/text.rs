@@ -1,5 +1,6 @@
 //! A text that several nodes can edit at the same time.
 
+mod ancestors;
 mod characters;
 mod contribution;
 mod difference;
@@ -9,12 +10,15 @@ mod encoding;
 pub mod fuzz;
 mod history;
 mod joined;
+mod journal;
 mod keystrokes;
 mod order;
 mod ranges;
 #[cfg(test)]
 mod tests;
+mod toggles;
 mod tree;
+mod view;
 
 use std::fmt;
 use std::ops::{Deref, Range};
@@ -26,6 +30,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::edit::Edit;
 use self::joined::JoinedText;
+use self::journal::Journal;
 use super::Merge;
 use super::provenance::{Origin, Provenance};
 
@@ -83,21 +88,26 @@ pub struct Text {
     before: Option<String>,
     /// The changes since then.
     edits: Vec<Edit>,
+    journal: Option<Box<Journal>>,
     /// Whether a clone was written with changes since the text was read. `None` if it was not read from a record.
     was_written: Option<Arc<AtomicBool>>,
     attempt: Attempt,
     provenance: Provenance,
 }
 
-/// Whether an earlier write may have had the same edits. Its number is that of the empty edits before the others in an encoded
-/// text. They change nothing, so nodes of ad177f5b accept them.
+/// Whether an earlier write may have had the same edits. An encoded text states that with empty edits around the others. They change
+/// nothing, so nodes of all releases accept them.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Attempt {
     /// The text is JSON, or comes from a client of ad177f5b.
     #[default]
-    Unknown = 0,
-    First = 1,
-    Later = 2,
+    Unknown,
+    /// One empty edit at the start.
+    First,
+    /// The first write of edits that build on a save, and not on a read. One empty edit at the start, and one at the end.
+    AfterSave,
+    /// Two empty edits at the start.
+    Later,
 }
 
 impl Text {
@@ -139,7 +149,9 @@ impl Text {
     /// inserted since then.
     pub fn set(&mut self, text: &str) {
         self.provenance.note_edit();
-        for Edit { range, text } in edit::of_words(&self.text, text).into_iter().rev() {
+        let keystroke = edit::of_keystroke(&self.text, text);
+        let edits = keystroke.map_or_else(|| edit::of_words(&self.text, text), |keystroke| vec![keystroke]);
+        for Edit { range, text } in edits.into_iter().rev() {
             self.replace(range, &text);
         }
     }
@@ -156,6 +168,7 @@ impl Text {
     fn replace(&mut self, range: Range<usize>, text: &str) {
         self.provenance.note_edit();
         let before = self.before.is_none().then(|| self.text.clone());
+        self.journal.get_or_insert_default().push(&self.text[range.clone()], range.start..range.start + text.len());
         self.text.replace_range(range.clone(), text);
         self.before = self.before.take().or(before);
         edit::add(&mut self.edits, range, text);
@@ -187,18 +200,29 @@ impl Merge for Text {
         edit::of_words(self, other).iter().map(|edit| edit.range.len()).sum()
     }
 
-    fn __missing_words(&self, other: &Self) -> Self {
-        Text::unchanged(edit::removed_words(self, other))
-    }
-
     fn __change_to(&mut self, shown: &Self) {
-        if self.is_empty() { self.push_str(shown) } else { self.set(shown) }
+        if let Some(journal) = &shown.journal
+            && let Some(edits) = journal.edits_since(self, shown)
+        {
+            if (1..journal.len()).contains(&edits.len()) {
+                self.attempt = Attempt::AfterSave;
+            }
+            edits.into_iter().for_each(|Edit { range, text }| self.replace(range, &text));
+        } else if self.is_empty() {
+            self.push_str(shown);
+        } else {
+            self.set(shown);
+        }
     }
 
     fn __begin_write(&mut self) {
         let Some(before) = self.before.as_ref().filter(|_| self.__is_changed()) else { return };
         let was_written = self.was_written.as_ref().map(|was_written| was_written.swap(true, Ordering::Relaxed));
-        self.attempt = if was_written == Some(false) { Attempt::First } else { Attempt::Later };
+        self.attempt = match (was_written, self.attempt) {
+            (Some(false), Attempt::AfterSave) => Attempt::AfterSave,
+            (Some(false), _) => Attempt::First,
+            _ => Attempt::Later,
+        };
         if was_written == Some(true) {
             // A member of ad177f5b finds a repetition only among edits that come from this comparison.
             self.edits = edit::between(before, &self.text);
@@ -291,9 +315,18 @@ impl Serialize for Text {
         if serializer.is_human_readable() {
             self.text.serialize(serializer)
         } else {
-            let empty = EMPTY_EDIT;
-            let edits: Vec<&Edit> = std::iter::repeat_n(&empty, self.attempt as usize).chain(&self.edits).collect();
-            Binary { before: self.before.as_ref().unwrap_or(&self.text), edits }.serialize(serializer)
+            let before = self.before.as_ref().unwrap_or(&self.text);
+            let at_start = EMPTY_EDIT;
+            let at_end = Edit { range: before.len()..before.len(), text: String::new() };
+            let (leading, trailing) = match self.attempt {
+                Attempt::First => (1, None),
+                Attempt::AfterSave if self.__is_changed() => (1, Some(&at_end)),
+                Attempt::Later => (2, None),
+                Attempt::Unknown | Attempt::AfterSave => (0, None),
+            };
+            let edits: Vec<&Edit> =
+                std::iter::repeat_n(&at_start, leading).chain(&self.edits).chain(trailing).collect();
+            Binary { before, edits }.serialize(serializer)
         }
     }
 }
@@ -305,12 +338,15 @@ impl<'de> Deserialize<'de> for Text {
             return Ok(Text { text, provenance: Provenance::of(Origin::TextFormat), ..Text::default() });
         }
         let Binary::<String, Vec<Edit>> { before, mut edits } = Binary::deserialize(deserializer)?;
-        let attempt = match edits.iter().take_while(|edit| **edit == EMPTY_EDIT).count() {
-            0 => Attempt::Unknown,
-            1 => Attempt::First,
+        let leading = edits.iter().take(2).take_while(|edit| **edit == EMPTY_EDIT).count();
+        edits.drain(..leading);
+        let trailing = edits.pop_if(|edit| edit.range == (before.len()..before.len()) && edit.text.is_empty());
+        let attempt = match (leading, trailing) {
+            (0, _) => Attempt::Unknown,
+            (1, None) => Attempt::First,
+            (1, Some(_)) => Attempt::AfterSave,
             _ => Attempt::Later,
         };
-        edits.drain(..attempt as usize);
         if edits.is_empty() {
             return Ok(Text::read(before));
         }

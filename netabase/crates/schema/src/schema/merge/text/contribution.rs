@@ -139,7 +139,13 @@ impl TextContribution {
     }
 
     /// Adds edits in ascending order.
-    pub(super) fn edit(&mut self, write: OwnWrite, edits: &[Edit], positions: &Positions<'_>) {
+    pub(super) fn edit(
+        &mut self,
+        write: OwnWrite,
+        edits: &[Edit],
+        positions: &Positions<'_>,
+        mut place_of: impl FnMut(&Edit) -> Place<Character>,
+    ) {
         if self.is_empty() {
             self.first = write.sequence;
         }
@@ -149,7 +155,7 @@ impl TextContribution {
             let position = edit.range.start;
             let is_next = last_position.replace(position) == Some(position);
             let end = place_after(author, length);
-            let place = if is_next { end } else { positions.place(position) };
+            let place = if is_next { end } else { place_of(edit) };
             length = length.saturating_add(self.insert(author, end, place, &edit.text));
         }
         let mut removed = BTreeMap::<Author, Vec<Range<u64>>>::new();

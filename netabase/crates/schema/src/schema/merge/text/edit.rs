@@ -68,6 +68,17 @@ pub(super) fn add(edits: &mut Vec<Edit>, range: Range<usize>, text: &str) {
     edits.splice(first..next, (!is_empty).then_some(joined));
 }
 
+/// Returns the insertion or removal of one character that turns one text into the other, if there is one.
+///
+/// Of several equal characters, it takes the first one, unless they end the text. A line that is typed after "tea" in "tea⏎rum" then
+/// follows its own line break, and "m" before "milk" leaves that word whole.
+pub(super) fn of_keystroke(old: &str, new: &str) -> Option<Edit> {
+    let Edit { range, text } = typed(0, old, new)?;
+    let key: char = if text.is_empty() { &old[range.clone()] } else { &text }.parse().ok()?;
+    let start = if range.end == old.len() { range.start } else { old[..range.start].trim_end_matches(key).len() };
+    Some(Edit { range: start..start + range.len(), text })
+}
+
 /// Returns edits of whole words that turn one text into the other. Otherwise concurrent changes would mix two words.
 pub(super) fn of_words(old: &str, new: &str) -> Vec<Edit> {
     let edit = |(removed, inserted): (Range<usize>, Range<usize>)| {
@@ -82,16 +93,6 @@ pub(super) fn of_words(old: &str, new: &str) -> Vec<Edit> {
     differences(&words(old), &words(new)).into_iter().map(edit).collect()
 }
 
-pub(super) fn removed_words(old: &str, new: &str) -> String {
-    let removed = |(removed, inserted): (Range<usize>, Range<usize>)| {
-        // The last word of a shortened text has only lost its space.
-        let rest =
-            old[removed.clone()].strip_prefix(&new[inserted]).filter(|rest| rest.starts_with(char::is_whitespace));
-        rest.unwrap_or(&old[removed])
-    };
-    differences(&words(old), &words(new)).into_iter().map(removed).collect()
-}
-
 /// Returns the single insertion or removal that turns the words at this position into the new ones, if there is one. If a
 /// keystroke replaced its word, two people who type in one word would double it.
 fn typed(at: usize, old: &str, new: &str) -> Option<Edit> {
@@ -102,8 +103,16 @@ fn typed(at: usize, old: &str, new: &str) -> Option<Edit> {
     insertion.or_else(|| old.strip_suffix(new).map(|text| Edit { range: at..at + text.len(), text: String::new() }))
 }
 
+/// The edits of a text whose characters are unknown.
+pub(super) struct Compared {
+    /// The ranges of the stored text that others have inserted.
+    pub(super) unseen: Vec<Range<usize>>,
+    /// The edits of the stored text without those.
+    pub(super) edits: Vec<Edit>,
+}
+
 /// Turns edits of `before` into edits of the stored text, by comparing both.
-pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat: bool) -> Vec<Edit> {
+pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat: bool) -> Compared {
     // Say others have turned "red tea" into "rum", and an edit inserts "hot " before "tea". Common letters would put it inside "rum".
     let inserts_words = |Edit { range, text }: &Edit| {
         range.is_empty() && text.ends_with(char::is_whitespace) && !before[..range.start].ends_with(is_in_word)
@@ -111,7 +120,7 @@ pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat:
     let stays_whole = |words: &Range<usize>| {
         let first = edits.partition_point(|edit| edit.range.end < words.start);
         let inside = &edits[first..edits.partition_point(|edit| edit.range.start <= words.end).max(first)];
-        !may_repeat && !inside.is_empty() && inside.iter().all(inserts_words)
+        !may_repeat && inside.iter().all(inserts_words)
     };
     let others = refined(before, stored, stays_whole);
     let touches_other = |edit: &Edit| {
@@ -119,10 +128,26 @@ pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat:
         others.get(next).is_some_and(|other| other.range.start <= edit.range.end)
     };
     // The other change may be an earlier write of the same edits. Only the same comparison finds it in both lists.
-    match (may_repeat && edits.iter().any(touches_other)).then(|| apply(before, edits)).flatten() {
-        Some(edited) => rebase(&between(before, &edited), &others, may_repeat),
-        None => rebase(edits, &others, may_repeat),
+    let edited = (may_repeat && edits.iter().any(touches_other)).then(|| apply(before, edits)).flatten();
+    let edits = edited.map_or_else(|| edits.to_vec(), |edited| between(before, &edited));
+
+    let is_repeated = |other: &Edit| {
+        let edit = edits.get(edits.partition_point(|edit| edit.range.start < other.range.start));
+        may_repeat && edit.is_some_and(|edit| edit.range == other.range && edit.text.starts_with(&other.text))
+    };
+    let shifts = Shifts::new(&others);
+    let mut unseen = Vec::new();
+    let mut remaining = Vec::new();
+    for other in &others {
+        // A text that the program has built follows the stored one.
+        if other.range.is_empty() && !before.is_empty() && !is_repeated(other) {
+            let end = shifts.moved(other.range.end);
+            unseen.push(end - other.text.len()..end);
+        } else {
+            remaining.push(other.clone());
+        }
     }
+    Compared { unseen, edits: rebase(&edits, &remaining, may_repeat) }
 }
 
 /// Returns small edits that turn one text into the other.
@@ -189,7 +214,7 @@ fn words(text: &str) -> Vec<&str> {
 }
 
 /// Chinese and Japanese have no spaces between words, so each of their characters counts as one.
-fn is_in_word(character: char) -> bool {
+pub(super) fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() && !('\u{2e80}'..='\u{9fff}').contains(&character)
 }
 

@@ -1,103 +1,134 @@
-//! Which characters the last versions of a text had. So the edits of an earlier version reach the characters that their writer
-//! saw, even if others have typed equal ones since then.
+//! Which characters the last versions of a text had, and which ones the last save of each editor has shown. So edits reach the
+//! characters that their writer saw, even if others have typed equal ones since then.
+//!
+//! An editor that keeps its record shows its own edits, but not those of others. That text was never stored, so it is no version.
+//! The editor's next save takes its entry out. So two editors that show equal texts each continue with other characters.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use siphasher::sip::SipHasher13;
 
-use super::characters::take;
-use super::contribution::{Author, Character};
-use super::edit::Edit;
+use super::contribution::Author;
 use super::order::Order;
+use super::toggles::Toggles;
 
-/// The maximum number of bounds in all versions. A keystroke has two.
+/// The maximum number of bounds in all versions, and in all saves. A keystroke has two.
 const BOUNDS_MAX: usize = 20_000;
+const SAVES_MAX: usize = 256;
 
 #[derive(Clone, Default)]
 pub(super) struct History {
     /// The oldest one first.
     versions: VecDeque<Version>,
+    /// The number of the oldest version.
+    first: u64,
     bounds: usize,
+    /// The oldest one first.
+    saves: VecDeque<Save>,
 }
 
 #[derive(Clone)]
 struct Version {
     hash: u64,
-    /// The ranges of the characters that only one of this version and the next one shows: the start and the end of each.
-    bounds: Vec<Character>,
+    /// The difference to the next version.
+    toggles: Toggles,
     /// Whether this node has stored edits of this version with a put.
     was_put: bool,
+}
+
+#[derive(Clone)]
+struct Save {
+    hash: u64,
+    /// The number of the version to which `shown` refers.
+    version: u64,
+    shown: Shown,
+}
+
+/// The characters of a writer's text.
+#[derive(Clone)]
+pub(super) struct Shown {
+    /// The difference to the stored text.
+    pub(super) toggles: Toggles,
+    /// False if a comparison has found no characters for a part of the text.
+    pub(super) is_exact: bool,
 }
 
 impl History {
     /// Records that a reader can get this text.
     pub(super) fn show(&mut self, text: &str) {
         if let Some(last) = self.versions.back_mut() {
-            last.bounds = without_pairs(std::mem::take(&mut last.bounds));
-            if last.bounds.is_empty() {
+            last.toggles.compact();
+            if last.toggles.bounds() == 0 {
                 return;
             }
-            last.bounds.shrink_to_fit();
-            self.bounds += last.bounds.len();
+            self.bounds += last.toggles.bounds();
         }
-        self.versions.push_back(Version { hash: hash(text), bounds: Vec::new(), was_put: false });
+        let hash = hash(text);
+        self.versions.push_back(Version { hash, toggles: Toggles::default(), was_put: false });
+
         // The previous version stays, however large the change was.
         while self.bounds > BOUNDS_MAX && self.versions.len() > 2 {
-            self.bounds -= self.versions.pop_front().map_or(0, |oldest| oldest.bounds.len());
+            self.bounds -= self.versions.pop_front().map_or(0, |oldest| oldest.toggles.bounds());
+            self.first += 1;
         }
+        self.saves.retain(|save| save.version >= self.first && save.hash != hash);
     }
 
     /// Records that these characters have appeared or disappeared.
     pub(super) fn toggle(&mut self, author: Author, numbers: Range<u64>) {
         if let Some(last) = self.versions.back_mut() {
-            last.bounds.extend([numbers.start, numbers.end].map(|number| Character { author, number }));
+            last.toggles.toggle(author, numbers);
         }
     }
 
-    /// Records a put with edits of this text. Returns whether there was an earlier one.
+    /// Records that a whole text has appeared or disappeared.
+    pub(super) fn toggle_all(&mut self, order: &Order) {
+        for (run, _) in order.runs().filter(|(run, _)| run.bytes > 0) {
+            self.toggle(run.author, run.numbers.clone());
+        }
+    }
+
+    /// Records a put with edits of the last version with this text. Returns whether there was an earlier one.
     pub(super) fn record_put(&mut self, text: &str) -> bool {
         let hash = hash(text);
-        let equal = self.versions.iter_mut().filter(|version| version.hash == hash);
-        equal.fold(false, |was_put, version| was_put | std::mem::replace(&mut version.was_put, true))
+        let last = self.versions.iter_mut().rfind(|version| version.hash == hash);
+        last.is_some_and(|version| std::mem::replace(&mut version.was_put, true))
     }
 
-    /// Returns the edits that have turned the last version with this text into `order`. `None` if there is no such version.
-    pub(super) fn edits_since(&self, before: &str, order: &Order) -> Option<Vec<Edit>> {
-        let hash = hash(before);
-        let since = self.versions.range(self.versions.iter().rposition(|version| version.hash == hash)?..);
-        let bounds = without_pairs(since.flat_map(|version| &version.bounds).copied().collect());
-        let (mut edits, mut rest) = (Vec::<Edit>::new(), before);
-        for (run, mut text) in order.runs() {
-            let mut start = run.numbers.start;
-            let mut next = bounds.partition_point(|bound| *bound <= run.character(start));
-            while start < run.numbers.end {
-                let bound = bounds.get(next).filter(|bound| bound.author == run.author);
-                let end = bound.map_or(run.numbers.end, |bound| bound.number.min(run.numbers.end));
-                let (at, was_shown) = (before.len() - rest.len(), (run.bytes > 0) != (next % 2 == 1));
-                let (old, new) =
-                    (take(&mut rest, if was_shown { end - start } else { 0 }), take(&mut text, end - start));
-                (start, next) = (end, next + 1);
-                if old == new {
-                    continue;
-                }
-                match edits.last_mut().filter(|last| last.range.end == at) {
-                    Some(last) => {
-                        last.range.end += old.len();
-                        last.text.push_str(new);
-                    }
-                    None => edits.push(Edit { range: at..at + old.len(), text: new.to_owned() }),
-                }
-            }
+    /// Records what a writer shows after its save. The last version must be the one before that save.
+    pub(super) fn record_save(&mut self, text: &str, mut shown: Shown) {
+        shown.toggles.compact();
+        let version = self.first + self.versions.len().saturating_sub(1) as u64;
+        self.saves.push_back(Save { hash: hash(text), version, shown });
+
+        let mut bounds: usize = self.saves.iter().map(|save| save.shown.toggles.bounds()).sum();
+        while self.saves.len() > SAVES_MAX || (bounds > BOUNDS_MAX && self.saves.len() > 2) {
+            bounds -= self.saves.pop_front().map_or(0, |oldest| oldest.shown.toggles.bounds());
         }
-        rest.is_empty().then_some(edits)
     }
-}
 
-/// Sorts bounds, and removes equal ones in pairs: a character that was toggled twice has not changed.
-fn without_pairs(mut bounds: Vec<Character>) -> Vec<Character> {
-    bounds.sort_unstable();
-    bounds.chunk_by(Character::eq).filter(|equal| equal.len() % 2 == 1).map(|equal| equal[0]).collect()
+    /// Removes the last save that has shown this text, and returns its characters.
+    pub(super) fn take_save(&mut self, text: &str) -> Option<Shown> {
+        let hash = hash(text);
+        let index = self.saves.iter().rposition(|save| save.hash == hash)?;
+        let Save { version, mut shown, .. } = self.saves.remove(index)?;
+        shown.toggles.add(&self.toggles_since((version - self.first) as usize));
+        Some(shown)
+    }
+
+    /// Returns the characters of the last version with this text.
+    pub(super) fn version(&self, text: &str) -> Option<Shown> {
+        let hash = hash(text);
+        let index = self.versions.iter().rposition(|version| version.hash == hash)?;
+        Some(Shown { toggles: self.toggles_since(index), is_exact: true })
+    }
+
+    fn toggles_since(&self, index: usize) -> Toggles {
+        let mut toggles = Toggles::default();
+        self.versions.range(index..).for_each(|version| toggles.add(&version.toggles));
+        toggles
+    }
 }
 
 fn hash(text: &str) -> u64 {

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::ancestors::Ancestors;
 use super::characters::count;
 use super::contribution::{Author, Place, TextContribution};
-use super::edit::{self, Edit};
-use super::history::History;
+use super::edit::{self, Compared, Edit};
+use super::history::{History, Shown};
 use super::keystrokes::Keystrokes;
 use super::order::Order;
+use super::toggles::Toggles;
+use super::view::View;
 use super::{Attempt, Text, tree};
 use crate::schema::merge::joined::LastSequence;
 use crate::schema::merge::{Joined, OwnWrite};
@@ -54,32 +57,56 @@ impl JoinedText {
     /// Brings the order and the history up to date.
     fn update(&mut self) {
         if std::mem::take(&mut self.is_outdated) {
-            let before = std::mem::replace(&mut self.order, tree::order(&self.contributions));
-            for (run, _) in before.runs().chain(self.order.runs()).filter(|(run, _)| run.bytes > 0) {
-                self.history.toggle(run.author, run.numbers.clone());
-            }
+            self.history.toggle_all(&self.order);
+            self.order = tree::order(&self.contributions);
+            self.history.toggle_all(&self.order);
         }
         self.unread = 0;
         self.history.show(self.order.text());
     }
 
-    /// Turns the edits of a text that was read earlier into edits of the current one.
-    fn current_edits(&mut self, written: &Text, is_update: bool) -> Vec<Edit> {
-        let Some(before) = written.before.as_ref().filter(|_| !written.edits.is_empty()) else { return Vec::new() };
+    /// Adds the edits of a text to the contribution of its writer.
+    fn add_edits(&mut self, contribution: &mut TextContribution, written: &Text, write: OwnWrite) {
+        let before = written.before.as_deref().filter(|_| !written.edits.is_empty());
         // An update in JSON can have the edits of a text that was read long ago, as a put can.
-        let can_repeat = !is_update || written.attempt == Attempt::Unknown;
-        let was_put = can_repeat && self.history.record_put(before);
-        if before == self.order.text() {
-            return written.edits.clone();
-        }
-        let may_repeat = match written.attempt {
-            Attempt::Unknown => was_put || before.is_empty(),
-            attempt => attempt == Attempt::Later,
+        let can_repeat = !write.is_update || written.attempt == Attempt::Unknown;
+        let was_put = can_repeat && before.is_some_and(|before| self.history.record_put(before));
+        let Some(before) = before.filter(|before| *before != self.order.text()) else {
+            let positions = self.order.positions();
+            return contribution.edit(write, &written.edits, &positions, |edit| positions.place(edit.range.start));
         };
-        match self.history.edits_since(before, &self.order).filter(|_| !may_repeat) {
-            Some(others) => edit::rebase(&written.edits, &others, false),
-            None => edit::for_stored(before, &written.edits, self.order.text(), written.attempt != Attempt::First),
-        }
+
+        let history = &mut self.history;
+        let shown = match written.attempt {
+            Attempt::First => history.version(before).or_else(|| history.take_save(before)),
+            Attempt::Unknown if was_put || before.is_empty() => history.take_save(before),
+            Attempt::Unknown | Attempt::AfterSave => history.take_save(before).or_else(|| history.version(before)),
+            Attempt::Later => None,
+        };
+        let (view, edits) = self.view_of(written, before, shown);
+        let toggles = view.edit(contribution, write, &edits, Ancestors::new(&self.contributions));
+        let is_exact = view.text() == before;
+        self.history.record_save(written, Shown { toggles, is_exact });
+    }
+
+    /// Returns the characters of the text `before`, and the edits of those.
+    fn view_of(&self, written: &Text, before: &str, shown: Option<Shown>) -> (View<'_>, Vec<Edit>) {
+        let may_repeat = shown.is_none() && matches!(written.attempt, Attempt::Unknown | Attempt::Later);
+        let known_unseen = match shown {
+            Some(Shown { toggles, is_exact: true }) => match View::of_text(&self.order, toggles, before) {
+                Some(view) => return (view, written.edits.clone()),
+                None => Toggles::default(),
+            },
+            Some(Shown { toggles, is_exact: false }) => toggles,
+            None => Toggles::default(),
+        };
+
+        // Among equal characters, a comparison finds a repeated keystroke at another position than `set` does.
+        let is_repeated_key = may_repeat && edit::of_keystroke(before, written).is_some();
+        let edits = if is_repeated_key { &edit::between(before, written) } else { &written.edits };
+        let candidates = View::without(&self.order, known_unseen);
+        let Compared { unseen, edits } = edit::for_stored(before, edits, candidates.text(), may_repeat);
+        (candidates.hide(&unseen), edits)
     }
 }
 
@@ -126,9 +153,8 @@ impl Joined<Text> for JoinedText {
 
     fn contribute(&mut self, written: &Text, write: OwnWrite) -> TextContribution {
         self.update();
-        let edits = self.current_edits(written, write.is_update);
         let mut writer_contribution = self.contributions.get(&write.writer).cloned().unwrap_or_default();
-        writer_contribution.edit(write, &edits, &self.order.positions());
+        self.add_edits(&mut writer_contribution, written, write);
         writer_contribution.drop_removed(write.writer, self.contributions.values());
         writer_contribution
     }
@@ -136,6 +162,12 @@ impl Joined<Text> for JoinedText {
     fn value(&mut self) -> Text {
         self.update();
         Text::unchanged(self.order.text().to_owned())
+    }
+
+    fn continue_history(&mut self, earlier: Self) {
+        self.history = earlier.history;
+        self.history.toggle_all(&earlier.order);
+        self.history.toggle_all(&self.order);
     }
 
     fn fold(&mut self, _writers: &[u64]) -> Order {

@@ -40,6 +40,13 @@ impl Run {
         Character { author: self.author, number }
     }
 
+    /// Returns some of the characters, with this text.
+    pub(super) fn part(&self, numbers: Range<u64>, text: &str) -> Run {
+        let has_left = self.has_left && numbers.start == self.numbers.start;
+        let has_right = self.has_right || numbers.end < self.numbers.end;
+        Run { author: self.author, numbers, bytes: text.len() as u32, has_left, has_right }
+    }
+
     /// Returns whether both are one run if `next` follows directly.
     fn continues_with(&self, next: &Run) -> bool {
         let is_short = next.numbers.end.saturating_sub(self.numbers.start) <= RUN_CHARACTERS_MAX;
@@ -115,10 +122,8 @@ impl Order {
         let mut text = &self.text[at..at + run.bytes as usize];
         let mut parts = Vec::with_capacity(3);
         for numbers in [run.numbers.start..number, number..number + 1, number + 1..run.numbers.end] {
-            let bytes = take(&mut text, numbers.end - numbers.start).len() as u32;
-            let has_left = run.has_left && numbers.start == run.numbers.start;
-            let has_right = run.has_right || numbers.end < run.numbers.end;
-            parts.extend((!numbers.is_empty()).then_some(Run { author, numbers, bytes, has_left, has_right }));
+            let text = take(&mut text, numbers.end - numbers.start);
+            parts.extend((!numbers.is_empty()).then(|| run.part(numbers, text)));
         }
         let found = if run.numbers.start < number { (index + 1, at + parts[0].bytes as usize) } else { (index, at) };
         self.runs.splice(index..=index, parts);
@@ -171,6 +176,14 @@ impl Positions<'_> {
             return Place::Before(run.character(next));
         }
         first_of(index + 1).filter(|_| run.has_right).map_or(Place::After(run.character(next - 1)), Place::Before)
+    }
+
+    /// Returns the character that begins at this position.
+    pub(super) fn character(&self, position: usize) -> Option<Character> {
+        let index = self.ends.partition_point(|end| *end <= position);
+        let run = self.order.runs.get(index)?;
+        let start = self.ends[index] - run.bytes as usize;
+        Some(run.character(run.numbers.start + count(&self.order.text[start..position])))
     }
 
     /// Returns the characters in this range.

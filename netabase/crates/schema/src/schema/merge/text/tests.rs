@@ -1,5 +1,7 @@
 //! Texts without records and nodes.
 
+mod editors;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
