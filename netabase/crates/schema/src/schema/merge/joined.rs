@@ -92,10 +92,6 @@ pub trait JoinedField: Any + Send {
 
     fn read_part(&self, written: &[u8]) -> Result<Bytes, String>;
 
-    fn missing_in(&self, value: &[u8], other: &[u8]) -> Result<usize, String>;
-
-    fn missing_words(&self, value: &[u8], other: &[u8]) -> Result<Bytes, String>;
-
     /// Returns the stored value, or the default one, with the changes that make it equal to `shown`.
     fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String>;
 
@@ -137,14 +133,6 @@ impl<F: Merge> JoinedField for Encoded<F> {
 
     fn read_part(&self, written: &[u8]) -> Result<Bytes, String> {
         encode(&decode_field::<F>(written)?.__read_part())
-    }
-
-    fn missing_in(&self, value: &[u8], other: &[u8]) -> Result<usize, String> {
-        Ok(decode_field::<F>(value)?.__missing_in(&decode_field(other)?))
-    }
-
-    fn missing_words(&self, value: &[u8], other: &[u8]) -> Result<Bytes, String> {
-        encode(&decode_field::<F>(value)?.__missing_words(&decode_field(other)?))
     }
 
     fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String> {
