@@ -18,7 +18,7 @@ use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
 use crate::level::Level;
-use crate::schema::Plan;
+use crate::schema::{Plan, merge};
 use crate::tasks::time;
 
 /// How much longer a larger write may take, per byte: that is 1 Mbit/s.
@@ -51,10 +51,22 @@ impl Shared {
         }
         let replaces = replaced.map(|value| *blake3::hash(&value).as_bytes());
         let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
-            Some(request) => Request::WriteOnce { id, request, replaces, write: write.clone() },
-            None => Request::Write { id, replaces, write: write.clone() },
+            Some(request) => Request::WriteOnce { id, request, replaces, write: self.for_member(&write) },
+            None => Request::Write { id, replaces, write: self.for_member(&write) },
         };
         self.send_write(Level::FIRST, bytes, message).await
+    }
+
+    /// A member below protocol level 5 would take a stamp for a merged field.
+    fn for_member(&self, write: &Write) -> Write {
+        let mut write = write.clone();
+        if let Write::Put { record, value } | Write::Insert { record, value } = &mut write
+            && self.catalog.record(*record).is_some_and(|vtable| vtable.merged.is_some())
+            && !self.member_supports(Level::FIFTH)
+        {
+            *value = merge::without_stamp(value);
+        }
+        write
     }
 
     /// Fails if the rules refuse the removal of a record that the plan selects. A member below protocol level 3 cannot tell.

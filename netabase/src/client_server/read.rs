@@ -10,7 +10,7 @@ use super::client::Client;
 use super::greeting::Clients;
 use super::lease::{Lease, Leases};
 use super::parts::{ClientServerParts, send};
-use super::upgrading::{convert_answer, convert_selected};
+use super::upgrading::{convert_answer, convert_selected, hide_stamp};
 use super::vtables::{record_vtable, vtable};
 use super::watch::Watches;
 use crate::cluster::Round;
@@ -152,6 +152,7 @@ impl Reads {
                 Err(_) if !values.is_empty() => break,
                 value => value?,
             };
+            value.iter_mut().for_each(|value| hide_stamp(client, vtable, value));
             if let Some(version) = older_version {
                 value = value.and_then(|written| self.clients.older.borrow_mut().convert(vtable, &written, version));
             }

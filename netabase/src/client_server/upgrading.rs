@@ -7,8 +7,15 @@ use crate::cluster::client_message::{ServerError, WatchedChange};
 use crate::level::Level;
 use crate::rights::RowVersions;
 use crate::schema::evolution::{for_reader, raise_to_active};
-use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::schema::{Plan, RecordId, RecordVtable, merge};
 use crate::storage::{EarlierReader, PAGE_BYTES};
+
+/// A client below protocol level 5 would take a stamp for a merged field.
+pub(super) fn hide_stamp(client: &Client, vtable: &RecordVtable, value: &mut Bytes) {
+    if vtable.merged.is_some() && client.level < Level::FIFTH {
+        *value = merge::without_stamp(value);
+    }
+}
 
 /// Converts the values of an answer to the version in which records are written.
 ///
@@ -43,6 +50,8 @@ pub(super) fn convert_selected<'v>(
     (plan, newest): (&Plan, &RecordVtable),
     values: impl IntoIterator<Item = &'v mut Bytes>,
 ) -> Result<(), ServerError> {
+    let mut values = Vec::from_iter(values);
+    values.iter_mut().for_each(|value| hide_stamp(client, newest, value));
     match EarlierReader::of(plan, newest) {
         Some(EarlierReader::WithRetiredFields) => Ok(()),
         _ => convert_answer(rows, client, (plan.record, newest), values),
@@ -68,10 +77,12 @@ pub(super) fn convert_changes(
             change.after = change.after.take().and_then(|value| for_reader(newest, &value, version));
             change.before.is_some() || change.after.is_some()
         });
+        values_in(changes).for_each(|value| hide_stamp(client, newest, value));
         return Ok(());
     }
+    convert_selected(rows, client, (plan, newest), values_in(changes))
+}
 
-    let values =
-        changes.iter_mut().flat_map(|change| change.before.iter_mut().map(|(_, value)| value).chain(&mut change.after));
-    convert_selected(rows, client, (plan, newest), values)
+fn values_in(changes: &mut [WatchedChange]) -> impl Iterator<Item = &mut Bytes> {
+    changes.iter_mut().flat_map(|change| change.before.iter_mut().map(|(_, value)| value).chain(&mut change.after))
 }

@@ -18,12 +18,14 @@ use super::greeting::Clients;
 use super::older_clients::hash;
 use super::parts::ClientServerParts;
 use super::recent_writes::{RecentWrites, WriteResult};
+use super::upgrading::hide_stamp;
 use super::vtables::{check_removal, record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
 use crate::command::{Refusal, RequestId, Write};
 use crate::error::Error;
 use crate::eventual::{READ_EARLIER, REMOVAL_KEYS_MAX};
-use crate::rights::{Access, ValueForm};
+use crate::level::Level;
+use crate::rights::ValueForm;
 use crate::schema::{Plan, ValueVersion, merge};
 use crate::tasks::time::Instant;
 
@@ -50,8 +52,13 @@ impl EventualWrites {
         self.check_write(&write, replaces.is_some())?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
-        let outcome =
-            self.once(client, id, self.make_write(&client.access, older_version, request, replaces, write)).await?;
+        let mut outcome =
+            self.once(client, id, self.make_write(client, older_version, request, replaces, write)).await?;
+        if let Some(Ok(applied)) = &mut outcome
+            && client.level < Level::FIFTH
+        {
+            applied.number = None;
+        }
         Ok(outcome.map(|outcome| outcome.map_err(|refusal| refusal.for_level(client.level, &self.parts.catalog))))
     }
 
@@ -100,12 +107,13 @@ impl EventualWrites {
 
     async fn make_write(
         &self,
-        access: &Access,
+        client: &Client,
         older_version: Option<u8>,
         request: Option<RequestId>,
         replaces: Option<ValueHash>,
         write: Write,
     ) -> WriteResult {
+        let access = &client.access;
         if let Some(refusal) = self.parts.unread(access, &write) {
             return Err(refusal.into_error(&self.parts.catalog).into());
         }
@@ -123,7 +131,7 @@ impl EventualWrites {
             None => None,
             Some(seen) if seen == hash(&READ_EARLIER) => Some(READ_EARLIER),
             // The answer must not confirm a guess of a value that the client may not read.
-            Some(seen) => match self.value_behind(access, &write, seen, older_version)? {
+            Some(seen) => match self.value_behind(client, &write, seen, older_version)? {
                 Some(value) => Some(value),
                 None => return Ok(None),
             },
@@ -140,7 +148,7 @@ impl EventualWrites {
     /// Returns the current value of the record, if a get would return it with this hash.
     fn value_behind(
         &self,
-        access: &Access,
+        client: &Client,
         write: &Write,
         seen: ValueHash,
         older_version: Option<u8>,
@@ -149,16 +157,22 @@ impl EventualWrites {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let key =
             self.parts.write_rules.key(write).ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-        let view = self.parts.gate.eventual(access)?;
+        let as_sent = |value: &Bytes| {
+            let mut value = value.clone();
+            hide_stamp(client, vtable, &mut value);
+            value
+        };
+
+        let view = self.parts.gate.eventual(&client.access)?;
         let Some(stored) = view.get(record, vtable, &key, ValueForm::Converted)? else { return Ok(None) };
-        if hash(&stored) == seen {
+        if hash(&as_sent(&stored)) == seen {
             return Ok(Some(stored));
         }
 
         let written = view.get(record, vtable, &key, ValueForm::AsWritten)?.unwrap_or(stored);
         let is_current = match older_version {
-            Some(version) => self.clients.older.borrow().is_converted_from(seen, vtable, &written, version),
-            None => hash(&written) == seen,
+            Some(version) => self.clients.older.borrow().is_converted_from(seen, vtable, &as_sent(&written), version),
+            None => hash(&as_sent(&written)) == seen,
         };
         Ok(is_current.then_some(written))
     }

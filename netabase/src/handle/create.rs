@@ -56,7 +56,11 @@ impl<S: Schema> Netabase<S> {
         Answer::pending(async move {
             let mut insert = |key: &[u8]| {
                 record = with_key(record.__clone(), key)?;
-                Ok(Write::Insert { record: stored.id, value: encode::<S, R>(&origin, &record)? })
+                let mut value = encode::<S, R>(&origin, &record)?;
+                if const { R::__VTABLE.merged.is_some() } {
+                    value = merge::stamp_of_copy(&mut record).attach(&value);
+                }
+                Ok(Write::Insert { record: stored.id, value })
             };
             let receipt = create(&origin, stored, R::__NAME, Generator::of(&R::Key::form()), &mut insert).await?;
             if const { R::__VTABLE.merged.is_some() } {

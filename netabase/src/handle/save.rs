@@ -1,5 +1,7 @@
 //! The put or the insert of a record with merged fields. `schema/merge/save.rs` has its rules.
 
+use bytes::Bytes;
+
 use super::encode::encode;
 use super::origin::Origin;
 use super::{Answer, Receipt};
@@ -20,7 +22,7 @@ pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_
     Answer::pending(async move {
         let stored_type = StoredType::of::<S, R>();
         let save = Save::begin(&mut record).await?;
-        let value = encode::<S, R>(&origin, &record)?;
+        let value = save.stamp().attach(&encode::<S, R>(&origin, &record)?);
         let insert = Write::Insert { record: stored_type.id, value: value.clone() };
         if if_exists == IfExists::Fail {
             return send(&origin, &save, insert).await;
@@ -44,18 +46,42 @@ pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_
     })
 }
 
+/// A put finds an existing record in its way only if that has replaced the one which it has read.
+fn explain_replaced(error: Error) -> Error {
+    let Error::AlreadyExists { record, .. } = error else { return error };
+    let reason = format!(
+        "this `{record}` was removed, and its key now has another record that may have other readers: store it under a new key"
+    );
+    Error::InvalidCall { call: "write", reason }
+}
+
 async fn send(origin: &Origin, save: &Save, write: Write) -> Result<Receipt> {
     // An insert stores the values as they are, also if the removed record had newer ones.
     let replaced = (save.was_read_here() && matches!(write, Write::Put { .. })).then_some(READ_EARLIER);
 
+    match write_once(origin, save, replaced, write.clone()).await? {
+        Some(receipt) => Ok(receipt),
+        // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
+        None => write_once(origin, save, None, write).await?.ok_or(Error::ConnectionLost),
+    }
+}
+
+/// The value of the write must have the stamp of the save. Returns `None` if the stored value is no longer `replaced`.
+pub(super) async fn write_once(
+    origin: &Origin,
+    save: &Save,
+    replaced: Option<Bytes>,
+    write: Write,
+) -> Result<Option<Receipt>> {
+    let is_put = matches!(write, Write::Put { .. });
     save.on_send();
-    let mut outcome = origin.write_eventual(None, replaced, write.clone()).await;
-    // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
-    if matches!(outcome, Ok(None)) {
-        outcome = origin.write_eventual(None, None, write).await;
+    let outcome = origin.write_eventual(None, replaced, write).await;
+    match &outcome {
+        Ok(Some(applied)) => save.on_stored(applied.number),
+        Err(error) if error.may_have_happened() => {}
+        Ok(None) | Err(_) => save.on_refused(),
     }
 
-    let outcome = outcome.and_then(|applied| applied.map(Receipt::local).ok_or(Error::ConnectionLost));
-    save.on_outcome(&outcome);
-    outcome
+    let outcome = if is_put { outcome.map_err(explain_replaced) } else { outcome };
+    Ok(outcome?.map(Receipt::local))
 }

@@ -269,14 +269,15 @@ async fn update_eventual<S: Schema, R: RecordOf<S>>(
     let (record_id, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
     loop {
         let Some(before) = origin.get(StoredType::of::<S, R>(), key.clone()).await? else { return Ok(None) };
-        let (record, value) = merge::update(
+        let (mut record, value) = merge::update(
             &before,
             |record| apply_change(record, change),
             |record| encode_update::<S, R>(origin, record, Some(&before)),
         )?;
         if let Some(applied) =
-            origin.write_eventual(None, Some(before), Write::Put { record: record_id, value }).await?
+            origin.write_eventual(None, Some(before.clone()), Write::Put { record: record_id, value }).await?
         {
+            merge::mark_updated(&mut record, &before, applied.number);
             return Ok(Some((Receipt::local(applied), record)));
         }
     }

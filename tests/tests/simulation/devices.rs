@@ -3,9 +3,11 @@
 mod added_field;
 mod erasures;
 mod losses;
+mod moves;
 mod removals;
 mod saves;
 mod shown;
+mod stamps;
 mod traffic;
 
 use std::time::Duration;

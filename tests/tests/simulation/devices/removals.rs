@@ -13,22 +13,22 @@ use super::{TEAM, card, simulate, start, stored, synced};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
-struct Memo {
+pub(super) struct Memo {
     #[netabase(key)]
-    id: u64,
-    is_public: bool,
+    pub(super) id: u64,
+    pub(super) is_public: bool,
     #[netabase(merge)]
-    text: Text,
+    pub(super) text: Text,
 }
 
-fn public_memos() -> ClientRules<Memo, ()> {
+pub(super) fn public_memos() -> ClientRules<Memo, ()> {
     ClientRules::new(|_: &str| Some(()))
         .allow_reads(|(), memo: &Memo| memo.is_public)
         .allow_writes::<Memo>(|(), _, _| true)
 }
 
 /// Makes calls on a device and on a node that are apart. Both begin with card 1. Then checks the card `id`.
-fn while_apart(
+pub(super) fn while_apart(
     calls: impl AsyncFn(&Netabase<Boards>, &Netabase<Boards>) -> Result<()>,
     id: u64,
     words: &[&str],
@@ -55,11 +55,11 @@ fn while_apart(
     });
 }
 
-async fn append(db: &Netabase<Boards>, id: u64, word: &'static str) -> Result<()> {
+pub(super) async fn append(db: &Netabase<Boards>, id: u64, word: &'static str) -> Result<()> {
     db.update_record::<Card>((TEAM, id), move |card| card.text.push_str(word)).await.map(drop)
 }
 
-async fn replace(db: &Netabase<Boards>, card: Card) -> Result<()> {
+pub(super) async fn replace(db: &Netabase<Boards>, card: Card) -> Result<()> {
     sleep(Duration::from_secs(1)).await;
     db.remove_record::<Card>((TEAM, card.id)).await?;
     db.put_record(card).await.map(drop)
@@ -77,13 +77,13 @@ fn an_undo_keeps_what_was_typed_since_its_read() {
 }
 
 #[test]
-fn an_undo_keeps_both_versions_of_a_rewritten_text() {
+fn an_undo_brings_no_deleted_words_back() {
     let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
         let read = stored(node, 1).await?;
         node.update_record::<Card>((TEAM, 1), |card| card.text.set("minutes ")).await?;
         replace(node, read).await
     };
-    while_apart(calls, 1, &["agenda", "minutes"], 5);
+    while_apart(calls, 1, &["minutes"], 5);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn an_undo_finds_its_record_among_those_of_the_key() {
 }
 
 #[test]
-fn an_undo_of_a_forgotten_record_stores_a_copy() {
+fn an_undo_finds_its_record_after_many_others() {
     let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
         append(node, 1, "a ").await?;
         let read = stored(node, 1).await?;

@@ -54,6 +54,12 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     bounded::decode(bytes, None)
 }
 
+/// Decodes a list of byte strings without copying them.
+pub(super) fn decode_slices(bytes: &[u8]) -> Result<Vec<&[u8]>, CodecError> {
+    let (slices, length) = bincode::serde::borrow_decode_from_slice(bytes, CONFIGURATION)?;
+    if length == bytes.len() { Ok(slices) } else { Err(CodecError::Trailing(bytes.len() - length)) }
+}
+
 /// Decodes a value that was encoded when its types lacked these fields and variants.
 #[inline]
 pub(super) fn decode_with_gaps<T: DeserializeOwned>(bytes: &[u8], gaps: &[Gap]) -> Result<T, CodecError> {

@@ -19,6 +19,7 @@ mod save;
 mod separate;
 mod set;
 mod shown;
+mod stamp;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -39,10 +40,11 @@ pub(super) use self::parts::split;
 use self::parts::{decode_field, encode};
 pub use self::parts::{has_later_fields, plain};
 use self::provenance::Provenance;
-pub use self::save::{Save, check_assigned, mark_stored, mark_unstored};
+pub use self::save::{Save, check_assigned, mark_stored, mark_unstored, mark_updated, stamp_of_copy};
 pub use self::separate::separate;
 pub use self::set::Set;
-pub use self::shown::{as_changes, has_read_part, missing_in, missing_words, read_part};
+pub use self::shown::{as_changes, has_read_part, read_part};
+pub use self::stamp::{Mark, Stamp, StampChange, record_hash, without_stamp};
 pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
@@ -87,14 +89,10 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     #[doc(hidden)]
     fn __read_part(&self) -> Self;
 
-    /// Returns how much of this value the other one lacks: bytes, elements, or 1 for a counter.
+    /// Returns how many bytes of a text the other one lacks. Zero for other types.
     #[doc(hidden)]
-    fn __missing_in(&self, other: &Self) -> usize;
-
-    /// Returns the words of a text that the other one lacks. Other types return their default.
-    #[doc(hidden)]
-    fn __missing_words(&self, _other: &Self) -> Self {
-        Self::default()
+    fn __missing_in(&self, _other: &Self) -> usize {
+        0
     }
 
     /// Makes the changes after which this value equals the other one.

@@ -410,7 +410,12 @@ pub fn visit_texts<R: Record>(value: &[u8], visit: &mut dyn FnMut(&str), texts: 
 }
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {
-    catch_panic(value, |value| R::__decode(value)?.__encode())
+    let converted = catch_panic(value, |value| R::__decode(value)?.__encode())?;
+    Ok(if R::__VTABLE.merged.is_some() {
+        super::merge::Stamp::of(value).attach(&converted.into()).into()
+    } else {
+        converted
+    })
 }
 
 fn convert_back<R: Record>(value: &[u8], version: u8) -> Option<Vec<u8>> {

@@ -17,7 +17,8 @@ pub struct Applied {
     pub round: u64,
     /// Whether there was a record with the same key before. For a transaction, this refers to its only write.
     pub existed: bool,
-    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), or how many eventual records a step has removed.
+    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), how many eventual records a step has removed, or the
+    /// `StampChange` of a write with merged fields.
     pub number: Option<u64>,
     /// Whether this is the recorded outcome of an earlier command. Set only for a request id with a [`Call`](super::Call).
     pub is_repetition: bool,
@@ -36,6 +37,7 @@ enum Found {
     Record,
     Number(u64),
     Repetition { existed: bool },
+    RecordAndNumber(u64),
 }
 
 impl From<Applied> for (u64, Found) {
@@ -43,7 +45,10 @@ impl From<Applied> for (u64, Found) {
         if is_repetition {
             return (round, Found::Repetition { existed });
         }
-        (round, number.map_or(if existed { Found::Record } else { Found::Nothing }, Found::Number))
+        if existed {
+            return (round, number.map_or(Found::Record, Found::RecordAndNumber));
+        }
+        (round, number.map_or(Found::Nothing, Found::Number))
     }
 }
 
@@ -53,6 +58,7 @@ impl From<(u64, Found)> for Applied {
             Found::Nothing => Applied::new(round, false),
             Found::Record => Applied::new(round, true),
             Found::Number(number) => Applied { number: Some(number), ..Applied::new(round, false) },
+            Found::RecordAndNumber(number) => Applied { number: Some(number), ..Applied::new(round, true) },
             Found::Repetition { existed } => Applied { is_repetition: true, ..Applied::new(round, existed) },
         }
     }

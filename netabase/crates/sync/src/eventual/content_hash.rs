@@ -28,12 +28,16 @@ pub(super) fn of(view: &View) -> Result<[u8; 32]> {
         let value = match (write.original, record) {
             (Some(plain), Some((_, record))) if write.generation.is_some() => {
                 let (_, joined) = split_record_value(&record).ok_or_else(damaged)?;
+                let joined = merge::without_stamp(&joined);
                 let converted = merge::plain(&joined).ok_or_else(damaged)?;
                 [&plain[..], &joined[converted.len()..]].concat().into()
             }
             (Some(original), _) => original,
-            // The round differs between the nodes.
-            (None, Some((_, record))) => split_record_value(&record).ok_or_else(damaged)?.1,
+            // The round and the stamp differ between the nodes.
+            (None, Some((_, record))) => {
+                let (_, value) = split_record_value(&record).ok_or_else(damaged)?;
+                if write.generation.is_some() { merge::without_stamp(&value) } else { value }
+            }
             (None, None) => continue,
         };
         update(&row_key[1..]);

@@ -30,8 +30,9 @@
 //! cluster      [0x20]                                -> codec(ClusterId)            with which this device has synced last
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
-//! saved        [0x22][RecordId BE4][key]             -> [time BE8]                  see `local_copy/late_saves.rs`
+//! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/late_saves.rs`
 //! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
+//! moved        [0x24][RecordId BE4][key]             -> codec(Moved)                see `local_copy/moves.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -70,6 +71,7 @@ const SPACE_DOUBT: u8 = 0x20;
 const SPACE_KEPT: u8 = 0x21;
 const SPACE_SAVED: u8 = 0x22;
 const SPACE_ERASED: u8 = 0x23;
+const SPACE_MOVED: u8 = 0x24;
 
 /// The meta row that an old full copy stores once it has met a peer that completes its edits.
 pub(super) const META_EDITS_COMPLETED: &str = "edits completed";
@@ -397,6 +399,14 @@ pub(super) fn refused_key(id: u64) -> Bytes {
 
 pub(super) fn saved_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_SAVED, record, &[key])
+}
+
+pub(super) fn moved_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_MOVED, record, &[key])
+}
+
+pub(super) fn moved_prefix() -> [u8; 1] {
+    [SPACE_MOVED]
 }
 
 pub(super) fn kept_key(id: u64) -> Bytes {

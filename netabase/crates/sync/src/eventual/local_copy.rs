@@ -20,6 +20,7 @@
 //! - An author has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
+mod arrivals;
 mod authors;
 mod batch;
 mod beginning;
@@ -46,6 +47,7 @@ mod late_saves;
 mod lost;
 mod merged;
 mod merged_write;
+mod moves;
 mod old_edits;
 mod own_fates;
 mod own_writers;

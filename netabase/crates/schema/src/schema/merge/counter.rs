@@ -97,10 +97,6 @@ impl Merge for Counter {
         Counter::new(self.value.saturating_sub(self.added), 0)
     }
 
-    fn __missing_in(&self, other: &Self) -> usize {
-        usize::from(self.value.unsigned_abs() > other.value.unsigned_abs())
-    }
-
     fn __change_to(&mut self, shown: &Self) {
         self.add(shown.value.saturating_sub(self.value));
     }

@@ -2,13 +2,14 @@
 //! contributions arrive, and nodes can exchange them alone.
 //!
 //! ```text
-//! [value of the plain fields][codec(merged fields, each encoded)][length of the part before BE4]
+//! [value of the plain fields][codec(merged fields, each encoded, and a stamp)][length of the part before BE4]
 //! ```
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::stamp::remove_stamp;
 use super::{Merge, NewMergedFields};
 use crate::error::Result;
 use crate::schema::codec;
@@ -35,18 +36,26 @@ pub(in crate::schema) fn joined(plain: &[u8], fields: &[Bytes]) -> Result<Vec<u8
 #[cfg(feature = "json")]
 pub(in crate::schema) fn split_fields(value: &[u8]) -> Option<(&[u8], Vec<Bytes>)> {
     let (plain, fields) = split(value)?;
-    Some((plain, decode(fields).ok()?))
+    let mut parts = decode(fields).ok()?;
+    remove_stamp(&mut parts);
+    Some((plain, parts))
 }
 
 /// Returns the encoded merged fields of a stored value.
 pub(super) fn merged_parts(value: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
-    decode_parts(split(value).ok_or("the value has no merged fields")?.1, fields)
+    let mut parts = decode(split(value).ok_or("the value has no merged fields")?.1)?;
+    remove_stamp(&mut parts);
+    one_per_field(parts, fields)
 }
 
-/// Decodes a list with a part for each merged field. Later versions add fields at the end, so this drops their parts, and adds empty
+/// Returns the parts of a contribution.
+pub(super) fn decode_parts(contribution: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
+    one_per_field(decode(contribution)?, fields)
+}
+
+/// Returns a part for each merged field. Later versions add fields at the end, so this drops their parts, and adds empty
 /// ones for the fields that the writer has lacked.
-pub(super) fn decode_parts(encoded: &[u8], fields: usize) -> Result<Vec<Bytes>, String> {
-    let mut parts: Vec<Bytes> = decode(encoded)?;
+fn one_per_field(mut parts: Vec<Bytes>, fields: usize) -> Result<Vec<Bytes>, String> {
     if parts.is_empty() || parts.iter().any(Bytes::is_empty) {
         return Err("the value lacks a merged field".to_owned());
     }

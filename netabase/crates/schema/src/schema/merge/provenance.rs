@@ -14,6 +14,7 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 
+use super::stamp::Stamp;
 use crate::sync::lock;
 
 /// One field of one record.
@@ -42,6 +43,8 @@ pub struct Provenance(Option<Box<Lineage>>);
 #[derive(Clone, Debug, Default)]
 struct Lineage {
     origin: Origin,
+    /// That of the read.
+    stamp: Stamp,
     is_edited: bool,
     /// The oldest one first.
     earlier: Vec<Arc<State>>,
@@ -54,6 +57,8 @@ struct State {
     /// The encoded value without changes. It is known once a put has had this very state.
     value: OnceLock<Bytes>,
     stored_in: Mutex<BTreeSet<Place>>,
+    /// The stamps after the puts of this very state.
+    stamps: Mutex<BTreeMap<Place, Stamp>>,
 }
 
 /// The puts of all clones.
@@ -63,11 +68,28 @@ struct Puts {
     waiting: BTreeMap<Place, Vec<Waker>>,
     /// The state of each put whose outcome is unknown.
     doubtful: BTreeMap<Place, Arc<State>>,
+    last_place: Option<Place>,
 }
 
 impl Provenance {
     pub(super) fn of(origin: Origin) -> Self {
         Provenance(Some(Box::new(Lineage { origin, ..Lineage::default() })))
+    }
+
+    pub(super) fn of_read(place: Place, stamp: Stamp) -> Self {
+        Provenance(Some(Box::new(Lineage { origin: Origin::Read(place), stamp, ..Lineage::default() })))
+    }
+
+    /// Returns the stamp of the read, if that was in this place.
+    pub(super) fn read_stamp(&self, place: Place) -> Option<Stamp> {
+        self.0.as_ref().filter(|lineage| lineage.origin == Origin::Read(place)).map(|lineage| lineage.stamp.clone())
+    }
+
+    /// Returns where a clone was stored last, or else where the value was read.
+    pub(super) fn last_place(&self) -> Option<Place> {
+        let lineage = self.0.as_ref()?;
+        let read = if let Origin::Read(place) = lineage.origin { Some(place) } else { None };
+        lock(&lineage.puts).last_place.or(read)
     }
 
     pub(super) fn origin(&self) -> Origin {
@@ -138,6 +160,11 @@ impl Turn {
             .find_map(|state| state.value.get())
     }
 
+    /// Returns the stamp after the last put on which this value builds.
+    pub(super) fn saved_stamp(&self) -> Option<Stamp> {
+        self.newest_first().find_map(|state| lock(&state.stamps).get(&self.place).cloned())
+    }
+
     /// Returns whether an earlier put may have stored the same changes.
     pub(super) fn may_repeat(&self) -> bool {
         self.earlier_doubt.is_some()
@@ -154,7 +181,9 @@ impl Turn {
         lock(&self.lineage.puts).doubtful.insert(self.place, Arc::clone(&self.lineage.current));
     }
 
-    pub(super) fn on_stored(&self) {
+    pub(super) fn on_stored(&self, stamp: Stamp) {
+        lock(&self.lineage.current.stamps).insert(self.place, stamp);
+        lock(&self.lineage.puts).last_place = Some(self.place);
         lock(&self.lineage.puts).doubtful.remove(&self.place);
         for state in self.newest_first() {
             lock(&state.stored_in).insert(self.place);

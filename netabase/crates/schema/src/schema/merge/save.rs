@@ -6,12 +6,10 @@
 //! | was read under this key, or built by the program | stores its changes |
 //! | was read under another key, or from JSON | stores it whole if there is no record. Otherwise it must have begun as the stored value |
 
-use std::hash::{Hash as _, Hasher as _};
-
 use bytes::Bytes;
-use siphasher::sip::SipHasher13;
 
 use super::provenance::{Origin, Place, Provenance, Turn};
+use super::stamp::{Stamp, record_hash};
 use crate::error::{Error, Result};
 use crate::schema::Key as _;
 use crate::schema::record::Record;
@@ -21,22 +19,35 @@ const LOG_TARGET: &str = "netabase::schema::merge::save";
 
 /// Returns the places of the merged fields of a record, in their order.
 fn places<R: Record>(record: &R) -> impl Iterator<Item = Place> + use<R> {
-    let mut hasher = SipHasher13::new();
-    (R::NAME, record.key().to_bytes()).hash(&mut hasher);
-    let record = hasher.finish();
+    let record = record_hash(R::__VTABLE.name, &record.key().to_bytes());
     (0..).map(move |field| Place { record, field })
 }
 
-pub(super) fn mark_read<R: Record>(record: &mut R) {
+pub(super) fn mark_read<R: Record>(record: &mut R, stamp: &Stamp) {
     for (place, field) in places(record).zip(record.__merged_fields()) {
-        *field.provenance() = Provenance::of(Origin::Read(place));
+        *field.provenance() = Provenance::of_read(place, stamp.clone());
     }
 }
 
 /// Lets a record that a call returns count as read, since the caller may store it again.
 pub fn mark_stored<R: Record>(record: &mut R) {
     record.__merged_fields().into_iter().for_each(|field| field.forget_changes());
-    mark_read(record);
+    mark_read(record, &Stamp::default());
+}
+
+/// Stamps the record that an update of the value `before` returns. `change` is the number in its outcome.
+pub fn mark_updated<R: Record>(record: &mut R, before: &[u8], change: Option<u64>) {
+    if const { R::__VTABLE.merged.is_some() } {
+        mark_read(record, &Stamp::of(before).after_write(change));
+    }
+}
+
+/// Returns the stamp for the first write of a record under its key.
+pub fn stamp_of_copy<R: Record>(record: &mut R) -> Stamp {
+    let mut fields = places(record).zip(record.__merged_fields());
+    let other =
+        fields.find_map(|(place, field)| field.provenance().last_place().filter(|it| it.record != place.record));
+    Stamp::of_copy(other.map(|place| place.record))
 }
 
 /// Marks a decoded record that differs from the stored one, such as that of a refused write.
@@ -44,9 +55,10 @@ pub fn mark_unstored<R: Record>(record: &mut R) {
     record.__merged_fields().into_iter().for_each(|field| *field.provenance() = Provenance::of(Origin::Program));
 }
 
-/// A put in progress. If it is dropped between `on_send` and `on_outcome`, its outcome counts as unknown.
+/// A put in progress. If it is dropped after `on_send`, without `on_stored` or `on_refused`, its outcome counts as unknown.
 pub struct Save {
     turns: Vec<Turn>,
+    stamp: Stamp,
     was_read_here: bool,
     has_foreign_value: bool,
 }
@@ -55,11 +67,15 @@ impl Save {
     /// Removes the changes from a record that its clones have stored.
     pub async fn begin<R: Record>(record: &mut R) -> Result<Save> {
         let codec_error = |reason| codec_error(R::NAME, reason);
-        let mut save = Save { turns: Vec::new(), was_read_here: true, has_foreign_value: false };
+        let mut save =
+            Save { turns: Vec::new(), stamp: stamp_of_copy(record), was_read_here: true, has_foreign_value: false };
         let mut continues_save = false;
         for (place, field) in places(record).zip(record.__merged_fields()) {
             let provenance = field.provenance().clone();
             save.was_read_here &= provenance.origin() == Origin::Read(place);
+            if let Some(stamp) = provenance.read_stamp(place) {
+                save.stamp = stamp;
+            }
             let Some(turn) = provenance.take_turn(place).await else { continue };
             if turn.builds_on_doubt() {
                 return Err(refusal::<R>(
@@ -81,7 +97,14 @@ impl Save {
             save.turns.push(turn);
         }
         save.was_read_here |= continues_save;
+        if let Some(stamp) = save.turns.iter().find_map(Turn::saved_stamp) {
+            save.stamp = stamp;
+        }
         Ok(save)
+    }
+
+    pub fn stamp(&self) -> &Stamp {
+        &self.stamp
     }
 
     /// Returns whether the record was read under its key, or was stored there and changed since. If it was removed since, the put is an undo.
@@ -98,12 +121,13 @@ impl Save {
         self.turns.iter().for_each(Turn::on_send);
     }
 
-    pub fn on_outcome<T>(&self, outcome: &Result<T>) {
-        match outcome {
-            Ok(_) => self.turns.iter().for_each(Turn::on_stored),
-            Err(error) if error.may_have_happened() => {}
-            Err(_) => self.turns.iter().for_each(Turn::on_refused),
-        }
+    /// Takes the number in the outcome of the put.
+    pub fn on_stored(&self, change: Option<u64>) {
+        self.turns.iter().for_each(|turn| turn.on_stored(self.stamp.after_write(change)));
+    }
+
+    pub fn on_refused(&self) {
+        self.turns.iter().for_each(Turn::on_refused);
     }
 }
 
@@ -127,7 +151,7 @@ pub fn check_assigned<R: Record>(record: &mut R, stored: &Bytes, is_update: bool
         }
         // A value from JSON may be merely stale. But a text with words that the stored one lacks may have been typed.
         if provenance.origin() != Origin::TextFormat
-            || (field.is_text() && !provenance.is_edited() && field.missing_in(&stored).map_err(codec_error)? > 0)
+            || (!provenance.is_edited() && field.missing_in(&stored).map_err(codec_error)? > 0)
         {
             return Err(refusal::<R>(
                 "has a merged field whose value was not read from the stored record, and cannot replace it: call `set`, `add` or \

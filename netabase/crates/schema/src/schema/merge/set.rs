@@ -162,10 +162,6 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
         )
     }
 
-    fn __missing_in(&self, other: &Self) -> usize {
-        self.elements.difference(&other.elements).count()
-    }
-
     fn __change_to(&mut self, shown: &Self) {
         let removed = self.elements.difference(&shown.elements).map(|element| (element.clone(), false));
         let inserted = shown.elements.difference(&self.elements).map(|element| (element.clone(), true));

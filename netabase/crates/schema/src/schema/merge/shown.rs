@@ -20,25 +20,6 @@ pub fn read_part(fields: NewMergedFields, value: &[u8]) -> Result<Bytes, String>
     })
 }
 
-/// Returns how much of the merged fields of a value the other one lacks.
-pub fn missing_in(fields: NewMergedFields, value: &[u8], other: &[u8]) -> Result<usize, String> {
-    catch_panic(|| {
-        let fields = fields();
-        let pairs = merged_parts(value, fields.len())?.into_iter().zip(merged_parts(other, fields.len())?);
-        fields.iter().zip(pairs).map(|(field, (part, other))| field.missing_in(&part, &other)).sum()
-    })
-}
-
-/// Returns the words in the texts of a value that the other one lacks, as a value without plain fields.
-pub fn missing_words(fields: NewMergedFields, value: &[u8], other: &[u8]) -> Result<Bytes, String> {
-    catch_panic(|| {
-        let fields = fields();
-        let pairs = merged_parts(value, fields.len())?.into_iter().zip(merged_parts(other, fields.len())?);
-        let parts = fields.iter().zip(pairs).map(|(field, (part, other))| field.missing_words(&part, &other));
-        joined(&[], &parts.collect::<Result<Vec<_>, _>>()?).map(Bytes::from)
-    })
-}
-
 /// Returns a value that shows the same as `shown`, and whose changes lead there from `stored`, or from empty fields.
 pub fn as_changes(fields: NewMergedFields, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String> {
     catch_panic(|| {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::parts::{joined, merged_parts, split};
 use super::save::{check_assigned, mark_read, mark_stored};
-use super::{MergedField, TYPE_NAMES};
+use super::{MergedField, Stamp, TYPE_NAMES};
 use crate::error::Result;
 use crate::schema::codec::Encoding;
 use crate::schema::outline::place;
@@ -58,7 +58,7 @@ pub fn decode_merged<R: Record>(value: &[u8]) -> Result<R> {
 pub fn with_merged_fields<R: Record>(record: Result<R>, value: &[u8]) -> Result<R> {
     let mut record = record?;
     decode_fields(value, record.__merged_fields()).map_err(|reason| codec_error(R::NAME, reason))?;
-    mark_read(&mut record);
+    mark_read(&mut record, &Stamp::of(value));
     Ok(record)
 }
 

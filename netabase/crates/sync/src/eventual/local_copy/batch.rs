@@ -18,6 +18,7 @@ use super::device::subscription::scope_error;
 use super::erasure::erase_next;
 use super::fetch::{Fetching, PushOutcome, Received};
 use super::generations::drop_revivals;
+use super::moves::undo_incomplete_moves;
 use super::own_writes;
 use super::parts::Parts;
 use super::received::RefusedRow;
@@ -54,7 +55,8 @@ impl<'c> Batch<'c> {
     }
 
     /// Publishes the changes to readers, if there are any, and returns the writes of this node.
-    pub(in crate::eventual) fn install(self) -> Result<Vec<Row>> {
+    pub(in crate::eventual) fn install(mut self) -> Result<Vec<Row>> {
+        undo_incomplete_moves(&mut self.parts)?;
         let Parts { mut draft, writes, merges, own } = self.parts;
         merges.join_changed(&mut draft, writes)?;
 

@@ -1,34 +1,37 @@
-//! Decides with which merged fields a record begins if its key has none.
+//! Decides with which merged fields a record begins if its key has none, or another one than the writer has read.
 //!
 //! | The merged fields of the write | The record |
 //! | --- | --- |
 //! | were read from a record that was removed since | gets its contributions back, also those that the writer has never seen |
 //! | were read elsewhere | starts from a *base*, whose author is the hash of its content. So equal copies count once |
 //! | have only changes | starts empty |
+//!
+//! The stamp of the read says which removals to undo. Without one, that is the last removal, unless an earlier record is equal.
 
 use bytes::Bytes;
 
 use super::contributions::Contributions;
 use super::device::subscription::{Subscription, store_unsent};
-use super::fate::{Fate, Removal, plain_hash};
+use super::fate::{Fate, Removal, plain_hash, was_read};
 use super::join::Join;
 use super::merged::check_size;
 use super::own_fates::store_fate;
 use super::parts::Parts;
+use super::program::Program;
 use super::scope_writers::CopyRole;
 use super::tombstones::is_recent;
 use crate::error::Result;
-use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, Timestamp};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::{ScopeId, WriterSecret};
-use crate::schema::merge::{JoinedFields, NewMergedFields, OwnWrite};
+use crate::schema::merge::{JoinedFields, Mark, NewMergedFields, OwnWrite, Stamp};
 use crate::schema::{RecordId, merge};
 
-/// How many of the last removals of a key an undo compares with its record.
+/// How many of the last removals of a key an undo without a stamp compares with its record.
 const UNDOABLE_MAX: usize = 8;
 /// Each unsent base is a writer of its device, and makes each upload slower. Further copies get no shared base.
 const UNSENT_WRITERS_MAX: usize = 64;
 
-/// A write to a key without merged fields.
+/// A write that may need other contributions than those which count now.
 pub(super) struct Creation<'c> {
     pub(super) fields: NewMergedFields,
     pub(super) record: RecordId,
@@ -40,6 +43,8 @@ pub(super) struct Creation<'c> {
     pub(super) read: Bytes,
     /// Whether they were read under this key. Otherwise only an equal value is an undo.
     pub(super) was_read_here: bool,
+    /// That of this read.
+    pub(super) stamp: Option<&'c Stamp>,
 }
 
 /// Nothing of it is stored before [`store`](Self::store), so the write can still be refused.
@@ -54,25 +59,22 @@ pub(super) struct Beginning {
     pub(super) lacks_read_part: bool,
 }
 
-/// A removed record that a write may mean.
-struct Candidate {
-    undo: Beginning,
-    /// Its merged fields.
-    value: Bytes,
-    /// Whether those lack more than half of what was read.
-    lacks_most: bool,
+/// What a put does if its key has a record.
+pub(super) enum Resumption {
+    /// It stores only its changes.
+    Edit,
+    /// It first brings back what it has read.
+    Refill(Box<Beginning>),
+    /// It has read a removed record, and the new one may have other readers.
+    Refuse,
 }
 
 impl Creation<'_> {
+    /// For a key without a record.
     pub(super) fn begin(&self, parts: &Parts<'_>) -> Result<Beginning> {
         let mut beginning = self.empty(parts)?;
-        if let Some(Candidate { mut undo, value, lacks_most }) = self.best_undo(parts, &beginning) {
-            // Others have rewritten the text, or it is that of another record. The user must not lose what the put shows.
-            let words = lacks_most.then(|| merge::missing_words(self.fields, &self.read, &value).ok()).flatten();
-            let words = words.filter(|words| merge::has_read_part(self.fields, words) == Ok(true));
-            if words.is_none_or(|words| self.add_base(parts, &mut undo, &words).is_some()) {
-                return Ok(undo);
-            }
+        if let Some(undo) = self.stamped_undo(parts, &beginning).or_else(|| self.unstamped_undo(parts, &beginning)) {
+            return Ok(undo);
         }
 
         // The removed record may have had other readers. No fate has opened this generation, so it hides all earlier ones, also
@@ -88,51 +90,43 @@ impl Creation<'_> {
     fn copy_into(&self, parts: &Parts<'_>, mut beginning: Beginning) -> Result<Beginning> {
         if merge::has_read_part(self.fields, &self.read) == Ok(true) {
             beginning.lacks_read_part =
-                !self.has_room_for_base(parts)? || self.add_base(parts, &mut beginning, &self.read).is_none();
+                !self.has_room_for_base(parts)? || self.add_base(parts, &mut beginning).is_none();
         }
         Ok(beginning)
     }
 
-    /// For a record that exists, but lacks most of what was read. A concurrent write, or an app that creates missing records, may have
-    /// brought it back after a removal.
-    pub(super) fn refill(&self, parts: &Parts<'_>, stored: &Bytes) -> Result<Option<Beginning>> {
-        let Some((size, missing)) = self.size().zip(self.missing_in(stored)) else { return Ok(None) };
-        if 2 * missing <= size {
-            return Ok(None);
+    /// For a key whose record has the value `stored`. A concurrent write, or an app that creates missing records, may have brought it
+    /// back after a removal.
+    pub(super) fn resume(&self, parts: &Parts<'_>, stored: &Bytes, is_update: bool) -> Result<Resumption> {
+        let current = self.empty(parts)?;
+        let counting = Vec::from_iter(current.contributions.counting_marks(current.generation));
+        let Some(stamp) = self.stamp else {
+            if !counting.is_empty() || merge::has_read_part(self.fields, &self.read) != Ok(true) {
+                return Ok(Resumption::Edit);
+            }
+            // Nobody has written into this record, so the read is that of a removed one.
+            let refill = self.unstamped_undo(parts, &current).map_or_else(|| self.copy_into(parts, current), Ok)?;
+            return Ok(Resumption::Refill(Box::new(refill)));
+        };
+
+        let is_same_record = stamp.names(Mark::of_empty_record(current.generation.time.0))
+            || counting.iter().any(|mark| stamp.names(*mark));
+        // An update has taken its plain fields from the new record.
+        let has_same_readers = !is_update && merge::plain(stored).as_ref() == Some(self.plain);
+        if !is_same_record && !has_same_readers && parts.draft.program().has_read_rule(self.record) {
+            return Ok(Resumption::Refuse);
         }
 
-        let empty = self.empty(parts)?;
-        let current: Vec<_> = empty.contributions.counting(empty.generation).map(|(author, ..)| author).collect();
-        let undo = self.best_undo(parts, &empty).filter(|best| !best.lacks_most).map(|best| best.undo);
-        // Nobody has written into this record, so the read is that of a removed one.
-        if current.is_empty() {
-            return undo.map_or_else(|| self.copy_into(parts, empty), Ok).map(Some);
+        // An equal record is a copy of the removed one, so an undo would double it.
+        let was_removed = current.contributions.fate().verdict().ended_sources().any(|source| was_read(stamp, source));
+        if !was_removed || merge::read_part(self.fields, stored).is_ok_and(|shown| shown == self.read) {
+            return Ok(Resumption::Edit);
         }
-
-        // The read may also be that of this record, before others have rewritten it. So no text may return that it lacks. And counters
-        // alone do not tell one record from another.
-        let equals_read = |undo: &Beginning| {
-            let mut revived = undo.join(self.fields).fields;
-            current.iter().for_each(|author| revived.exclude(author.0, u64::MAX));
-            revived.value(&[]).is_ok_and(|value| value == self.read || self.has_same_texts(&value))
-        };
-        Ok(undo.filter(|undo| size > (self.fields)().len() && equals_read(undo)))
-    }
-
-    fn has_same_texts(&self, value: &Bytes) -> bool {
-        let has_more = |one: &[u8], other: &[u8]| {
-            merge::missing_words(self.fields, one, other).and_then(|words| merge::has_read_part(self.fields, &words))
-        };
-        let has_text = JoinedFields::new(self.fields).value(&[]).and_then(|empty| has_more(value, &empty));
-        has_text == Ok(true) && has_more(value, &self.read) == Ok(false) && has_more(&self.read, value) == Ok(false)
-    }
-
-    fn missing_in(&self, value: &Bytes) -> Option<usize> {
-        merge::missing_in(self.fields, &self.read, value).ok()
-    }
-
-    fn size(&self) -> Option<usize> {
-        self.missing_in(&JoinedFields::new(self.fields).value(&[]).ok()?)
+        Ok(match self.stamped_undo(parts, &current) {
+            Some(undo) => Resumption::Refill(Box::new(undo)),
+            None if is_same_record => Resumption::Edit,
+            None => Resumption::Refill(Box::new(self.copy_into(parts, current)?)),
+        })
     }
 
     fn empty(&self, parts: &Parts<'_>) -> Result<Beginning> {
@@ -145,42 +139,77 @@ impl Creation<'_> {
         Ok(Beginning { generation, contributions, fate, base: None, lacks_read_part: false })
     }
 
-    /// A key can have had several records. This returns the last one that equals what was read, or else lacks the least of it.
-    fn best_undo(&self, parts: &Parts<'_>, empty: &Beginning) -> Option<Candidate> {
+    /// Undoes the removals that have ended the record with the stamp. Returns `None` unless all that was read then counts.
+    fn stamped_undo(&self, parts: &Parts<'_>, empty: &Beginning) -> Option<Beginning> {
+        let stamp = self.stamp?;
+        let standing = || empty.contributions.fate().standing_removals();
+        let mut removals =
+            Vec::from_iter(standing().filter(|(_, it)| it.ended.iter().any(|source| was_read(stamp, *source))));
+        if stamp.contributions().next().is_none() {
+            // The record was empty when it was read. Others may have typed into its generation since.
+            let filled =
+                standing().rfind(|(_, it)| it.ended.iter().any(|(time, _)| stamp.names(Mark::of_empty_record(time.0))));
+            removals.push(filled.or_else(|| standing().next_back().filter(|(_, it)| it.ended.is_empty()))?);
+        }
+        // The fate of another undo can arrive before its plain fields.
+        if removals.is_empty() && !self.keeps_readers(parts, &Removal::default()) {
+            return None;
+        }
+
+        let mut undo = empty.clone();
+        for (time, removal) in removals {
+            if !is_recent(&parts.draft, time) || !self.keeps_readers(parts, removal) {
+                return None;
+            }
+            undo = self.undo(&undo, time, removal)?;
+        }
+
+        let counting = Vec::from_iter(undo.contributions.counting_marks(undo.generation));
+        let is_whole = stamp.contributions().all(|read| counting.iter().any(|mark| mark.covers(read)));
+        is_whole.then_some(undo)
+    }
+
+    /// An undo can show more than its writer has sent. Under a read rule, that needs the plain fields of the removed record, and so
+    /// its readers.
+    fn keeps_readers(&self, parts: &Parts<'_>, removal: &Removal) -> bool {
+        !parts.draft.program().has_read_rule(self.record) || removal.plain == Some(plain_hash(self.plain))
+    }
+
+    /// Undoes the removal of the last record that equals what was read. For a read under this key that has no stamp, the last
+    /// removal is the second choice.
+    fn unstamped_undo(&self, parts: &Parts<'_>, empty: &Beginning) -> Option<Beginning> {
         let fate = Some(empty.contributions.fate()).filter(|fate| !fate.removals.is_empty())?;
-        let size = self.size().filter(|size| *size > 0 || self.was_read_here)?;
+        let has_read_part = merge::has_read_part(self.fields, &self.read) == Ok(true);
+        let takes_last = self.was_read_here && self.stamp.is_none();
+        if !has_read_part && !takes_last {
+            return None;
+        }
 
         let removals =
             fate.standing_removals().rev().take(UNDOABLE_MAX).filter(|(time, _)| is_recent(&parts.draft, *time));
-        // An undo can show more than its writer has sent. Under a read rule, that needs the plain fields of the removed record, and
-        // so its readers.
-        let plain = parts.draft.program().has_read_rule(self.record).then(|| plain_hash(self.plain));
-        let keeps_readers = |removal: &Removal| plain.is_none() || removal.plain == plain;
-        let undos: Vec<_> = removals
-            .filter_map(|(time, removal)| Some((self.undo(empty, time, removal)?, keeps_readers(removal))))
-            .collect();
+        let mut undos =
+            Vec::from_iter(removals.filter_map(|(time, removal)| Some((self.undo(empty, time, removal)?, removal))));
         // Otherwise the right record may be none of the candidates, or may lack a part.
         let mut ended = fate.standing_removals().flat_map(|(_, removal)| &removal.ended);
         let has_all = undos.len() == fate.standing_removals().count()
             && empty.contributions.erased().is_empty()
             && ended.all(|(_, author)| empty.contributions.sequence_of(*author).is_some());
-        // The fate of another undo can arrive before its plain fields.
-        let is_undone = empty.contributions.counting(empty.generation).next().is_some();
         // A member of 0.1.3 stores no fate, and discards the changes that arrive together with a removal.
         let has_fate = empty.fate.opened.is_empty();
 
-        let candidates = undos.into_iter().chain(is_undone.then(|| (empty.clone(), plain.is_none()))).filter_map(
-            |(undo, keeps_readers)| {
-                let value = undo.join(self.fields).fields.value(&[]).ok()?;
-                let missing = self.missing_in(&value)?;
-                let may_be_later =
-                    self.was_read_here && keeps_readers && ((has_fate && has_all) || (missing == 0 && size > 0));
-                let distance = (missing, size > 0 && value != self.read);
-                (may_be_later || value == self.read)
-                    .then_some((distance, Candidate { undo, value, lacks_most: 2 * missing > size }))
-            },
-        );
-        candidates.min_by_key(|(distance, _)| *distance).map(|(_, best)| best)
+        // The fate of another undo can arrive before its plain fields.
+        let undone = Removal::default();
+        if empty.contributions.counting(empty.generation).next().is_some() {
+            undos.insert(0, (empty.clone(), &undone));
+        }
+
+        let is_equal =
+            |undo: &Beginning| undo.join(self.fields).fields.value(&[]).is_ok_and(|value| value == self.read);
+        let mut chosen = undos.iter().position(|(undo, _)| has_read_part && is_equal(undo));
+        if chosen.is_none() && takes_last && has_fate && has_all {
+            chosen = undos.iter().position(|(_, removal)| self.keeps_readers(parts, removal));
+        }
+        Some(undos.swap_remove(chosen?).0)
     }
 
     /// Returns `None` if a later record has replaced a contribution that the removal has ended.
@@ -206,20 +235,17 @@ impl Creation<'_> {
         Ok(Subscription::unsent_writers(parts.draft.rows(), scope)? < UNSENT_WRITERS_MAX)
     }
 
-    fn add_base(&self, parts: &Parts<'_>, beginning: &mut Beginning, value: &Bytes) -> Option<()> {
-        let whole = merge::as_changes(self.fields, value, None).ok()?;
+    fn add_base(&self, parts: &Parts<'_>, beginning: &mut Beginning) -> Option<()> {
+        let whole = merge::as_changes(self.fields, &self.read, None).ok()?;
         let changes = JoinedFields::new(self.fields)
             .contribute(&whole, OwnWrite { writer: 0, sequence: 1, is_update: false })
             .ok()??;
         check_size(Some(&changes)).ok()?;
 
-        // A device proves its authors with their secrets, so the hash is the secret.
         let generation = beginning.generation;
-        let name = [&self.record.0.to_be_bytes()[..], &generation.time.0.to_be_bytes(), self.key, &changes].concat();
-        let secret = WriterSecret::of_base(&name);
-        let author = secret.writer(parts.draft.program().scope_of(self.record, self.key).unwrap_or(ScopeId::of(&[])));
-
         let base = Contribution { generation, changes };
+        let (secret, author) = base_author(parts.draft.program(), self.record, self.key, &base);
+
         let contributions = &mut beginning.contributions;
         contributions.fate().verdict().counts(generation, generation, author).then_some(())?;
         if let Some(sequence) = contributions.sequence_of(author) {
@@ -232,6 +258,18 @@ impl Creation<'_> {
             Some((secret, Row::new(self.record, self.key.clone(), timestamp, 1, Content::Contribution(base))));
         Some(())
     }
+}
+
+/// Returns the author that a contribution has if it is a base. A device proves its authors with their secrets, so the hash is the secret.
+pub(super) fn base_author(
+    program: &Program,
+    record: RecordId,
+    key: &[u8],
+    base: &Contribution,
+) -> (WriterSecret, WriterId) {
+    let name = [&record.0.to_be_bytes()[..], &base.generation.time.0.to_be_bytes(), key, &base.changes].concat();
+    let secret = WriterSecret::of_base(&name);
+    (secret, secret.writer(program.scope_of(record, key).unwrap_or(ScopeId::of(&[]))))
 }
 
 impl Beginning {

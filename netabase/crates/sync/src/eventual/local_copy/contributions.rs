@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::blank::{Blank, Reason};
-use super::fate::{FATE, Fate, PlainHash, Removal, Source};
+use super::fate::{FATE, Fate, PlainHash, Removal, Source, mark_of};
 use super::stored::contributions_to;
 use crate::error::Result;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::RecordId;
+use crate::schema::merge::Mark;
 use crate::storage::Rows;
 
 #[derive(Clone, Default)]
@@ -91,6 +92,10 @@ impl Contributions {
     pub(super) fn counting(&self, shown: Generation) -> impl Iterator<Item = (WriterId, u64, &Contribution)> {
         let verdict = self.fate.verdict();
         self.iter().filter(move |(author, _, it)| verdict.counts(shown, it.generation, *author))
+    }
+
+    pub(super) fn counting_marks(&self, shown: Generation) -> impl Iterator<Item = Mark> {
+        self.counting(shown).map(|(author, sequence, it)| mark_of((it.generation.time, author), sequence))
     }
 
     /// Returns the fate for the removal of a record with the generation `shown`.

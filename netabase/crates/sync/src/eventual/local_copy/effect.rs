@@ -11,6 +11,7 @@ use super::stuck::new_stuck_mark;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::row::{Content, Row};
+use crate::schema::merge::{Stamp, without_stamp};
 use crate::schema::{RecordId, merge};
 use crate::storage::{Change, Rows, Scan, WriteSet, as_written, layout as store_layout};
 
@@ -36,6 +37,16 @@ impl Effect {
     pub(super) fn skip_if_unchanged(&mut self) {
         let is_same = |change: &Change| change.before.as_ref().map(|(_, value)| value) == change.after.as_ref();
         if self.changes.change.as_ref().is_some_and(is_same) {
+            self.changes = WriteSet::default();
+        }
+    }
+
+    /// Does the same for a record with merged fields, also if it has only got contributions without a visible effect.
+    pub(super) fn skip_if_shown_alike(&mut self) {
+        if let Some(Change { before: Some((_, before)), after: Some(after), .. }) = &self.changes.change
+            && without_stamp(before) == without_stamp(after)
+            && Stamp::of(after).covers(&Stamp::of(before))
+        {
             self.changes = WriteSet::default();
         }
     }
@@ -126,7 +137,7 @@ fn joined_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], content: &C
         (Content::Record(value), None) => Some(value_to_read(draft, record, key, value)?),
         (Content::PlainFields { generation, value }, Some(fields)) => {
             let plain = value_to_read(draft, record, key, value)?;
-            Join::load(draft.rows(), fields, record, key, *generation)?.fields.value(&plain).ok()
+            Join::load(draft.rows(), fields, record, key, *generation)?.stamped_value(&plain).ok()
         }
         _ => None,
     })

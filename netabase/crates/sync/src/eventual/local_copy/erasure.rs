@@ -18,7 +18,8 @@ use super::blank::{BLANK, BLANK_SEQUENCE, Blank, Reason};
 use super::contributions::Contributions;
 use super::draft::CopyDraft;
 use super::fate::{Fate, Source, Verdict};
-use super::late_saves::last_save;
+use super::late_saves::LastWrites;
+use super::moves::{forget_all_moves, forget_move};
 use super::own_fates::{fits_into_fate, store_fate_apart_from};
 use super::parts::Parts;
 use super::stored::{contributions_to, current_write, damaged, next_rows, stored_contribution};
@@ -33,6 +34,10 @@ const LOG_TARGET: &str = "netabase::eventual::local_copy::erasure";
 /// Erases the removed contributions to the next records. Returns the row after which the next call must start, or `None` if there
 /// are no more.
 pub(super) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result<Option<Bytes>> {
+    if after.is_none() {
+        forget_all_moves(&mut parts.draft)?;
+    }
+
     let (blanks, next) = next_blanks(parts.draft.rows(), after)?;
     for row in blanks {
         prepare_blank(parts, &row)?;
@@ -116,6 +121,7 @@ pub(super) fn prepare_blank(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
     parts.merges.join_later(record, key);
     // Also without a key for folds: a restored copy has none.
     parts.draft.set_row(layout::fold_key(record, key), None);
+    forget_move(&mut parts.draft, record, key)?;
 
     let kept = kept_parts(&parts.draft, row, &blank)?;
     if kept == Fate::default() {
@@ -178,7 +184,7 @@ pub(super) fn erases_shown_part(draft: &CopyDraft<'_>, row: &Row) -> Result<bool
 struct LiveRecord {
     generation: Generation,
     written_at: HybridTime,
-    saved_at: Option<HybridTime>,
+    saved_at: HybridTime,
     contributions: Contributions,
     verdict: Verdict,
 }
@@ -192,7 +198,7 @@ impl LiveRecord {
         Ok(Some(LiveRecord {
             generation,
             written_at: write.timestamp.time,
-            saved_at: last_save(draft, row.record, &row.key)?,
+            saved_at: LastWrites::load(draft, row.record, &row.key)?.written_at,
             verdict: contributions.fate().verdict(),
             contributions,
         }))
@@ -210,7 +216,7 @@ impl LiveRecord {
                 fate.removals.entry(time).or_default().ended.insert(source);
                 let is_undone = fate.verdict().ended_at(generation, author).is_none();
                 // A later save undoes the removal when that arrives (`late_saves.rs`).
-                is_undone || (counts && self.saved_at > Some(time))
+                is_undone || (counts && self.saved_at > time)
             }
         }
     }

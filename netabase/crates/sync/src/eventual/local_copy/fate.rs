@@ -17,9 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::blank::BLANK;
+use super::blank::{BLANK, written_sequence};
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::codec;
+use crate::schema::merge::{Mark, Stamp};
 
 /// No record has this generation, and no release drops contributions to it. Its writer is the version of the format.
 pub(super) const FATE: Generation = Generation { time: HybridTime::MAX, writer: WriterId(1) };
@@ -27,6 +28,15 @@ pub(super) const FATE: Generation = Generation { time: HybridTime::MAX, writer: 
 /// The time of a generation, and an author in it. A member gives an uploaded tombstone another writer, so only its time names a
 /// generation on all copies.
 pub(super) type Source = (HybridTime, WriterId);
+
+pub(super) fn mark_of((generation, author): Source, sequence: u64) -> Mark {
+    Mark::new(generation.0, author.0, written_sequence(sequence))
+}
+
+/// Returns whether the read with this stamp has shown any version of a contribution.
+pub(super) fn was_read(stamp: &Stamp, source: Source) -> bool {
+    stamp.names(mark_of(source, 0))
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fate {
@@ -155,6 +165,10 @@ impl Verdict {
 
     pub(super) fn ended_at(&self, generation: Generation, author: WriterId) -> Option<HybridTime> {
         self.ended.get(&(generation.time, author)).copied()
+    }
+
+    pub(super) fn ended_sources(&self) -> impl Iterator<Item = Source> {
+        self.ended.keys().copied()
     }
 
     pub(super) fn ended_authors(&self) -> impl Iterator<Item = WriterId> {

@@ -9,6 +9,7 @@
 //! - This node drops no tombstones during a session: an earlier write to the same key might follow.
 
 use super::finish::Finish;
+use super::late_saves::undo_earlier_removals;
 use super::parts::Parts;
 use super::received::{RefusedRow, RowOutcome, lacks, merge_row};
 use super::spans::{Span, find_unnamed};
@@ -111,6 +112,7 @@ impl Fetching {
 
     /// Stores new writes of another node.
     pub(super) fn push(&mut self, parts: &mut Parts<'_>, rows: &[Row]) -> Result<PushOutcome> {
+        undo_earlier_removals(parts, rows)?;
         for row in rows {
             if parts.writes.covers(row) {
                 continue;
@@ -152,6 +154,7 @@ impl Fetch {
             self.start = start.clone();
         }
 
+        undo_earlier_removals(parts, &page.rows)?;
         let mut received = Received::default();
         for row in &page.rows {
             let outcome =

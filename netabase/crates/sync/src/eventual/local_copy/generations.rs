@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::contributions::Contributions;
 use super::draft::CopyDraft;
 use super::merged::Merges;
+use super::moves::forget_move;
 use super::scope_writers::CopyRole;
 use super::stored::{contribution_rows, damaged};
 use super::writes::Writes;
@@ -49,6 +50,8 @@ pub(super) fn drop_contributions(
     write: &CurrentWrite,
     before: HybridTime,
 ) -> Result<()> {
+    forget_move(draft, record, key)?;
+
     let verdict = Contributions::load(draft.rows(), record, key)?.fate().verdict();
     let generation = write.next_generation();
     let mut has_dropped = false;

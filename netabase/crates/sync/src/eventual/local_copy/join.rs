@@ -9,12 +9,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::contributions::Contributions;
-use super::fate::Verdict;
+use super::fate::{Verdict, mark_of};
 use super::stored::contributions_to;
 use crate::error::Result;
 use crate::eventual::row::{Contribution, Generation, WriterId};
 use crate::schema::RecordId;
-use crate::schema::merge::{JoinedFields, NewMergedFields};
+use crate::schema::merge::{JoinedFields, Mark, NewMergedFields, Stamp};
 use crate::storage::Rows;
 
 /// The approximate memory of a join, of each of its contributions, and of each byte in one.
@@ -30,6 +30,8 @@ pub(super) struct Join {
     pub(super) generation: Generation,
     pub(super) verdict: Verdict,
     pub(super) fields: JoinedFields,
+    /// The last contributions that count.
+    stamp: Stamp,
     /// The writers whose contributions are folded, in ascending order.
     folded: Vec<u64>,
     /// The memory of the contribution of each other writer.
@@ -55,6 +57,7 @@ impl Join {
             generation,
             verdict: Verdict::default(),
             fields: JoinedFields::new(fields),
+            stamp: Stamp::default(),
             folded: Vec::new(),
             sizes: BTreeMap::new(),
             contribution_bytes: 0,
@@ -64,9 +67,9 @@ impl Join {
         }
     }
 
-    /// Returns `None` if this program cannot read the fold.
-    pub(super) fn of_fold(fields: NewMergedFields, fold: Fold) -> Option<Self> {
-        let mut join = Join { folded: fold.writers, is_stored: true, ..Join::new(fields, fold.generation) };
+    /// Returns `None` if this program cannot read the fold. That lacks the sequences, so this takes the stored stamp.
+    pub(super) fn of_fold(fields: NewMergedFields, fold: Fold, stamp: Stamp) -> Option<Self> {
+        let mut join = Join { stamp, folded: fold.writers, is_stored: true, ..Join::new(fields, fold.generation) };
         join.contribution_bytes = MEMORY_PER_BYTE * fold.fields.iter().map(Bytes::len).sum::<usize>();
         join.fields.read_fold(&fold.fields).ok().map(|()| join)
     }
@@ -78,14 +81,36 @@ impl Join {
         }
 
         self.note_change(writer, contribution.changes.len());
+        // The replaced contribution of this writer may have had another generation.
+        self.stamp.remove(mark_of((self.generation.time, writer), 0));
         if !self.verdict.counts(self.generation, contribution.generation, writer) {
             let is_ended = self.verdict.ended_at(contribution.generation, writer).is_some();
             self.fields.exclude(writer.0, if is_ended { u64::MAX } else { sequence });
             return false;
         }
+        self.stamp.add(mark_of((contribution.generation.time, writer), sequence));
         let is_valid = self.fields.receive(writer.0, &contribution.changes);
         self.has_invalid |= !is_valid;
         is_valid
+    }
+
+    /// Adds a write of this copy to the stamp.
+    pub(super) fn mark_own(&mut self, writer: WriterId, sequence: u64) {
+        self.stamp.add(mark_of((self.generation.time, writer), sequence));
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        let mut stamp = self.stamp.clone();
+        // The fold of 0.1.4 comes without a stamp.
+        if stamp.last().is_none() && !self.is_folded() {
+            stamp.add(Mark::of_empty_record(self.generation.time.0));
+        }
+        stamp
+    }
+
+    /// Returns the value to store for the record with these plain fields.
+    pub(super) fn stamped_value(&mut self, plain: &[u8]) -> Result<Bytes, String> {
+        Ok(self.stamp().attach(&self.fields.value(plain)?))
     }
 
     /// Records that a writer has a new contribution of this size.
@@ -109,12 +134,14 @@ impl Join {
     /// Replaces the fold by its contributions, which are among these.
     pub(super) fn unfold(&mut self, contributions: &[(WriterId, u64, Contribution)]) {
         let folded = std::mem::take(&mut self.folded);
+        let recent = self.stamp.clone();
         self.fields.forget_fold();
         for (writer, sequence, contribution) in contributions {
             if folded.binary_search(&writer.0).is_ok() {
                 self.receive(*writer, *sequence, contribution);
             }
         }
+        recent.contributions().for_each(|mark| self.stamp.add(mark));
     }
 
     /// Returns the number of writers that a new fold would have. Zero if there is no need for one.
@@ -130,6 +157,13 @@ impl Join {
         writers.sort();
         self.is_stored = true;
         Some(Fold { generation: self.generation, fields: self.fields.fold(&writers).ok()?, writers })
+    }
+
+    /// Takes over the histories of the texts from an earlier join of the same record.
+    pub(super) fn after(mut self, earlier: Join) -> Join {
+        self.fields.continue_history(earlier.fields);
+        self.history_bytes = earlier.history_bytes;
+        self
     }
 
     pub(super) fn bytes(&self) -> usize {

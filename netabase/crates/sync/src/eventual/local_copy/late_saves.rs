@@ -1,15 +1,14 @@
-//! An editor that saves after a removal undoes it. This does the same if the removal reaches this copy only after that save.
+//! A write that wins against a concurrent removal undoes it, once both have reached the copy that has made or accepted the write.
 //!
 //! ```text
 //! 10:00  Ada removes "Agenda."
 //! 10:01  Bob is offline, and saves "Agenda. Minutes."    his copy stores the time
-//! 10:05  the removal reaches his copy                    which undoes it, for the authors that it shows
+//! 10:05  the removal reaches his copy                    which undoes it
 //! ```
-//! Otherwise Bob's later write would bring the record back with " Minutes." alone.
+//! Otherwise Bob's later write would bring the record back with " Minutes." alone. Other copies cannot do this, since to them his
+//! write looks like the creation of another record.
 
-use std::collections::BTreeSet;
-
-use super::contributions::Contributions;
+use super::arrivals::{Aftermath, ArrivingRemoval, arriving_removals};
 use super::draft::CopyDraft;
 use super::fate::{Fate, Removal};
 use super::own_fates::store_fate;
@@ -19,35 +18,72 @@ use crate::eventual::layout;
 use crate::eventual::row::{HybridTime, Row};
 use crate::schema::RecordId;
 
-/// Records a put that has typed into a record, or copied one.
-pub(super) fn note_save(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8], time: HybridTime) {
-    draft.set_row(layout::saved_key(record, key), Some(layout::number_value(time.0)));
+/// When this copy has last written the plain fields of a record that it had. Zero for never.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct LastWrites {
+    /// The last one of these writes that has also changed or copied merged fields.
+    typed_at: HybridTime,
+    pub(super) written_at: HybridTime,
 }
 
-pub(super) fn last_save(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Option<HybridTime>> {
-    Ok(draft.rows().get(&layout::saved_key(record, key))?.and_then(|row| layout::split_time_value(&row)))
-}
-
-/// Must be called before a row of another node is stored.
-pub(super) fn undo_earlier_removals(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
-    let Row { record, ref key, .. } = *row;
-    let Some(theirs) = row.content.contribution().and_then(Fate::of) else { return Ok(()) };
-    let saved = last_save(&parts.draft, record, key)?;
-    let shown = parts.draft.current(record, key)?.and_then(|write| write.generation);
-    let Some((saved, shown)) = saved.zip(shown) else { return Ok(()) };
-
-    let stored = Contributions::load(parts.draft.rows(), record, key)?;
-    let counting: BTreeSet<_> = stored.counting(shown).map(|(author, _, it)| (it.generation.time, author)).collect();
-    let mut undo = Fate::default();
-    for (time, Removal { ended, .. }) in theirs.standing_removals() {
-        if time < saved && !stored.fate().removals.contains_key(&time) && !ended.is_disjoint(&counting) {
-            undo.removals.insert(time, Removal { ended: ended.clone(), undone_at: time.next(0), plain: None });
-            // What this copy has never shown stays removed.
-            let rest = Removal { ended: ended - &counting, ..Removal::default() };
-            undo.removals.extend((!rest.ended.is_empty()).then_some((time.next(0), rest)));
-        }
+impl LastWrites {
+    pub(super) fn load(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Self> {
+        Ok(draft
+            .rows()
+            .get(&layout::saved_key(record, key))?
+            .and_then(|row| LastWrites::decode(&row))
+            .unwrap_or_default())
     }
-    store_fate(parts, record, key, undo)
+
+    pub(super) fn note(
+        draft: &mut CopyDraft<'_>,
+        record: RecordId,
+        key: &[u8],
+        time: HybridTime,
+        has_typed: bool,
+    ) -> Result<()> {
+        let mut row = layout::time_value(time);
+        if !has_typed {
+            row = [layout::time_value(LastWrites::load(draft, record, key)?.typed_at), row].concat().into();
+        }
+        draft.set_row(layout::saved_key(record, key), Some(row));
+        Ok(())
+    }
+
+    /// If both times are equal, the row has only one.
+    fn decode(row: &[u8]) -> Option<Self> {
+        Some(LastWrites {
+            typed_at: HybridTime(u64::from_be_bytes(*row.first_chunk()?)),
+            written_at: HybridTime(u64::from_be_bytes(*row.last_chunk()?)),
+        })
+    }
+
+    /// Typed text needs the text around it, also next to a new record.
+    fn undoes(self, removal: &ArrivingRemoval) -> bool {
+        self.typed_at > removal.time || (self.written_at >= removal.time && removal.aftermath == Aftermath::Remains)
+    }
+}
+
+/// Must be called before rows of another node are stored. Returns the removals that stay.
+pub(super) fn undo_earlier_removals(parts: &mut Parts<'_>, rows: &[Row]) -> Result<Vec<ArrivingRemoval>> {
+    let mut standing = Vec::new();
+    for removal in arriving_removals(parts, rows)? {
+        if !LastWrites::load(&parts.draft, removal.record, &removal.key)?.undoes(&removal) {
+            standing.push(removal);
+            continue;
+        }
+
+        let ArrivingRemoval { record, key, time, ended, shown, shares_only_bases, .. } = removal;
+        let mut undo = Fate::default();
+        // What this copy has never shown stays removed if it may belong to another record, or may have had other readers.
+        let unseen = &ended - &shown;
+        if !unseen.is_empty() && (shares_only_bases || parts.draft.program().has_read_rule(record)) {
+            undo.removals.insert(time.next(0), Removal { ended: unseen, ..Removal::default() });
+        }
+        undo.removals.insert(time, Removal { ended, undone_at: time.next(0), plain: None });
+        store_fate(parts, record, &key, undo)?;
+    }
+    Ok(standing)
 }
 
 #[cfg(test)]
@@ -58,5 +94,10 @@ mod tests {
     #[test]
     fn stored_saves_stay_valid() {
         assert_eq!(layout::saved_key(RecordId(2), &[3])[..], [0x22, 0, 0, 0, 2, 3]);
+
+        let row = [0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 5];
+        let written_at = |time| Some(LastWrites { typed_at: HybridTime(4), written_at: HybridTime(time) });
+        assert_eq!(LastWrites::decode(&row[..8]), written_at(4));
+        assert_eq!(LastWrites::decode(&row), written_at(5));
     }
 }

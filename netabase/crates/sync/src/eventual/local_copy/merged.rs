@@ -22,16 +22,17 @@ use super::effect::Effect;
 use super::fate::{FATE, is_fate};
 use super::folds::Folds;
 use super::join::Join;
+use super::moves::Moves;
 use super::pages::read_content;
 use super::recent_joins::RecentJoins;
-use super::stored::stored_contribution;
+use super::stored::{stored_contribution, stored_value};
 use super::unread::count_unread;
 use super::writes::Writes;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Contribution, Generation, Row};
-use crate::schema::merge::NewMergedFields;
+use crate::schema::merge::{NewMergedFields, Stamp};
 use crate::schema::{RecordId, merge};
 use crate::storage::{Rows, WriteSet};
 
@@ -51,6 +52,7 @@ pub(super) struct Merges {
     /// The records that other nodes have changed since they were last joined. Empty between two batches.
     unjoined: BTreeSet<(RecordId, Bytes)>,
     pub(super) last_erased: LastErased,
+    pub(super) moves: Moves,
 }
 
 impl Merges {
@@ -73,10 +75,15 @@ impl Merges {
         }
 
         let fold = folds.read(draft, record, key)?.filter(|fold| fold.generation == generation);
-        let mut join = match fold.and_then(|fold| Join::of_fold(fields, fold)) {
+        let stored = if fold.is_some() { stored_value(draft.rows(), record, key)? } else { None };
+        let stamp = stored.as_deref().map(Stamp::of).unwrap_or_default();
+        let mut join = match fold.and_then(|fold| Join::of_fold(fields, fold, stamp)) {
             Some(join) => join,
             None => Join::load(draft.rows(), fields, record, key, generation)?,
         };
+        if let Some(outdated) = self.recent_joins.remove(record, key) {
+            join = join.after(outdated);
+        }
         // This starts the history of each text with the stored version. An error shows again when the record is joined.
         let _ = join.fields.value(&[]);
         Ok(join)
@@ -111,6 +118,7 @@ impl Merges {
             draft.current(record, key)?.and_then(|write| write.generation).filter(|_| !changes_fates(draft, row))
         else {
             self.forget(record, key);
+            self.moves.check_later(record, key);
             return Ok(());
         };
 
@@ -176,9 +184,16 @@ impl Merges {
         let content = read_content(draft.rows(), record, &key, &write)?;
         let Some(plain) = content.value() else { return Ok(()) };
 
-        let mut effect = match self.recent_joins.take(record, &key, write.generation) {
+        // An outdated join is renewed, so that its history has each text that a reader can get.
+        let join = match draft.program().merged_fields(record).zip(write.generation) {
+            Some((fields, generation)) if self.recent_joins.contains(record, &key) => {
+                Some(self.take_join(draft, writes.folds(), fields, record, &key, generation)?)
+            }
+            _ => None,
+        };
+        let mut effect = match join {
             Some(mut join) => {
-                let value = join.fields.value(&value_to_read(draft, record, &key, plain)?).ok();
+                let value = join.stamped_value(&value_to_read(draft, record, &key, plain)?).ok();
                 if value.is_some() {
                     self.put_join(record, &key, join);
                 }
@@ -186,7 +201,11 @@ impl Merges {
             }
             None => Effect::of_content(draft, record, &key, &content)?,
         };
-        effect.skip_if_unchanged();
+        if write.generation.is_some() {
+            effect.skip_if_shown_alike();
+        } else {
+            effect.skip_if_unchanged();
+        }
 
         if effect.original != write.original || effect.changes != WriteSet::default() || effect.stuck.is_some() {
             count_unread(draft, record, write.original.as_ref(), effect.original.as_ref())?;
@@ -227,8 +246,9 @@ pub(super) fn check_size(contribution: Option<&Bytes>) -> Result<(), String> {
 /// Fails if a write enlarges the merged fields of a stored value, and they are then too large.
 pub(super) fn check_growth(before: Option<&Bytes>, after: &Bytes) -> Result<(), String> {
     let merged_bytes = |value: &Bytes| value.len() - merge::plain(value).map_or(0, |plain| plain.len());
+    let bare_bytes = |value: &Bytes| merged_bytes(&merge::without_stamp(value));
     let bytes = merged_bytes(after);
-    if bytes > JOINED_BYTES_MAX && bytes > before.map_or(0, merged_bytes) {
+    if bytes > JOINED_BYTES_MAX && bare_bytes(after) > before.map_or(0, bare_bytes).max(JOINED_BYTES_MAX) {
         return Err(format!(
             "the merged fields would take {bytes} bytes, and {JOINED_BYTES_MAX} are allowed: remove a part of them, or use \
              several records"

@@ -1,12 +1,13 @@
 //! Stores a record with merged fields as writes of this node: a contribution, and the plain fields.
 
 use super::authors::{next_author, store_contribution};
-use super::beginning::{Beginning, Creation};
+use super::beginning::{Beginning, Creation, Resumption};
 use super::device::erased::restore_erased;
 use super::effect::Effect;
+use super::fate::was_read;
 use super::fields::times_after;
 use super::join::Join;
-use super::late_saves::note_save;
+use super::late_saves::LastWrites;
 use super::merged::{check_growth, check_size};
 use super::old_edits::name_program;
 use super::own_writers::next_time;
@@ -15,11 +16,11 @@ use super::rights::User;
 use super::stored::{damaged, stored_value};
 use super::stuck::stuck_mark;
 use super::unread::{count_unread, refuse_unread};
-use crate::command::{Outcome, Refusal, Write};
+use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, Row};
 use crate::schema::ValueVersion;
-use crate::schema::merge::{self, NewMergedFields, OwnWrite};
+use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange};
 
 /// On what the changes in a write build.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,8 +41,13 @@ pub(super) fn write_merged(
     write: &Write,
     basis: Basis,
 ) -> Result<Outcome> {
-    if basis != Basis::StoredValue && matches!(write, Write::Put { .. }) {
-        restore_erased(parts, fields, write)?;
+    let sent_stamp = Stamp::of(write.payload());
+    let is_update = basis == Basis::StoredValue;
+    // An update has a stamp only if its merged fields come from an earlier read.
+    let stamp = (basis != Basis::Unknown && sent_stamp.last().is_some()).then_some(&sent_stamp);
+    let was_read_here = basis == Basis::EarlierRead || stamp.is_some();
+    if (was_read_here || !is_update) && matches!(write, Write::Put { .. }) {
+        restore_erased(parts, fields, write, stamp)?;
     }
 
     let draft = &parts.draft;
@@ -72,10 +78,19 @@ pub(super) fn write_merged(
     let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
     let time = next_time(draft, parts.writes, record, replaced.as_ref());
 
-    let was_read_here = basis == Basis::EarlierRead;
     let creation = || {
         let read = merge::read_part(fields, write.payload()).unwrap_or_default();
-        Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, plain: &plain, read, was_read_here }
+        Creation {
+            fields,
+            record,
+            key: &key,
+            replaced: replaced.as_ref(),
+            time,
+            plain: &plain,
+            read,
+            was_read_here,
+            stamp,
+        }
     };
 
     // Each refusal below drops the join, since it then has a contribution that is not stored.
@@ -83,25 +98,39 @@ pub(super) fn write_merged(
     let join = parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?;
     let beginning = match &before {
         None => Some(creation().begin(parts)?),
-        Some(stored) if was_read_here && join.verdict.ended_authors().next().is_some() => {
-            creation().refill(parts, stored)?
-        }
+        Some(stored) if was_read_here && may_be_other_record(&join, stamp) => match creation()
+            .resume(parts, stored, is_update)?
+        {
+            Resumption::Edit => None,
+            Resumption::Refill(beginning) => Some(*beginning),
+            Resumption::Refuse if user.may_write(draft, write)? => return Ok(Err(Refusal::AlreadyExists { record })),
+            Resumption::Refuse => return Ok(Err(Refusal::NotAllowed { record })),
+        },
         Some(_) => None,
     };
     let whole = beginning
         .as_ref()
         .filter(|it| it.lacks_read_part)
         .and_then(|_| merge::as_changes(fields, write.payload(), None).ok());
-    let mut join = beginning.as_ref().map_or(join, |beginning| beginning.join(fields));
+    let mut join = match &beginning {
+        Some(beginning) => beginning.join(fields).after(join),
+        None => join,
+    };
     let generation = join.generation;
+    let replaces_stamp = stamp.map_or(!is_update, |stamp| {
+        has_ended_mark(&join, stamp) || (beginning.is_some() && !join.stamp().covers(stamp))
+    });
+
     let (writer, sequence) = next_author(parts, record, &key, generation, &join.verdict)?;
     let draft = &parts.draft;
-    let is_update = basis == Basis::StoredValue;
     let own_write = OwnWrite { writer: writer.0, sequence, is_update };
     let contribute = |join: &mut Join| join.fields.contribute(whole.as_ref().unwrap_or(write.payload()), own_write);
     let joined = join.change(draft.rows(), record, &key, writer, contribute)?.and_then(|contribution| {
         check_size(contribution.as_ref())?;
-        let value = join.fields.value(&plain)?;
+        if contribution.is_some() {
+            join.mark_own(writer, sequence);
+        }
+        let value = join.stamped_value(&plain)?;
         if contribution.is_some() {
             check_growth(before.as_ref(), &value)?;
         }
@@ -129,17 +158,25 @@ pub(super) fn write_merged(
             .and_then(|written| vtable.plain_in(written, ValueVersion::of(&plain).number()?))
             .is_some_and(|read| read != plain)
     });
+    let continues_record = before.is_some() || was_read_here;
     // If the disk has damaged the record, it is written again.
     let keeps_plain = is_update
         && replaced.is_some()
+        && beginning.is_none()
         && !changes_retired
         && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
     let mut effect = Effect::of_plain(changes, &plain);
 
-    if (was_read_here && contribution.is_some()) || beginning.as_ref().is_some_and(Beginning::has_base) {
-        note_save(&mut parts.draft, record, &key, time);
+    let has_base = beginning.as_ref().is_some_and(Beginning::has_base);
+    if has_base || (continues_record && !keeps_plain) {
+        LastWrites::note(&mut parts.draft, record, &key, time, has_base || contribution.is_some())?;
     }
+    if let Some(source) = sent_stamp.copied_from() {
+        parts.merges.moves.on_copy(&mut parts.draft, source)?;
+    }
+    let mark = if contribution.is_some() || replaces_stamp { join.stamp().last() } else { None };
+    let number = mark.map(|mark| StampChange { mark, replaces: replaces_stamp }.into());
 
     // First the contribution: other nodes then show a new record with its merged fields.
     if let Some(changes) = contribution {
@@ -160,5 +197,19 @@ pub(super) fn write_merged(
         count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
         own.store(draft, writes, row, effect)?;
     }
-    Ok(outcome)
+    Ok(outcome.map(|applied| Applied { number, ..applied }))
+}
+
+/// Spares most puts a look at all contributions.
+fn may_be_other_record(join: &Join, stamp: Option<&Stamp>) -> bool {
+    let has_ended_authors = join.verdict.ended_authors().next().is_some();
+    let Some(stamp) = stamp else { return has_ended_authors };
+    if !has_ended_authors && join.generation == Generation::default() {
+        return false;
+    }
+    has_ended_mark(join, stamp) || !join.stamp().contributions().any(|mark| stamp.names(mark))
+}
+
+fn has_ended_mark(join: &Join, stamp: &Stamp) -> bool {
+    join.verdict.ended_sources().any(|source| was_read(stamp, source))
 }

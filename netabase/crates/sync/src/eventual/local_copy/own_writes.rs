@@ -9,6 +9,7 @@ use super::effect::Effect;
 use super::fate::plain_hash;
 use super::fields::times_after;
 use super::merged_write::{Basis, write_merged};
+use super::moves::Moved;
 use super::old_edits::name_program;
 use super::own_fates::store_fate;
 use super::own_writers::next_time;
@@ -107,8 +108,8 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?;
     let removed = replaced.as_ref().and_then(|write| write.generation).filter(|_| value.is_none());
     let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
-    let guarded = before.filter(|_| removed.is_some() && draft.program().has_read_rule(record));
-    let plain = guarded.and_then(|(_, value)| merge::plain(value)).map(|plain| plain_hash(&plain));
+    let plain = removed.and(before).and_then(|(_, value)| merge::plain(value));
+    let written = replaced.as_ref().and_then(|write| write.original.clone());
     let row = own.next_row(draft, writes, record, key.clone(), time, content)?;
     let row = name_program(draft, writes, replaced.as_ref(), Row { field_times, ..row })?;
     count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
@@ -124,8 +125,15 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
 
     // After the tombstone, so that no peer shows the record without its merged fields.
     if let Some(generation) = removed {
-        let fate = Contributions::load(draft.rows(), record, &key)?.removal(generation, time, plain);
-        store_fate(parts, record, &key, fate)?;
+        let program = draft.program();
+        let stored = Contributions::load(draft.rows(), record, &key)?;
+        let readers = if program.has_read_rule(record) { plain.as_deref().map(plain_hash) } else { None };
+        store_fate(parts, record, &key, stored.removal(generation, time, readers))?;
+
+        if let Some(plain) = written.filter(|written| !program.has_later_version(record, written)).or(plain) {
+            let moved = Moved::new(&stored, generation, plain, time);
+            parts.merges.moves.on_removal(&mut parts.draft, record, &key, &moved)?;
+        }
     }
     Ok(outcome)
 }

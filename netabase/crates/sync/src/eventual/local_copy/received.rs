@@ -9,7 +9,6 @@ use super::effect::Effect;
 use super::erasure::prepare_blank;
 use super::fields::combination;
 use super::generations::note_revival;
-use super::late_saves::undo_earlier_removals;
 use super::merged::{Merges, check_size};
 use super::old_edits::completion;
 use super::own_writers::OwnWriters;
@@ -47,7 +46,6 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
     if parts.writes.covers(row) {
         return Ok(RowOutcome::Skipped);
     }
-    undo_earlier_removals(parts, row)?;
     prepare_blank(parts, row)?;
 
     let Parts { draft, writes, merges, own } = parts;

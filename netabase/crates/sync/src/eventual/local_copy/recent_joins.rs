@@ -2,7 +2,7 @@
 //! contributed to its record, and a text keeps its last versions.
 //!
 //! Invariant: a join has exactly the stored contributions to its record. It is taken out for a change, and is put back only if
-//! the change is stored.
+//! the change is stored. An *outdated* join stays only to pass the histories of its texts to the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,25 +23,43 @@ pub(super) struct RecentJoins {
     by_use: BTreeMap<u64, (RecordId, Bytes)>,
     /// The uses of the joins that need a new fold.
     to_fold: BTreeSet<u64>,
+    /// The uses of the outdated joins.
+    outdated: BTreeSet<u64>,
     bytes: usize,
 }
 
 impl RecentJoins {
-    /// Removes the join of a record, and returns it if it has this generation.
+    /// Removes the join of a record if it is up to date and has this generation. Otherwise it becomes outdated.
     pub(super) fn take(&mut self, record: RecordId, key: &Bytes, generation: Option<Generation>) -> Option<Join> {
+        let (used, join) = self.joins.get(&(record, key.clone()))?;
+        if Some(join.generation) == generation && !self.outdated.contains(used) {
+            return self.remove(record, key);
+        }
+        self.to_fold.remove(used);
+        self.outdated.insert(*used);
+        None
+    }
+
+    pub(super) fn contains(&self, record: RecordId, key: &Bytes) -> bool {
+        self.joins.contains_key(&(record, key.clone()))
+    }
+
+    /// Removes the join of a record, which may be outdated.
+    pub(super) fn remove(&mut self, record: RecordId, key: &Bytes) -> Option<Join> {
         let (used, join) = self.joins.remove(&(record, key.clone()))?;
         self.by_use.remove(&used);
         self.to_fold.remove(&used);
+        self.outdated.remove(&used);
         self.bytes -= join.bytes();
-        Some(join).filter(|join| Some(join.generation) == generation)
+        Some(join)
     }
 
-    /// Adds the join of a record, after `take`.
+    /// Adds the join of a record that has none.
     pub(super) fn put(&mut self, record: RecordId, key: &[u8], join: Join) {
         while self.bytes + join.bytes() > JOINS_BYTES_MAX
             && let Some((_, (record, key))) = self.by_use.pop_first()
         {
-            self.take(record, &key, None);
+            self.remove(record, &key);
         }
         // The key may share the memory of a whole page.
         let (key, used) = (Bytes::copy_from_slice(key), self.by_use.keys().next_back().map_or(0, |last| last + 1));

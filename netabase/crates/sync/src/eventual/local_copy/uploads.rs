@@ -22,7 +22,7 @@ use super::effect::Effect;
 use super::erasure::builds_on_erased;
 use super::fate::is_fate;
 use super::fields::combination;
-use super::late_saves::undo_earlier_removals;
+use super::late_saves::{LastWrites, undo_earlier_removals};
 use super::merged::check_size;
 use super::own_writers::next_time;
 use super::pages::{read_content, written_row};
@@ -231,15 +231,24 @@ fn accept(
         }
     }
 
+    if !accepted.hidden.is_empty() {
+        undo_earlier_removals(parts, &Vec::from_iter(accepted.rows().cloned()))?;
+        parts.merges.join_later(record, key);
+    }
+
+    let written_at =
+        accepted.write.as_ref().filter(|row| row.content.generation().is_some()).map(|row| row.timestamp.time);
     if let Some(row) = accepted.write
         && let RowOutcome::Refused(refused) = store_as_own(parts, row, stored.as_ref())?
     {
         return Err(invalid(refused).into());
     }
     let join = after.join.filter(|_| accepted.hidden.is_empty());
-    for row in &accepted.hidden {
-        undo_earlier_removals(parts, row)?;
-        parts.merges.join_later(record, key);
+    // The device may be offline when an earlier removal arrives.
+    if let Some(time) = written_at
+        && before.is_some()
+    {
+        LastWrites::note(&mut parts.draft, record, key, time, false)?;
     }
     for row in accepted.contributions.into_iter().chain(accepted.hidden) {
         parts.own.relay(&mut parts.draft, parts.writes, row)?;

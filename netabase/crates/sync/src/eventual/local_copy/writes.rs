@@ -234,6 +234,9 @@ impl Writes {
         if write.generation.is_none() && replaced.is_some_and(|replaced| replaced.generation.is_some()) {
             effect.changes.remove(layout::saved_key(record, key));
         }
+        if write.generation.is_some() && replaced.is_some_and(|replaced| replaced.generation.is_none()) {
+            effect.changes.remove(layout::moved_key(record, key));
+        }
         if let Some(mark) = effect.stuck.take() {
             effect.changes.put(layout::stuck_key(record, key), mark);
         } else if replaced.is_some_and(|write| write.original.is_some()) && may_have_mark(program, record) {
@@ -310,6 +313,8 @@ pub(super) fn erase_record(
     changes.remove(layout::later_write_key(record, key));
     if write.generation.is_some() {
         changes.remove(layout::saved_key(record, key));
+    } else if draft.program().merged_fields(record).is_some() {
+        changes.remove(layout::moved_key(record, key));
     }
     if may_have_mark(draft.program(), record) {
         changes.remove(layout::stuck_key(record, key));

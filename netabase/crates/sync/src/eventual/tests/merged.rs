@@ -134,7 +134,7 @@ fn a_put_wins_over_an_earlier_removal() -> Result<()> {
     nodes[0].write(&remove())?;
     nodes[1].put(&new_post("first", 1))?;
     exchange(&mut nodes)?;
-    assert_eq!((nodes[0].shown(), nodes[1].shown()), (shown("first", 1), shown("first", 1)));
+    assert_eq!((nodes[0].shown(), nodes[1].shown()), (shown("first", 6), shown("first", 6)));
     Ok(())
 }
 
@@ -159,14 +159,14 @@ fn contributions_do_not_outlive_a_removed_record() -> Result<()> {
 }
 
 #[test]
-fn a_later_write_than_a_concurrent_removal_brings_only_the_plain_fields_back() -> Result<()> {
+fn a_later_write_than_a_concurrent_removal_brings_the_whole_record_back() -> Result<()> {
     let mut nodes = [-30, 0].map(Node::new);
     nodes[0].put(&new_post("first", 5))?;
     exchange(&mut nodes)?;
     nodes[0].write(&remove())?;
     nodes[1].update(|post| post.text = "kept".to_owned())?;
     exchange(&mut nodes)?;
-    assert_eq!((nodes[0].shown(), nodes[1].shown()), (shown("kept", 0), shown("kept", 0)));
+    assert_eq!((nodes[0].shown(), nodes[1].shown()), (shown("kept", 5), shown("kept", 5)));
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::decisions::replace_row;
 use super::later_writes::note_received;
-use super::refused::hand_over_if_hidden;
+use super::refused::{hand_over_if_hidden, hand_over_if_replaced};
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
 use super::uploaded::{is_other_removal, mark_uploaded};
@@ -35,8 +35,10 @@ pub(in crate::eventual::local_copy) fn receive_scope(
     }
 
     // First, so that the app gets nothing back that stays. An undo can add a writer to the subscription.
-    for row in page.rows.iter().filter(|row| is_fate(row)) {
-        undo_earlier_removals(parts, row)?;
+    if page.rows.iter().any(is_fate) {
+        for removal in undo_earlier_removals(parts, &page.rows)? {
+            hand_over_if_replaced(parts, subscriber, scope, removal)?;
+        }
         subscription = Subscription::load(parts.draft.rows(), scope)?.unwrap_or(subscription);
     }
 

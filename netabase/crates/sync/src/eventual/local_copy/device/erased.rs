@@ -1,24 +1,25 @@
 //! The last records from which a device has erased contributions, because the members have refused or lost them.
 //!
 //! An editor or an undo may still have such a record. If the editor corrects "good BAD" to "good fine", its put sends only the last word.
-//! So that put first stores the erased contributions again.
+//! So that put first stores the erased contributions again, if its stamp has one of them.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::kept::{Kept, remains, restore, select};
+use super::kept::{Kept, restore, select};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::fate::mark_of;
 use crate::eventual::local_copy::join::Join;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::Generation;
-use crate::schema::merge::NewMergedFields;
+use crate::schema::merge::{NewMergedFields, Stamp};
 use crate::schema::{RecordId, codec, merge};
 use crate::storage::Rows;
 
@@ -87,6 +88,7 @@ pub(in crate::eventual::local_copy) fn restore_erased(
     parts: &mut Parts<'_>,
     fields: NewMergedFields,
     put: &Write,
+    stamp: Option<&Stamp>,
 ) -> Result<()> {
     let last = &mut parts.merges.last_erased.0;
     let key = last.front().and_then(|_| parts.draft.program().key_of(put));
@@ -94,28 +96,25 @@ pub(in crate::eventual::local_copy) fn restore_erased(
     let Some(key) = key.as_ref().filter(|_| last.iter().any(is_same)) else { return Ok(()) };
 
     let read = merge::read_part(fields, put.payload()).unwrap_or_default();
-    let distance = |value: &Bytes| {
-        let missing = [merge::missing_in(fields, &read, value), merge::missing_in(fields, value, &read)];
-        missing.into_iter().sum::<Result<usize, _>>().unwrap_or(usize::MAX)
-    };
     let stored = LastRecord::load(&parts.draft, put.record(), key)?;
-    let stored_value = stored.value(fields);
-    if stored_value == read {
-        return Ok(());
+    let mut lost = Vec::from_iter(stamp.into_iter().flat_map(Stamp::contributions));
+    for (author, sequence, contribution) in stored.contributions.iter() {
+        let mark = mark_of((contribution.generation.time, author), sequence);
+        lost.retain(|read| !mark.covers(*read));
     }
-    let missing_in = |value: &Bytes| merge::missing_in(fields, &read, value).unwrap_or(usize::MAX);
-    let missing_now = missing_in(&stored_value);
 
-    // A record that was read after the erasure is closer to what has remained, however others have changed it since.
-    let candidates = last.iter().enumerate().filter(|(_, it)| is_same(it)).filter_map(|(at, (_, it))| {
-        let remains = remains(&it.kept, &stored.contributions, fields);
-        let (to_erased, missing) = (distance(&it.value), missing_in(&it.value));
-        // The erased contributions may have grown much since the read. It is theirs all the same if nothing else has most of it.
-        let has_most_alone = stored.is_removed && 2 * missing < missing_now.min(missing_in(&remains));
-        (has_most_alone || (missing <= missing_now && to_erased < distance(&remains))).then_some((to_erased, at))
-    });
-    if let Some((number, erased)) = candidates.min().and_then(|(_, at)| last.remove(at)) {
-        parts.draft.set_row(layout::erased_key(number), None);
+    // Of two versions with as many lost contributions, the older one has fewer changes that the put has not seen.
+    let matches = |erased: &Erased| match stamp {
+        Some(_) => lost.iter().filter(|read| erased.kept.iter().any(|kept| kept.mark().covers(**read))).count(),
+        None => usize::from(erased.value == read),
+    };
+    let versions = last.iter().enumerate().filter(|(_, it)| is_same(it)).map(|(at, (_, it))| (matches(it), at));
+    let best = versions.max().filter(|(count, _)| *count > 0);
+    let Some((number, erased)) = best.and_then(|(_, at)| last.remove(at)) else { return Ok(()) };
+    parts.draft.set_row(layout::erased_key(number), None);
+
+    // The app may have typed the refused text again.
+    if stored.value(fields) != read {
         restore(parts, &erased.kept, put.clone())?;
         parts.merges.join_changed(&mut parts.draft, parts.writes)?;
     }
@@ -126,7 +125,6 @@ pub(in crate::eventual::local_copy) fn restore_erased(
 struct LastRecord {
     contributions: Contributions,
     generation: Generation,
-    is_removed: bool,
 }
 
 impl LastRecord {
@@ -138,11 +136,7 @@ impl LastRecord {
         let removal = contributions.fate().standing_removals().next_back().filter(|_| is_removed);
         let undo = removal.map(|(time, removal)| contributions.undo(time, removal, time));
         contributions.add_fate(&undo.unwrap_or_default());
-        Ok(LastRecord {
-            contributions,
-            is_removed,
-            generation: current.map(|write| write.next_generation()).unwrap_or_default(),
-        })
+        Ok(LastRecord { contributions, generation: current.map(|write| write.next_generation()).unwrap_or_default() })
     }
 
     /// Returns the merged fields.

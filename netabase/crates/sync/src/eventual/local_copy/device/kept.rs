@@ -15,7 +15,7 @@ use crate::eventual::layout;
 use crate::eventual::local_copy::blank::written_sequence;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::fate::{FATE, Fate};
+use crate::eventual::local_copy::fate::{FATE, Fate, mark_of};
 use crate::eventual::local_copy::join::Join;
 use crate::eventual::local_copy::merged::check_size;
 use crate::eventual::local_copy::own_fates::store_fate;
@@ -26,7 +26,7 @@ use crate::eventual::local_copy::stored::{current_write, damaged, stored_contrib
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::{Refused, WriterSecret};
-use crate::schema::merge::{JoinedFields, NewMergedFields};
+use crate::schema::merge::{Mark, NewMergedFields};
 use crate::schema::{RecordId, codec, merge};
 use crate::storage::Rows;
 
@@ -37,6 +37,12 @@ pub(super) struct Kept {
     contribution: Contribution,
     /// Only for a writer of this device.
     secret: Option<WriterSecret>,
+}
+
+impl Kept {
+    pub(super) fn mark(&self) -> Mark {
+        mark_of((self.contribution.generation.time, self.author), self.sequence)
+    }
 }
 
 /// Keeps what a record shows now, and the unsent fates, for the refused write with this id. Returns their size.
@@ -97,22 +103,6 @@ pub(super) fn with_later_changes(
         }
     }
     Ok(merge::plain(shown).and_then(|plain| join.fields.value(&plain).ok()))
-}
-
-/// Returns the merged fields that the kept contributions give without the parts that are no longer stored.
-pub(super) fn remains(kept: &[Kept], stored: &Contributions, fields: NewMergedFields) -> Bytes {
-    let mut joined = JoinedFields::new(fields);
-    stored.iter().for_each(|(author, ..)| joined.exclude(author.0, u64::MAX));
-    for it in kept.iter().filter(|it| it.contribution.generation != FATE) {
-        match stored.iter().find(|(author, ..)| *author == it.author) {
-            Some((_, sequence, stored)) => {
-                let earlier = if sequence < it.sequence { stored } else { &it.contribution };
-                joined.receive(it.author.0, &earlier.changes);
-            }
-            None => joined.exclude(it.author.0, u64::MAX),
-        }
-    }
-    joined.value(&[]).unwrap_or_default()
 }
 
 /// Stores the kept contributions of a refused write again, and returns the write of its plain fields. If it has none, or if they can no

@@ -1,24 +1,28 @@
 //! The refused writes of a device, which it keeps until the app dismisses them.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
 use super::kept::{keep, with_later_changes};
 use super::later_writes::hides_record;
+use super::subscriber::Subscriber;
 use super::subscription::Subscription;
 use super::unsent::unsent_rows;
 use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
+use crate::eventual::local_copy::arrivals::{Aftermath, ArrivingRemoval};
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::erasure::erases_shown_part;
-use crate::eventual::local_copy::fate::{Verdict, is_fate};
+use crate::eventual::local_copy::fate::{Fate, Removal, Verdict, is_fate};
+use crate::eventual::local_copy::own_fates::store_fate;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
 use crate::eventual::row::{Generation, Row};
-use crate::eventual::scopes::{EarlierForms, Refused, ScopePage};
+use crate::eventual::scopes::{EarlierForms, Refused, ScopeId, ScopePage};
 use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion, codec, merge};
 use crate::storage::Rows;
@@ -108,6 +112,33 @@ fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
     let last = draft.rows().scan(Bound::Included(&start), Bound::Included(&end), true)?.next().transpose()?;
     let last_id = last.and_then(|(row_key, _)| layout::split_number_value(&row_key[1..]));
     Ok(last_id.map_or(first_id, |last_id| last_id + 1))
+}
+
+/// A removal cannot name the unsent contributions of this device. If the key has a new record, they would appear in it without the
+/// text around them. So this adds them to the removal, and hands the record to the app.
+pub(super) fn hand_over_if_replaced(
+    parts: &mut Parts<'_>,
+    subscriber: &mut Subscriber,
+    scope: ScopeId,
+    removal: ArrivingRemoval,
+) -> Result<()> {
+    let ArrivingRemoval { record, ref key, time, .. } = removal;
+    let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(()) };
+    let unsent = unsent_rows(parts.draft.rows(), record, key, &subscription.writers_of(&subscription.secrets))?;
+
+    let sources = unsent.iter().filter_map(|row| Some((row.content.contribution()?.generation.time, row.author().0)));
+    let ended: BTreeSet<_> = sources.filter(|it| removal.shown.contains(it) && !removal.ended.contains(it)).collect();
+    if removal.aftermath != Aftermath::NewRecord || ended.is_empty() {
+        return Ok(());
+    }
+
+    if unsent.iter().any(|row| !is_fate(row) && !subscription.handed_over.contains(&row.position())) {
+        subscription.handed_over.extend(unsent.iter().map(Row::position));
+        subscriber.store(parts, subscription)?;
+        hand_over(parts, record, key, WriteRefusal::Removed)?;
+    }
+    let removals = [(time, Removal { ended, ..Removal::default() })].into();
+    store_fate(parts, record, key, Fate { removals, ..Fate::default() })
 }
 
 /// Hands the unsent contributions to a record to the app if this row, which is stored next, ends them or cannot be read.

@@ -1,0 +1,196 @@
+//! A *stamp* names the contributions that a read has shown. A put sends it back, so its copy need not compare contents to find
+//! the record that was edited.
+//!
+//! ```text
+//! stored value ─▶ read ─▶ Provenance ─▶ put ─▶ the copy undoes the removal of these contributions, if there was one
+//!                             ▲                    │
+//!                             └── the mark of the contribution that the put has made
+//! ```
+//! Invariants:
+//! - A stamp is the last part in the list of the merged fields. Copies do not exchange it, and no content hash covers it.
+//! - No client or member below protocol level 5 gets one.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
+
+use super::parts::{decode, encode, joined, split};
+use crate::schema::codec;
+
+/// Each merged field begins with a number, and no number in bincode begins with this byte.
+const FIRST_BYTE: u8 = 0xff;
+/// One mark identifies a record. Further ones find the recent changes that a device has lost.
+const MARKS_MAX: usize = 16;
+/// The bit of a [`StampChange`] that a mark leaves free.
+const REPLACES: u32 = 1 << 31;
+
+/// One version of one contribution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Mark {
+    /// The hash of the generation and the author.
+    source: [u8; 4],
+    sequence: u32,
+}
+
+impl Mark {
+    pub fn new(generation: u64, author: u64, sequence: u64) -> Self {
+        let hash = SipHasher13::new().hash([generation, author].map(u64::to_be_bytes).as_flattened());
+        Mark { source: (hash as u32).to_be_bytes(), sequence: sequence.min(u64::from(REPLACES - 1)) as u32 }
+    }
+
+    /// Identifies a record that has no contribution yet.
+    pub fn of_empty_record(generation: u64) -> Self {
+        Mark::new(generation, 0, 0)
+    }
+
+    /// Returns whether this is the same contribution, or a later version of it.
+    pub fn covers(self, other: Mark) -> bool {
+        self.source == other.source && self.sequence >= other.sequence
+    }
+
+    fn is_contribution(&self) -> bool {
+        self.sequence > 0
+    }
+}
+
+/// The default one states nothing, and is left out of a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    /// The one that was added last is at the end.
+    marks: Vec<Mark>,
+    /// Only in a write: the [`record_hash`] of the other key from which its merged fields come.
+    copied_from: Option<u64>,
+}
+
+impl Stamp {
+    /// Returns the stamp in the value of a record with merged fields.
+    pub fn of(value: &[u8]) -> Stamp {
+        let last = split(value).and_then(|(_, list)| codec::decode_slices(list).ok()?.pop());
+        let stamp = last.and_then(|part| decode::<Stamp>(part.strip_prefix(&[FIRST_BYTE])?).ok());
+        stamp.filter(|stamp| stamp.marks.len() <= MARKS_MAX).unwrap_or_default()
+    }
+
+    pub(super) fn of_copy(copied_from: Option<u64>) -> Stamp {
+        Stamp { marks: Vec::new(), copied_from }
+    }
+
+    /// Returns a value with this stamp in the place of its own. A damaged value stays as it is.
+    pub fn attach(&self, value: &Bytes) -> Bytes {
+        self.try_attach(value).unwrap_or_else(|| value.clone())
+    }
+
+    fn try_attach(&self, value: &Bytes) -> Option<Bytes> {
+        let (plain, list) = split(value)?;
+        let mut parts = Vec::from_iter(codec::decode_slices(list).ok()?.into_iter().map(|part| value.slice_ref(part)));
+        remove_stamp(&mut parts);
+
+        if *self != Stamp::default() {
+            // The order in which the contributions have arrived must not change the stored value.
+            let mut sorted = self.clone();
+            sorted.marks.sort_unstable();
+            parts.push(encode(&(FIRST_BYTE, sorted)).ok()?);
+        }
+        joined(plain, &parts).ok().map(Bytes::from)
+    }
+
+    pub fn copied_from(&self) -> Option<u64> {
+        self.copied_from
+    }
+
+    pub fn last(&self) -> Option<Mark> {
+        self.marks.last().copied()
+    }
+
+    pub fn contributions(&self) -> impl Iterator<Item = Mark> {
+        self.marks.iter().copied().filter(Mark::is_contribution)
+    }
+
+    /// Returns whether this stamp has a mark with the same generation and author.
+    pub fn names(&self, mark: Mark) -> bool {
+        self.marks.iter().any(|own| own.source == mark.source)
+    }
+
+    /// Returns whether this stamp has all marks of the other one, or later versions of them.
+    pub fn covers(&self, other: &Stamp) -> bool {
+        other.marks.iter().all(|mark| self.marks.iter().any(|own| own.covers(*mark)))
+    }
+
+    pub fn add(&mut self, mark: Mark) {
+        self.marks.retain(|own| own.is_contribution() && own.source != mark.source);
+        if self.marks.len() == MARKS_MAX {
+            self.marks.remove(0);
+        }
+        self.marks.push(mark);
+    }
+
+    pub fn remove(&mut self, mark: Mark) {
+        self.marks.retain(|own| own.source != mark.source);
+    }
+
+    /// Returns the stamp of a record after a write whose outcome has this [`StampChange`].
+    pub(super) fn after_write(&self, change: Option<u64>) -> Stamp {
+        let mut stamp = Stamp { marks: self.marks.clone(), copied_from: None };
+        if let Some(StampChange { mark, replaces }) = change.map(StampChange::from) {
+            if replaces {
+                stamp.marks.clear();
+            }
+            stamp.add(mark);
+        }
+        stamp
+    }
+}
+
+/// What the writer must change in the stamp of a record that it keeps. The outcome of the write has it as a number.
+#[derive(Clone, Copy, Debug)]
+pub struct StampChange {
+    pub mark: Mark,
+    /// Whether the stored record lacks the earlier marks, as after a copy.
+    pub replaces: bool,
+}
+
+impl From<StampChange> for u64 {
+    fn from(StampChange { mark, replaces }: StampChange) -> u64 {
+        let low = if replaces { mark.sequence | REPLACES } else { mark.sequence };
+        (u64::from(u32::from_be_bytes(mark.source)) << 32) | u64::from(low)
+    }
+}
+
+impl From<u64> for StampChange {
+    fn from(number: u64) -> Self {
+        let low = number as u32;
+        let mark = Mark { source: ((number >> 32) as u32).to_be_bytes(), sequence: low & !REPLACES };
+        StampChange { mark, replaces: low & REPLACES != 0 }
+    }
+}
+
+/// Returns the value of a record with merged fields without its stamp.
+pub fn without_stamp(value: &Bytes) -> Bytes {
+    Stamp::default().attach(value)
+}
+
+pub(super) fn remove_stamp(parts: &mut Vec<Bytes>) {
+    parts.pop_if(|part| part.starts_with(&[FIRST_BYTE]));
+}
+
+/// Identifies a key of a record type, on all platforms.
+pub fn record_hash(record_type: &str, key: &[u8]) -> u64 {
+    SipHasher13::new().hash(&[record_type.as_bytes(), &[0], key].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of this format.
+    #[test]
+    fn stored_stamps_stay_valid() {
+        let bare = Bytes::from_static(&[9, 1, 2, 4, 0, 0, 0, 0, 4]);
+        let stamped = Bytes::from_static(&[9, 2, 2, 4, 0, 8, 0xff, 1, 22, 103, 202, 142, 3, 0, 0, 0, 0, 13]);
+        let mut stamp = Stamp::default();
+        stamp.add(Mark::new(1, 2, 3));
+
+        assert_eq!(Stamp::of(&stamped), stamp);
+        assert_eq!(stamp.attach(&bare), stamped);
+        assert_eq!(without_stamp(&stamped), bare);
+    }
+}

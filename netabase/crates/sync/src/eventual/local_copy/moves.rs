@@ -1,0 +1,190 @@
+//! A *move* stores a record under another key, and removes the old one. Its writer does not mean to remove any text.
+//!
+//! ```text
+//! 10:00  Ada is offline, and moves "Agenda."    her copy stores which contributions it had
+//! 11:00  Bob adds " Minutes."
+//! 12:00  that change reaches her copy           which undoes her removal, so both records exist
+//! ```
+//! The stamp of the put names the old key. The put and the removal may come in either order, but in the same start of the copy.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::contributions::Contributions;
+use super::draft::CopyDraft;
+use super::own_fates::store_fate;
+use super::parts::Parts;
+use super::received::store_as_own;
+use super::stored::damaged;
+use super::tombstones::is_recent;
+use crate::error::Result;
+use crate::eventual::layout;
+use crate::eventual::row::{Content, Generation, HybridTime, Row, Timestamp, WriterId};
+use crate::schema::{RecordId, codec, merge};
+
+/// How many copies wait for the removal of their source, and how many removals for a copy.
+const WAITING_MAX: usize = 4_096;
+/// The size of those removals. The last one may exceed it.
+const REMOVED_BYTES_MAX: usize = 1 << 20;
+
+/// A record at the time of its removal.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Moved {
+    /// The time of the removal in the fate.
+    removed_at: HybridTime,
+    generation: Generation,
+    plain: Bytes,
+    /// Of all contributions that the copy had.
+    sequences: BTreeMap<WriterId, u64>,
+}
+
+impl Moved {
+    pub(super) fn new(stored: &Contributions, generation: Generation, plain: Bytes, tombstone: HybridTime) -> Self {
+        let sequences = stored.iter().map(|(author, sequence, _)| (author, sequence)).collect();
+        Moved { removed_at: stored.fate().next_time(tombstone), generation, plain, sequences }
+    }
+}
+
+/// Pairs the two writes of each move, by the `record_hash` of its old key.
+#[derive(Default)]
+pub(super) struct Moves {
+    copied: VecDeque<u64>,
+    removed: VecDeque<Removed>,
+    removed_bytes: usize,
+    /// The keys that may have got a contribution after their move. Empty between two batches.
+    unchecked: BTreeSet<(RecordId, Bytes)>,
+}
+
+struct Removed {
+    hash: u64,
+    record: RecordId,
+    key: Bytes,
+    /// The encoded [`Moved`].
+    row: Bytes,
+}
+
+impl Moves {
+    pub(super) fn on_copy(&mut self, draft: &mut CopyDraft<'_>, source: u64) -> Result<()> {
+        if let Some(Removed { record, key, row, .. }) = self.removed.iter().rfind(|removed| removed.hash == source)
+            && draft.current(*record, key)?.is_some_and(|write| write.generation.is_none())
+        {
+            draft.set_row(layout::moved_key(*record, key), Some(row.clone()));
+            self.unchecked.insert((*record, key.clone()));
+            return Ok(());
+        }
+
+        if self.copied.len() == WAITING_MAX {
+            self.copied.pop_front();
+        }
+        self.copied.push_back(source);
+        Ok(())
+    }
+
+    pub(super) fn on_removal(
+        &mut self,
+        draft: &mut CopyDraft<'_>,
+        record: RecordId,
+        key: &[u8],
+        moved: &Moved,
+    ) -> Result<()> {
+        let Some(vtable) = draft.program().catalog().record(record) else { return Ok(()) };
+        let hash = merge::record_hash(vtable.name, key);
+        let row = Bytes::from(codec::encode(moved).map_err(|_| damaged())?);
+        if self.copied.contains(&hash) {
+            self.copied.retain(|source| *source != hash);
+            draft.set_row(layout::moved_key(record, key), Some(row));
+            return Ok(());
+        }
+
+        self.removed_bytes += row.len();
+        while (self.removed.len() == WAITING_MAX || self.removed_bytes > REMOVED_BYTES_MAX)
+            && let Some(oldest) = self.removed.pop_front()
+        {
+            self.removed_bytes -= oldest.row.len();
+        }
+        self.removed.push_back(Removed { hash, record, key: Bytes::copy_from_slice(key), row });
+        Ok(())
+    }
+
+    pub(super) fn check_later(&mut self, record: RecordId, key: &Bytes) {
+        self.unchecked.insert((record, key.clone()));
+    }
+}
+
+/// Brings back each moved record that has got a change in this batch.
+pub(super) fn undo_incomplete_moves(parts: &mut Parts<'_>) -> Result<()> {
+    for (record, key) in std::mem::take(&mut parts.merges.moves.unchecked) {
+        let row = parts.draft.rows().get(&layout::moved_key(record, &key))?;
+        if let Some(moved) = row.and_then(|row| codec::decode(&row).ok()) {
+            undo_if_changed(parts, record, key, moved)?;
+        }
+    }
+    Ok(())
+}
+
+fn undo_if_changed(parts: &mut Parts<'_>, record: RecordId, key: Bytes, moved: Moved) -> Result<()> {
+    let Moved { removed_at, generation, plain, sequences } = moved;
+    let Some(tombstone) = parts.draft.current(record, &key)?.filter(|write| write.generation.is_none()) else {
+        return Ok(());
+    };
+
+    let mut stored = Contributions::load(parts.draft.rows(), record, &key)?;
+    let Some((_, removal)) = stored.fate().standing_removals().find(|(time, _)| *time == removed_at) else {
+        return Ok(());
+    };
+    let is_erased = removal.ended.iter().any(|source| stored.erased().contains_key(source));
+    // A later removal by someone else stays.
+    if is_erased || tombstone.timestamp.time > removed_at || !is_recent(&parts.draft, removed_at) {
+        return Ok(());
+    }
+
+    // Only just after the removal, so that each later write wins.
+    let time = removed_at.next(0);
+    let undo = stored.undo(removed_at, removal, time);
+    stored.add_fate(&undo);
+    if stored.counting(generation).all(|(author, sequence, _)| sequences.get(&author) >= Some(&sequence)) {
+        return Ok(());
+    }
+
+    store_fate(parts, record, &key, undo)?;
+    let content = Content::PlainFields { generation, value: plain };
+    let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
+    store_as_own(parts, row, Some(&tombstone)).map(drop)
+}
+
+/// The disk must not keep the plain fields for longer than the contributions.
+pub(super) fn forget_move(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<()> {
+    let row_key = layout::moved_key(record, key);
+    if draft.rows().get(&row_key)?.is_some() {
+        draft.set_row(row_key, None);
+    }
+    Ok(())
+}
+
+pub(super) fn forget_all_moves(draft: &mut CopyDraft<'_>) -> Result<()> {
+    let row_keys: Result<Vec<Bytes>> =
+        draft.rows().scan_prefix(&layout::moved_prefix())?.map(|row| Ok(row?.0)).collect();
+    row_keys?.into_iter().for_each(|row_key| draft.set_row(row_key, None));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of these rows.
+    #[test]
+    fn stored_moves_stay_valid() {
+        assert_eq!(layout::moved_key(RecordId(2), &[3])[..], [0x24, 0, 0, 0, 2, 3]);
+
+        let expected = Moved {
+            removed_at: HybridTime(9),
+            generation: Generation::default(),
+            plain: vec![42].into(),
+            sequences: [(WriterId(7), 3)].into(),
+        };
+        assert_eq!(codec::decode::<Moved>(&[9, 0, 0, 1, 42, 1, 7, 3]).expect("a row"), expected);
+    }
+}
