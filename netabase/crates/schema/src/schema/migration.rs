@@ -6,6 +6,7 @@
 //! retired values  [0], and for each field [id of its name BE4][length BE8][its value, encoded as in its last version]
 //! an old value    a stored value of an earlier version, which never begins with 0
 //! ```
+//! A value that plain bincode cannot read back, such as a `Decimal`, is in JSON instead, under a second id.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -71,7 +72,7 @@ enum Direction<'v> {
 impl RetiredFields<'_> {
     /// Returns the new value of the field. `last_version` is the last one that stores it.
     pub fn visit<T: Serialize + DeserializeOwned>(&mut self, name: &str, last_version: u8, mut value: T) -> T {
-        if let Err(reason) = self.try_visit(id("field:", name), last_version, &mut value) {
+        if let Err(reason) = self.try_visit(name, last_version, &mut value) {
             self.error = Some(format!("its retired field `{name}`: {reason}"));
         }
         value
@@ -79,27 +80,27 @@ impl RetiredFields<'_> {
 
     fn try_visit<T: Serialize + DeserializeOwned>(
         &mut self,
-        field: u32,
+        name: &str,
         version: u8,
         value: &mut T,
     ) -> Result<(), String> {
         let vtable = self.vtable.at(version).ok_or_else(|| unknown_version(version))?;
         let encoding = (vtable.format)()?.encoding;
+        let field_id = |used: Encoding| id(if used == encoding { "field:" } else { "json field:" }, name);
 
         match &mut self.direction {
             Direction::Save(saved) => {
-                let bytes = match encoding {
-                    Encoding::Bincode => codec::encode(value).map_err(|error| error.to_string())?,
-                    Encoding::Json => serde_json::to_vec(value).map_err(|error| error.to_string())?,
-                };
-                saved.extend(field.to_be_bytes());
+                let (used, bytes) = encode_field(&*value, encoding)?;
+                saved.extend(field_id(used).to_be_bytes());
                 saved.extend((bytes.len() as u64).to_be_bytes());
                 saved.extend(bytes);
             }
             Direction::Restore(saved) => {
+                let saved: &[u8] = saved;
+                let find_in = |used: Encoding| Some((used, find(saved, field_id(used))?));
                 // If an earlier program has saved the values, the stored record may still have this field.
-                let Some(bytes) = find(saved, field) else { return Ok(()) };
-                *value = match encoding {
+                let Some((used, bytes)) = find_in(encoding).or_else(|| find_in(Encoding::Json)) else { return Ok(()) };
+                *value = match used {
                     Encoding::Bincode => codec::decode(bytes).map_err(|error| error.to_string())?,
                     Encoding::Json => serde_json::from_slice(bytes).map_err(|error| error.to_string())?,
                 };
@@ -107,6 +108,19 @@ impl RetiredFields<'_> {
         }
         Ok(())
     }
+}
+
+fn encode_field<T: Serialize + DeserializeOwned>(
+    value: &T,
+    preferred: Encoding,
+) -> Result<(Encoding, Vec<u8>), String> {
+    if preferred == Encoding::Bincode
+        && let Ok(bytes) = codec::encode(value)
+        && codec::decode::<T>(&bytes).is_ok()
+    {
+        return Ok((Encoding::Bincode, bytes));
+    }
+    Ok((Encoding::Json, serde_json::to_vec(value).map_err(|error| error.to_string())?))
 }
 
 fn find(mut saved: &[u8], wanted: u32) -> Option<&[u8]> {
@@ -164,6 +178,18 @@ mod tests {
         #[netabase(retired = 2)]
         #[serde(skip)]
         stars: u8,
+    }
+
+    #[test]
+    fn a_version_in_bincode_keeps_a_value_that_needs_json() {
+        let visit = |direction: Direction<'_>, value: serde_json::Value| {
+            RetiredFields { vtable: &Note::__VTABLE, direction, error: None }.visit("extra", 1, value)
+        };
+        let mut saved = Vec::new();
+        let value = visit(Direction::Save(&mut saved), serde_json::json!([1]));
+
+        assert_eq!(saved[..4], blake3::hash(b"json field:extra").as_bytes()[..4]);
+        assert_eq!(visit(Direction::Restore(&saved), serde_json::Value::Null), value);
     }
 
     /// The fixture of both forms.
