@@ -17,8 +17,8 @@ pub use self::cascade::{Affected, Cascade, CascadeBudget, Effect, FoundRecords};
 pub(super) use self::record_type::{Obstacle, TakenKeys};
 use self::record_type::{OldRow, RecordType};
 use self::references::References;
-use super::claims;
 use super::versions::{StoredVersions, Versions};
+use super::{claims, level};
 use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{Applied, Outcome, RecordKey, Refusal, Write, truncate_reason};
@@ -87,6 +87,12 @@ impl WriteRules {
             Write::Put { value, .. } => record_type.put(rows, (versions, stored), value, round, true, &mut changes)?,
             Write::Insert { value, .. } => {
                 record_type.put(rows, (versions, stored), value, round, false, &mut changes)?
+            }
+            // A node of an earlier release cannot decode this value, and has this outcome.
+            Write::Clear { value, .. }
+                if level::refusal_of_value(rows, versions, record_type.vtable(), value)?.is_some() =>
+            {
+                Err(Refusal::Conflict)
             }
             Write::Clear { value, .. } => record_type.store_cleared(rows, stored, value, round, &mut changes)?,
             Write::Remove { key, .. } if !self.references.lead_to(record) => {
