@@ -1,4 +1,4 @@
-//! A real device of an earlier release syncs with a member of this release, and the reverse.
+//! A real device and a client of an earlier release work with a member of this release, and the reverse.
 //!
 //! `.ci/long upgrade` builds `released_scopes/program.rs` with that release, and passes its path in `NETABASE_RELEASED_SCOPES`.
 

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use netabase::{Counter, Invite, Netabase, NetabaseSchema, Result, Role, ScopeState, Text};
+use netabase::{Counter, Invite, Netabase, NetabaseSchema, Record as _, Result, Role, ScopeState, Text};
 use serde::{Deserialize, Serialize};
 
 const TEAMS: u64 = 3;
@@ -33,11 +33,27 @@ pub(crate) async fn start_member(directory: &Path) -> Result<(Netabase<Page>, In
 }
 
 pub(crate) async fn start_device(directory: &Path, invite: Invite) -> Result<Netabase<Page>> {
+    edit_as_client(invite.clone()).await?;
+
     let db = Netabase::<Page>::connect(invite).data_dir(directory).scoped().await?;
     for team in 0..TEAMS {
         db.subscribe(team).await?;
     }
     Ok(db)
+}
+
+/// Unlike a device, a client exchanges whole values with its member.
+async fn edit_as_client(invite: Invite) -> Result<()> {
+    let db = Netabase::<Page>::connect(invite).await?;
+    db.put_record(Page { team: TEAMS, id: 0, body: "put".into(), keystrokes: Counter::default() }).await?;
+    db.update_record::<Page>((TEAMS, 0), |page| page.body.push_str(" updated")).await?;
+
+    let mut read = db.get_record::<Page>((TEAMS, 0)).await?.expect("it was just stored");
+    read.body.push_str(" saved");
+    db.put_record(read.clone()).await?;
+    db.put_record(Page { id: 1, ..read }).await?;
+    assert!(db.query(Page::all()).await?.iter().any(|page| page.id == 0 && page.body == "put updated saved"));
+    db.shutdown().await
 }
 
 /// Types each keystroke after the previous one of the counterpart has arrived. Returns when this side has all of them.
