@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::network::Reply;
 use crate::read::LoadPlan;
 use crate::rights::{Reader, Turns, ValueForm};
-use crate::schema::{IndexId, KeyForm, Plan, RecordId, RecordVtable};
+use crate::schema::{IndexId, KeyForm, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Group, PageKeys};
 use crate::tasks::time::Instant;
 
@@ -88,6 +88,7 @@ impl Reads {
             }
             Read::Version { record } => send(reply, self.newest_version(record)),
             Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
+            Read::LaterFields { record, key } => send(reply, self.later_fields(client, seen, record, &key).await),
             Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
             Read::Recorded { id } => send(reply, self.measure(self.recorded(client, seen, id, None)).await),
             Read::RecordedFor { id, call } => {
@@ -131,6 +132,21 @@ impl Reads {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let view = self.view(client, seen, lease_ref, vtable).await?;
         self.get_in(&view, client, record, keys, form)
+    }
+
+    async fn later_fields(
+        &self,
+        client: &Client,
+        seen: Round,
+        record: RecordId,
+        key: &Bytes,
+    ) -> Result<Option<Bytes>, ServerError> {
+        let vtable = record_vtable(&self.parts.catalog, record)?;
+        let Some(version) = client.older_version(record, vtable)? else { return Ok(None) };
+
+        let written = self.view(client, seen, None, vtable).await?.get(record, vtable, key, ValueForm::AsWritten)?;
+        let later = written.filter(|value| ValueVersion::of(value) > version);
+        Ok(later.map(|value| value.slice_ref(vtable.plain(&value))))
     }
 
     /// Returns the values of as many keys as fit into a page.

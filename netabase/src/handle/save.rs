@@ -55,7 +55,7 @@ fn explain_replaced(error: Error) -> Error {
     Error::InvalidCall { call: "write", reason }
 }
 
-async fn send(origin: &Origin, save: &Save, write: Write) -> Result<Receipt> {
+pub(super) async fn send(origin: &Origin, save: &Save, write: Write) -> Result<Receipt> {
     // An insert stores the values as they are, also if the removed record had newer ones.
     let replaced = (save.was_read_here() && matches!(write, Write::Put { .. })).then_some(READ_EARLIER);
 

@@ -36,6 +36,24 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Merged fields
+    /// Prefer [`save_changes`](Self::save_changes), [`restore_record`](Self::restore_record) and
+    /// [`import_records`](Self::import_records), which state what the write means. A put treats a
+    /// [merged field](crate::docs::merged_fields) by its origin:
+    ///
+    /// | The value | The put |
+    /// | --- | --- |
+    /// | was read or stored under this key, also as a clone | stores the changes since then |
+    /// | is new, such as `Text::from("hello")` | adds it to the stored one |
+    /// | was read under another key, and this one has no record | stores it whole. Concurrent copies of one version count once |
+    /// | was read under another key, and differs from the stored one | fails with [`Error::InvalidCall`] |
+    ///
+    /// The put of a record that was removed since its read undoes that removal, whereas an insert stores a copy. If the key has a new
+    /// record, that one then has both values. Under a read rule, the put fails instead, unless their plain fields are equal. It also
+    /// fails while a device fetches the record again after `unsubscribe`.
+    ///
+    /// To move a record, put it under the new key and remove the old one. If changes of others arrive later, both records remain.
+    ///
     /// # Errors
     /// Nothing was written:
     /// - [`Error::UniqueViolation`] if another record has the same value in a unique index.

@@ -2,6 +2,7 @@
 
 mod added_field;
 mod erasures;
+mod explicit_calls;
 mod losses;
 mod moves;
 mod removals;

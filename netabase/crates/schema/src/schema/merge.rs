@@ -11,6 +11,7 @@
 //! - The same contributions give the same bytes on every node.
 //! - Damaged bytes and a panic of the user's code cause no panic here.
 
+mod changes;
 mod counter;
 mod joined;
 mod parts;
@@ -32,6 +33,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::changes::Changes;
 pub use self::counter::Counter;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};

@@ -45,7 +45,7 @@ struct Lineage {
     origin: Origin,
     /// That of the read.
     stamp: Stamp,
-    is_edited: bool,
+    edits: u64,
     /// The oldest one first.
     earlier: Vec<Arc<State>>,
     current: Arc<State>,
@@ -97,13 +97,35 @@ impl Provenance {
     }
 
     pub(super) fn is_edited(&self) -> bool {
-        self.0.as_ref().is_some_and(|lineage| lineage.is_edited)
+        self.0.as_ref().is_some_and(|lineage| lineage.edits > 0)
+    }
+
+    /// Returns whether both are clones of one value, and this one has had more edits.
+    pub(super) fn is_later_than(&self, other: &Provenance) -> bool {
+        let both = self.0.as_ref().zip(other.0.as_ref());
+        both.is_some_and(|(own, other)| Arc::ptr_eq(&own.puts, &other.puts) && own.edits > other.edits)
+    }
+
+    /// Returns whether a put has stored this value, or an earlier state of it.
+    pub(super) fn was_stored(&self) -> bool {
+        self.newest_first().any(|state| state.value.get().is_some() && !lock(&state.stored_in).is_empty())
+    }
+
+    /// Returns the stamp of the last put in this place, or else that of the read.
+    pub(super) fn last_stamp(&self, place: Place) -> Option<Stamp> {
+        self.newest_first()
+            .find_map(|state| lock(&state.stamps).get(&place).cloned())
+            .or_else(|| self.read_stamp(place))
+    }
+
+    fn newest_first(&self) -> impl Iterator<Item = &Arc<State>> {
+        self.0.iter().flat_map(|lineage| lineage.earlier.iter().chain([&lineage.current]).rev())
     }
 
     /// Must be called for each change to the value.
     pub(super) fn note_edit(&mut self) {
         let lineage = self.0.get_or_insert_default();
-        lineage.is_edited = true;
+        lineage.edits += 1;
         let is_needed = |state: &Arc<State>| Arc::strong_count(state) > 1 || state.value.get().is_some();
         if !is_needed(&lineage.current) && lock(&lineage.current.stored_in).is_empty() {
             return;
@@ -121,7 +143,7 @@ impl Provenance {
 
     /// Waits until no clone is being stored in this place. Returns `None` if a put has nothing to store there.
     pub(super) async fn take_turn(&self, place: Place) -> Option<Turn> {
-        let lineage = self.0.clone().filter(|lineage| lineage.is_edited || lineage.origin != Origin::Read(place))?;
+        let lineage = self.0.clone().filter(|lineage| lineage.edits > 0 || lineage.origin != Origin::Read(place))?;
         poll_fn(|context| lock(&lineage.puts).poll_turn(place, context.waker())).await;
 
         let earlier_doubt = lock(&lineage.puts).doubtful.get(&place).cloned();

@@ -103,6 +103,15 @@ impl Save {
         Ok(save)
     }
 
+    /// Makes this an edit of an earlier version. That one has the stamp if all merged fields were assigned since.
+    pub(super) fn build_on<R: Record>(&mut self, before: &mut R) {
+        self.was_read_here = true;
+        if self.stamp.last().is_none() {
+            let mut fields = places(before).zip(before.__merged_fields());
+            self.stamp = fields.find_map(|(place, field)| field.provenance().last_stamp(place)).unwrap_or_default();
+        }
+    }
+
     pub fn stamp(&self) -> &Stamp {
         &self.stamp
     }

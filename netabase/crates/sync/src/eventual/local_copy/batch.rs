@@ -11,7 +11,7 @@ use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
 use super::device::erased::drop_erased_rows;
 use super::device::kept::restore_kept;
-use super::device::later_writes::{fetch_unknown_forms, note_forms, note_gaps, show_form};
+use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_forms, note_gaps, show_form};
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
@@ -131,6 +131,10 @@ impl<'c> Batch<'c> {
             }
             Err(refusal) => Ok(Some(Err(refusal))),
         }
+    }
+
+    pub(in crate::eventual) fn add_later_fields(&mut self, write: &Write, written: Bytes) -> Result<()> {
+        add_later_fields(&mut self.parts, write, written)
     }
 
     pub(in crate::eventual) fn remove_selected(
