@@ -72,7 +72,10 @@ async fn main() -> netabase::Result<()> {
     println!("without a connection:");
     let phone = offline(&dir("phone"), &key).await?;
     // An editor returns the whole text. Only the difference is stored.
-    phone.update_record::<Note>("Party", |note| note.body.set("On Saturday at Eve's place")).await?;
+    let opened = phone.get_record::<Note>("Party").await?.expect("the phone has created the note");
+    let mut edited = opened.clone();
+    edited.body.set("On Saturday at Eve's place");
+    phone.save_changes(&opened, &edited).await?;
     println!("- the phone changes the day in the text");
     phone.shutdown().await?;
     for (name, tag, bottles) in [("laptop", "friends", 2), ("tablet", "music", 3)] {

@@ -21,6 +21,7 @@ mod content_hash;
 mod create;
 mod encode;
 mod events;
+mod import;
 #[cfg(feature = "json")]
 mod json;
 mod live;
@@ -29,9 +30,11 @@ mod pipeline;
 mod read;
 mod removal;
 mod save;
+mod save_changes;
 mod status;
 mod stream;
 mod typed;
+mod undo;
 mod watch;
 mod write;
 
@@ -107,6 +110,7 @@ pub(crate) use self::origin::Origin;
 pub use self::published::PublishedRecords;
 pub use self::status::{MemberStatus, MigrationState, MigrationStatus, PeerStatus, RecordStatus, Status};
 pub use self::stream::Records;
+pub use self::undo::RemovedRecord;
 pub use self::watch::{Changes, Watch};
 #[cfg(feature = "paxos")]
 pub use self::{

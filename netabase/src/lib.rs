@@ -250,7 +250,7 @@ pub use crate::{
     eventual::{SyncProgress, WriteRefusal},
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MigrationState, MigrationStatus,
-        Netabase, PeerStatus, RecordStatus, Records, Status, Watch,
+        Netabase, PeerStatus, RecordStatus, Records, RemovedRecord, Status, Watch,
     },
     network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };

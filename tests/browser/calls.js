@@ -56,6 +56,28 @@ export async function aChangeKeepsTheOtherFieldsAndARemoval(db) {
     equal(await db.get("post", 2), null);
 }
 
+export async function anEditAnUndoAndAnImportKeepTheChangesOfOthers(db) {
+    await db.put("post", post(70, { body: "tea" }));
+    const read = await db.get("post", 70);
+    await db.update("post", 70, { title: "new", body: "Buy tea" });
+    const saved = { ...read, body: "tea, milk" };
+    await Promise.all([db.saveChanges("post", read, saved), db.saveChanges("post", saved, { ...saved, likes: 1 })]);
+    const edited = post(70, { title: "new", likes: 1, body: "Buy tea, milk" });
+
+    const removed = await db.take("post", 70);
+    equal(removed.record, edited);
+    equal(await db.take("post", 70), null);
+    for (const wrong of [null, edited, { ...removed, token: "x" }, { ...removed, type: "task" }]) {
+        await fails(() => db.restore(wrong), /^InvalidCall.*`take`/);
+    }
+    await db.restore(new Proxy(removed, {}));
+    await fails(() => db.restore(removed), /^AlreadyExists/);
+
+    equal(await db.importAll("post", [read, post(71)]), 1);
+    equal(await db.get("post", 70), edited);
+    await db.removeAll("post", { from: 70, through: 71 });
+}
+
 export async function aFormSavesSeveralTimesFromOneRead(db) {
     const states = [
         { title: "new" },

@@ -7,6 +7,10 @@ const db = await connect(async () => "invite", { token: "token", name: "user-1",
 
 const post = (await db.get("post", 1))!;
 await db.put("post", { ...post, likes: post.likes + 1, tags: new Set(["a"]) }, post);
+await db.saveChanges("post", post, { ...post, title: "new" });
+const removed = await db.take("post", 1);
+if (removed?.record.body.length) await db.restore(removed);
+(await db.importAll("post", [post])).toFixed();
 await db.update("post", 1n, { title: post.body.slice(0, 10) });
 await db.putAll("task", [{ id: 1, title: "", list: 1 }]);
 await db.create("account", { owner: "", balance: 5n, avatar: new Uint8Array(2), limits: new Map([["a", 1]]) });
@@ -30,5 +34,7 @@ await db.update("task", 1, { titel: "" });
 await db.query("task", { index: "title" });
 // @ts-expect-error: totals need an index or a filter
 await db.totals("task", {}, "title");
+// @ts-expect-error: a record is no token
+await db.restore(post);
 // @ts-expect-error: a title is a text
 await db.put("task", { id: 1, title: 1, list: 1 });

@@ -6,8 +6,10 @@ import { attempt, find, instantiate, onSubmit } from "./elements.js";
 
 /**
  * @typedef {object} Writes
- * @property {(type: "card", card: Card, before?: Card) => Promise<unknown>} put
- * @property {(type: "card", key: [board: string, id: string]) => Promise<unknown>} remove
+ * @property {(type: "card", card: Card) => Promise<unknown>} put
+ * @property {(type: "card", before: Card, after: Card) => Promise<unknown>} saveChanges
+ * @property {(type: "card", key: [board: string, id: string]) => Promise<object | null>} take
+ * @property {(removed: object) => Promise<unknown>} restore
  */
 
 export const COLUMNS = { Todo: "To do", Doing: "In progress", Done: "Done" };
@@ -16,6 +18,7 @@ const NAMES = Object.keys(COLUMNS);
 export class Cards {
     #db;
     #columns = /** @type {HTMLFieldSetElement} */ (find("#columns"));
+    #undo = find("#undo");
     #board = "";
     /** @type {Map<string, {item: HTMLElement, record: Card}>} By id. */
     #shown = new Map();
@@ -38,6 +41,7 @@ export class Cards {
             this.#shown.delete(id);
             item.remove();
         }
+        if (board !== this.#board || !mayEdit) this.#undo.hidden = true;
         this.#board = board;
         this.#columns.disabled = !mayEdit;
         for (const record of records) {
@@ -60,7 +64,20 @@ export class Cards {
      * @param {Partial<Card>} fields
      */
     #store(card, fields) {
-        attempt(() => this.#db.put("card", { ...card, ...fields }, card));
+        attempt(() => this.#db.saveChanges("card", card, { ...card, ...fields }));
+    }
+
+    /** @param {Card} card */
+    async #remove({ board, id }) {
+        const removed = await this.#db.take("card", [board, id]);
+        if (!removed) return;
+
+        this.#undo.hidden = false;
+        this.#undo.onclick = () =>
+            attempt(async () => {
+                await this.#db.restore(removed);
+                this.#undo.hidden = true;
+            });
     }
 
     /**
@@ -90,7 +107,7 @@ export class Cards {
 
     /** @param {Card} record */
     #addCard(record) {
-        const { board, id } = record;
+        const { id } = record;
         const item = instantiate("#card");
         const card = { item, record };
         /** @param {number} by */
@@ -101,7 +118,7 @@ export class Cards {
         find(".left", item).onclick = () => move(-1);
         find(".right", item).onclick = () => move(1);
         find(".like", item).onclick = () => this.#store(card.record, { likes: card.record.likes + 1 });
-        find(".remove", item).onclick = () => attempt(() => this.#db.remove("card", [board, id]));
+        find(".remove", item).onclick = () => attempt(() => this.#remove(record));
         item.ondragstart = (event) => event.dataTransfer?.setData("text/plain", id);
 
         const paragraph = find("p", item);

@@ -178,6 +178,13 @@ export interface RefusedWrite<N extends Name> {
     message: string;
 }
 
+/** A record that `take` has removed. Keep it only in memory, since its token belongs to this release of your page. */
+export interface RemovedRecord<N extends Name = Name> {
+    readonly type: N;
+    readonly record: ReadRecords[N];
+    readonly token: string;
+}
+
 /** The calls of one database for one record type take effect in their order, also without `await`. */
 export interface Database {
     /**
@@ -189,8 +196,18 @@ export interface Database {
     /**
      * Stores a record. Pass the record as you have read it in `before`: then, in fields that merge, only your changes count, and
      * concurrent changes of others remain. A form can save several times with the same `before`. Change a copy, and not `before`.
+     *
+     * With a new object for each put, a second one with the same `before` is a separate change if it changes only other fields or
+     * elements, or repeats a change to numbers. Otherwise it replaces the first one. `saveChanges` needs no such rule.
      */
     put<N extends Name>(type: N, record: Input<Records[N]["record"]>, before?: Records[N]["record"] | null): Promise<void>;
+    /**
+     * Stores the difference between two versions of an eventually consistent record, and keeps the changes of others. Each call counts,
+     * so pass the version of your last save as `before`. A change to a removed record undoes the removal.
+     */
+    saveChanges<N extends Name>(type: N, before: Input<Records[N]["record"]>, after: Input<Records[N]["record"]>): Promise<void>;
+    /** Stores the records whose key has none, and returns their number. A copy syncs first, or fails with `Unavailable`. */
+    importAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<number>;
     /** Stores many records, much faster than one `put` after the other. It is no transaction. */
     putAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<void>;
     /** Changes the fields that the patch names, in one step. Returns whether the record exists. */
@@ -237,6 +254,10 @@ export interface Database {
     ): Promise<Array<[value: Shown<Indexes<N>[By]> | null, totals: Totals<Shown<Indexes<N>[Of]>>]>>;
     /** Returns whether the record existed. */
     remove<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<boolean>;
+    /** Removes an eventually consistent record, so that `restore` can undo that. Returns `null` if there is none. */
+    take<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<RemovedRecord<N> | null>;
+    /** Undoes that removal. Fails with `AlreadyExists` if the key has a record again. */
+    restore(removed: RemovedRecord): Promise<void>;
     query<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query?: Query<N, I>,

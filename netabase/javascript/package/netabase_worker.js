@@ -8,7 +8,7 @@ import { Order } from "./parts/order.js";
 /** After these errors, the copy has stopped. */
 const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
 /** Their first values are the id of the write and the record type. */
-const SINGLE_WRITES = ["put", "insert", "update", "editText", "remove"];
+const SINGLE_WRITES = ["put", "insert", "update", "editText", "saveChanges", "remove"];
 const READS = ["get", "getText", "query", "count", "countBy", "totals", "totalsBy"];
 
 // Every tab loads the module at once, since the network may be gone when it becomes the owner.
@@ -200,6 +200,7 @@ class Session {
                 return this.#login.replace(this, values[0]);
             case "put":
             case "insert":
+            case "saveChanges":
                 return this.#write(method, values, values[1], this.#connection.keyOf(values[1], values[2]));
             case "update":
             case "editText":
@@ -207,6 +208,9 @@ class Session {
                 return this.#write(method, values, values[1], values[2]);
             case "putAll":
             case "removeAll":
+            case "take":
+            case "restore":
+            case "importAll":
                 return this.#write(method, values, values[0]);
             case "scopes":
             case "synced":

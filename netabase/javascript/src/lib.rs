@@ -12,6 +12,7 @@
 #![cfg(target_family = "wasm")]
 
 mod changed;
+mod edits;
 mod failure;
 mod streams;
 mod values;

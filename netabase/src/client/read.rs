@@ -324,6 +324,15 @@ impl Shared {
         self.read(|| Request::Tool(ToolRequest::HistoryStart { record })).await.map(Some)
     }
 
+    /// Returns the plain fields of a record in a later version than that of this program. A member of an earlier release does not tell.
+    pub(crate) async fn later_fields(&self, record: RecordId, key: Bytes) -> Result<Option<Bytes>> {
+        if !self.member_supports(Level::FIFTH) {
+            return Ok(None);
+        }
+        let read = Read::LaterFields { record, key };
+        self.read(|| Request::Read { seen: self.seen(), linearizable: false, view: None, read: read.clone() }).await
+    }
+
     /// Like `read`, for requests that read many rows.
     pub(super) async fn read_long<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
         self.read_within(LONG_TIMEOUT, request).await.map_err(|failure| self.read_error(failure))

@@ -225,6 +225,9 @@ pub(crate) enum Read {
     Totals { plan: Plan },
     /// Like `Recorded`, with a refusal as the outcome if the id was used for another call. From protocol level 5 on.
     RecordedFor { id: RequestId, call: Call },
+    /// The plain fields of a record, if they were written in a later version than the client has: `Option<Bytes>`. From protocol
+    /// level 5 on.
+    LaterFields { record: RecordId, key: Bytes },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -134,6 +134,10 @@ fn request(bytes: &[u8]) {
             let Some(vtable) = catalog().record(record) else { return };
             keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
         }
+        Request::Read { read: Read::LaterFields { record, key }, .. } => {
+            let Some(vtable) = catalog().record(record) else { return };
+            view.record(record, vtable, &key).expect("reads cannot fail");
+        }
         Request::Read { read: Read::Recorded { id } | Read::RecordedFor { id, .. }, .. } => {
             drop(recorded(&view, id, crate::command::RequestOwner::Trusted).expect("reads cannot fail"))
         }

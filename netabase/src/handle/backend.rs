@@ -97,6 +97,16 @@ pub(crate) trait Running: Backend {
         Box::pin(write_to_copy(self, request, replaced, write))
     }
 
+    /// Returns the plain fields of an eventually consistent record, if a program with a later version has written them.
+    fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(later_fields_in_copy(self, record, key))
+    }
+
+    /// If this is a client with a copy of these records, waits until it has those of its member.
+    fn sync_copy_of(&self, _: RecordId) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Fails if the rules for clients refuse the removal of an eventually consistent record that the plan selects.
     fn check_removable<'a>(&'a self, _: &'a Plan) -> BoxFuture<'a, Result<()>> {
         Box::pin(async { Ok(()) })
@@ -145,6 +155,14 @@ async fn write_to_copy(
     let records = backend.exchanged("write")?.records;
     let outcome = records.write(request, replaced, write).await?;
     outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
+}
+
+async fn later_fields_in_copy(
+    backend: &(impl Running + ?Sized),
+    record: RecordId,
+    key: Bytes,
+) -> Result<Option<Bytes>> {
+    backend.exchanged("take_record")?.records.later_fields(record, &key)
 }
 
 async fn remove_from_copy(

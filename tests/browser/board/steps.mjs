@@ -193,6 +193,10 @@ const steps = {
         bob = second;
         await bob.click(".remove", "Call a taxi");
         await ada.shows(CARDS, ...MERGED, "Buy a map");
+        await bob.click("#undo");
+        for (const tab of [ada, bob]) await tab.shows(CARDS, ...MERGED, "Buy a map", "Call a taxi");
+        await bob.click(".remove", "Call a taxi");
+        await ada.shows(CARDS, ...MERGED, "Buy a map");
         await bob.shows("#sync", "Synced");
     },
 

@@ -142,7 +142,13 @@ pub(crate) enum Op {
     Update(Key, Edit),
     /// Sets one field with a JSON merge patch. Returns whether the record exists.
     Patch(Key, String, Value),
+    /// Reads a record, edits a clone, and saves the changes. Returns whether that has written anything.
+    SaveChanges(Key, Edit),
     Remove(Key),
+    Take(Key),
+    /// Takes a record, and restores it.
+    Undo(Key),
+    ImportMissing(Row),
     PutAll(Vec<Row>),
     Import(Vec<Row>),
     RemoveAll(Select),
@@ -158,7 +164,7 @@ impl Op {
         match self {
             Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
             Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
-            Op::Patch(..) => true,
+            Op::Patch(..) | Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_) => true,
             Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::SkipNumbers(_) | Op::Operations(_) => true,
             _ => false,
         }

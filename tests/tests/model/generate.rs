@@ -32,7 +32,11 @@ pub(crate) enum Kind {
     Create,
     Update,
     Patch,
+    SaveChanges,
     Remove,
+    Take,
+    Undo,
+    ImportMissing,
     PutAll,
     Import,
     RemoveAll,
@@ -142,6 +146,15 @@ impl<'g> Generator<'g> {
                 Edit::Like => Op::Patch(values.key(table), "likes".to_owned(), 7.into()),
             },
             Kind::Remove => Op::Remove(values.key(table)),
+            Kind::SaveChanges => Op::SaveChanges(values.key(table), values.edit(table)),
+            Kind::Take => Op::Take(values.key(table)),
+            Kind::Undo => {
+                let key = values.key(table);
+                // An outcome cannot show that only the second half of the call was refused.
+                let undo = Call { table, op: Op::Undo(key.clone()) };
+                if self.model.effect(self.caller, &undo).is_refused() { Op::Take(key) } else { undo.op }
+            }
+            Kind::ImportMissing => Op::ImportMissing(values.row(table)),
             Kind::RemoveAll => Op::RemoveAll(values.select(table)),
             Kind::HasUsedNumber => Op::HasUsedNumber(self.model.highest_number(table)),
             Kind::SkipNumbers => Op::SkipNumbers(self.model.highest_number(table) + 100),

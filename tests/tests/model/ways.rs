@@ -81,6 +81,15 @@ impl Way {
             }
             (Interface::Http(_), Some(_)) => vec![Put, Insert, Create, Patch, Remove, Operations],
         };
+        let is_plain_handle =
+            matches!(self.interface, Interface::Typed(_) | Interface::Json(_)) && self.request_id.is_none();
+        if is_plain_handle && table.is_eventual() {
+            kinds.extend([SaveChanges, Take, ImportMissing].repeat(2));
+            // At an earlier level, an old client does not get the new field for its token.
+            if self.first_level >= 5 || self.caller.new_field != NewField::Lacking {
+                kinds.extend([Undo; 3]);
+            }
+        }
         kinds.retain(|kind| kind.exists_for(table));
         kinds
     }

@@ -75,6 +75,14 @@ export function database(calls, persistent) {
         putAll: async (type, records) => inTurn("putAll", named(type), encode(records, "records")),
         update: async (type, key, patch) => write("update", named(type), encode(key, "key"), encode(patch, "patch")),
         remove: async (type, key) => write("remove", named(type), encode(key, "key")),
+        saveChanges: async (type, before, after) => write("saveChanges", named(type), encode(before, "before"), encode(after, "after")),
+        importAll: async (type, records) => inTurn("importAll", named(type), encode(records, "records")),
+        take: async (type, key) => inTurn("take", named(type), encode(key, "key")),
+
+        async restore(removed) {
+            if (typeof removed?.token !== "string") throw failure("InvalidCall", "`restore` needs the object that `take` has returned");
+            return inTurn("restore", named(removed.type), removed.token);
+        },
 
         async create(type, record) {
             // With two calls, the next owner repeats the write with the same key.

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use self::reads::RemoteRecords;
 use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
-use super::{Backend, RecordSource, Running, refused_on_client, remove_from_copy, write_to_copy};
+use super::{Backend, RecordSource, Running, later_fields_in_copy, refused_on_client, remove_from_copy, write_to_copy};
 use crate::client::{Client, MemberReader, PredictedRefusals, Run};
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
@@ -131,6 +131,19 @@ impl Running for ClientBackend {
             let outcome = shared.write(request, replaced, write).await?;
             outcome.transpose().map_err(|refusal| refusal.into_error(&shared.catalog))
         })
+    }
+
+    fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        let shared = &self.client.shared;
+        if shared.stores(record) {
+            return Box::pin(later_fields_in_copy(self, record, key));
+        }
+        Box::pin(shared.later_fields(record, key))
+    }
+
+    fn sync_copy_of(&self, record: RecordId) -> BoxFuture<'_, Result<()>> {
+        let shared = &self.client.shared;
+        Box::pin(async move { if shared.stores(record) { shared.synced().await } else { Ok(()) } })
     }
 
     fn check_removable<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, Result<()>> {

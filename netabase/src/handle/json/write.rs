@@ -2,6 +2,7 @@
 
 mod check;
 mod earlier_fields;
+mod edits;
 #[cfg(feature = "tools")]
 mod import;
 #[cfg(feature = "tools")]
@@ -134,6 +135,9 @@ impl JsonRecords {
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
     /// concurrent changes of others remain. With `merge_fields`, the same holds for the other fields, and a removed record returns only
     /// if one of those has changed. Without it, they all get their new values, unless they have these already.
+    ///
+    /// A second put with the same earlier text at the same node counts as a repetition, also if another user has made it. So prefer
+    /// [`save_changes`](Self::save_changes).
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.

@@ -43,6 +43,7 @@ impl Reference {
 pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
     let table = call.table;
     let user = caller.user;
+    let visible = |key: &[u64]| model.get(table, key).filter(|row| model.may_read(user, table, row));
     match &call.op {
         Op::Put(row) if caller.uses_json => put(model, user, table, completed(model, caller, table, row)),
         Op::Put(row) | Op::PutChanged(row) => {
@@ -54,7 +55,7 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
             effect
         }
         Op::Create(row) => Effect { value: row.clone(), ..put(model, user, table, row.clone()) },
-        Op::Update(key, edit) => match model.get(table, key).filter(|row| model.may_read(user, table, row)) {
+        Op::Update(key, edit) => match visible(key) {
             Some(row) => {
                 let row = edit.apply(row.clone());
                 Effect { value: row.clone(), ..put(model, user, table, row) }
@@ -72,6 +73,25 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
             let existed = model.get(table, key).is_some();
             let may_have_existed = model.expired.contains(&(table, key.clone()));
             Effect { value: json!(existed), may_have_existed, ..remove(model, user, [(table, key.clone())].into()) }
+        }
+        Op::SaveChanges(key, edit) => match visible(key).map(|row| (row, edit.apply(row.clone()))) {
+            Some((before, after)) if *before != after => put(model, user, table, after),
+            _ => Effect { value: json!(false), ..Effect::default() },
+        },
+        Op::Take(key) => match visible(key) {
+            Some(row) => Effect { value: row.clone(), ..remove(model, user, [(table, key.clone())].into()) },
+            None => Effect::default(),
+        },
+        Op::Undo(key) => match visible(key) {
+            Some(row) => Effect { value: row.clone(), ..put(model, user, table, row.clone()) },
+            None => Effect::default(),
+        },
+        Op::ImportMissing(row) => {
+            let insert = put(model, user, table, row.clone());
+            match model.get(table, &table.key_of(row)) {
+                Some(_) => Effect { value: json!(0), may_be_forbidden: insert.is_refused(), ..Effect::default() },
+                None => Effect { value: json!(1), ..insert },
+            }
         }
         Op::RemoveAll(select) => {
             let rows = model.query(user, table, select);

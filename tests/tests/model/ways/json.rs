@@ -4,7 +4,7 @@ use netabase::{JsonQuery, JsonRecords, Result};
 use serde_json::{Value, json};
 
 use super::{Way, direction, plan_outcome};
-use crate::call::{BARRED, Bounds, Call, Op, Outcome, Select, Selection, Table};
+use crate::call::{BARRED, Bounds, Call, Op, Outcome, Select, Selection, Table, plain};
 use crate::coverage::covered;
 use crate::reference::{NewField, is_expired};
 
@@ -78,6 +78,20 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
             Outcome::of(covered!(place, db.update_record(name, &json_key(key), &patch)).await?.is_some())
         }
         Op::Remove(key) => Outcome::of(covered!(place, db.remove_record(name, &json_key(key))).await?.existed()),
+        Op::SaveChanges(key, edit) => {
+            let Some(before) = db.get_record(name, &json_key(key)).await?.map(plain) else {
+                return Ok(Outcome::of(false));
+            };
+            Outcome::of(covered!(place, db.save_changes(name, &before, &edit.apply(before.clone()))).await?.existed())
+        }
+        Op::Take(key) | Op::Undo(key) => {
+            let removed = covered!(place, db.take_record(name, &json_key(key))).await?;
+            if let (Op::Undo(_), Some(removed)) = (&call.op, &removed) {
+                covered!(place, db.restore_record(removed)).await?;
+            }
+            Outcome::of(removed.as_ref().map(|removed| removed.record()))
+        }
+        Op::ImportMissing(row) => Outcome::of(covered!(place, db.import_records(name, vec![row.clone()])).await?),
         Op::RemoveAll(select) => Outcome::of(covered!(place, db.remove_records(name, &query(select))).await?),
         Op::PutAll(rows) => Outcome::of(covered!(place, db.put_records(name, rows.clone())).await?.existed()),
         Op::Import(rows) => {

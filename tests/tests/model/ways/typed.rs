@@ -133,6 +133,9 @@ pub(super) async fn on_handle(place: Place, handle: &Handle, call: &Call) -> Res
             Op::Create(row) => with_type!(call.table, generated, {
                 Ok(Outcome::of(covered!(place, db.create_record(R::from_row(row))).await?.1))
             }),
+            op @ (Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_)) => {
+                with_type!(call.table, [Task, Note], Box::pin(eventual_on_handle::<_, R>(place, db, op)).await)
+            }
             op => {
                 with_type!(
                     call.table,
@@ -142,6 +145,30 @@ pub(super) async fn on_handle(place: Place, handle: &Handle, call: &Call) -> Res
             }
         }
     )
+}
+
+async fn eventual_on_handle<S: Schema, R: Typed + Clone + RecordOf<S>>(
+    place: Place,
+    db: &Netabase<S>,
+    op: &Op,
+) -> Result<Outcome> {
+    Ok(match op {
+        Op::SaveChanges(key, edit) => {
+            let Some(before) = db.get_record::<R>(R::key_from(key)).await? else { return Ok(Outcome::of(false)) };
+            let mut after = before.clone();
+            after.edit(edit);
+            Outcome::of(covered!(place, db.save_changes(&before, &after)).await?.existed())
+        }
+        Op::Take(key) | Op::Undo(key) => {
+            let removed = covered!(place, db.take_record::<R>(R::key_from(key))).await?;
+            if let (Op::Undo(_), Some(removed)) = (op, &removed) {
+                covered!(place, db.restore_record(removed)).await?;
+            }
+            Outcome::of(removed.as_ref().map(|removed| removed.record()))
+        }
+        Op::ImportMissing(row) => Outcome::of(covered!(place, db.import_records([R::from_row(row)])).await?),
+        op => unreachable!("{op:?} is also for agreed records"),
+    })
 }
 
 async fn other_on_handle<S: Schema, R: Typed + RecordOf<S>>(

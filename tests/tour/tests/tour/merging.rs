@@ -9,7 +9,11 @@ use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-test_in_simulation!(a_text_that_was_read_earlier_changes_only_what_it_had, a_forgotten_text_is_in_no_backup);
+test_in_simulation!(
+    a_text_that_was_read_earlier_changes_only_what_it_had,
+    a_forgotten_text_is_in_no_backup,
+    an_edit_an_undo_and_an_import_keep_a_rename
+);
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -214,4 +218,26 @@ async fn a_forgotten_text_is_in_no_backup() -> Result {
     let backup = String::from_utf8_lossy(&backup);
     assert!(backup.contains("a live text") && !backup.contains("a removed text"));
     Ok(())
+}
+
+async fn an_edit_an_undo_and_an_import_keep_a_rename() -> Result {
+    let cluster = Cluster::<Note>::start(1).await?;
+    let db = cluster.node(0);
+    db.put_record(note(1, "Dear")).await?;
+    let opened = db.get_record::<Note>(1).await?.ok_or("the note exists")?;
+    db.update_record::<Note>(1, |note| note.title = "Letter".into()).await?;
+
+    let mut edited = opened.clone();
+    edited.body.push_str(" Ada");
+    db.save_changes(&opened, &edited).await?;
+    let removed = db.take_record::<Note>(1).await?.ok_or("the note exists")?;
+    assert_eq!(db.count(Note::all()).await?, 0);
+    db.restore_record(&removed).await?;
+    assert_eq!(db.import_records([note(1, "Dear"), note(2, "Hello")]).await?, 1);
+
+    assert_eq!(
+        db.query(Note::all()).await?,
+        [Note { title: "Letter".into(), ..note(1, "Dear Ada") }, note(2, "Hello")]
+    );
+    Ok(cluster.shutdown().await?)
 }

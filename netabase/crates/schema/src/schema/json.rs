@@ -183,7 +183,6 @@ impl VersionDescriptor {
     }
 
     /// Returns a stored value with this text, and its edits, in a merged field.
-    #[cfg(target_family = "wasm")]
     pub fn with_text(&self, value: &[u8], field: &str, text: &merge::Text) -> Result<Vec<u8>, String> {
         let (plain, mut fields) = merge::split_fields(value).ok_or("the value has no merged fields")?;
         let mut named = self.json_shape().merged_fields().zip(&mut fields);
@@ -228,6 +227,11 @@ impl VersionDescriptor {
     /// Returns the names of the fields with `merge`.
     pub fn merged_names(&self) -> impl Iterator<Item = &str> {
         self.json_shape().merged_fields().map(|(name, _)| name)
+    }
+
+    /// Returns the names of the fields of the type `Text`.
+    pub fn text_names(&self) -> impl Iterator<Item = &str> {
+        self.json_shape().merged_fields().filter(|(_, merged)| merged.kind == MergedKind::Text).map(|(name, _)| name)
     }
 
     /// Returns the names of the fields in their order. Empty if the record is no object in JSON.

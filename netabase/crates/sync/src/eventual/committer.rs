@@ -14,7 +14,7 @@ use self::pruner::{FreeBytes, Pruner};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
-use super::layout::WriteKind;
+use super::layout::{self, WriteKind};
 use super::local_copy::{Batch, FormCheck, LocalCopy, PushOutcome, READ_EARLIER, Received, Rights, load_unread};
 use super::message::Page;
 use super::row::{Row, Vector};
@@ -27,8 +27,8 @@ use crate::event::Hub;
 use crate::machine::ArchiveSource;
 use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
-use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
-use crate::storage::{Engine, View, Views};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable, ValueVersion};
+use crate::storage::{Engine, Rows, View, Views};
 use crate::tasks::{self, Thread};
 use crate::timing::Histogram;
 
@@ -172,6 +172,30 @@ impl EventualRecords {
             if let Some(request) = request { batch.once(request, write_kind, apply) } else { apply(batch) }.map(Ok)
         };
         self.result(self.queue(kind, |batch| batch.with_rights(author.rights, make)).await?).await?
+    }
+
+    /// Returns the plain fields of a record, if a program with a later version has written them.
+    pub fn later_fields(&self, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
+        let Some(vtable) = self.catalog.record(record) else { return Ok(None) };
+        let row = Rows::get(&self.view(), &layout::timestamp_key(record, key))?;
+        let written = row.and_then(|row| layout::split_timestamp_value(&row)?.original);
+        Ok(written.filter(|written| ValueVersion::of(written) > vtable.version))
+    }
+
+    /// Stores a removed record again. This program shows the value of the write, and other nodes get its `later` fields.
+    pub async fn write_with_later_fields(&self, mark: Option<Bytes>, write: Write, later: Bytes) -> Result<Applied> {
+        let _timer = self.writes.start();
+        let make = move |batch: &mut Batch<'_>| {
+            if let Some(error) = batch.scope_error(&write)?.or(batch.early_save_error(&write)?) {
+                return Ok(Err(error));
+            }
+            let outcome = batch.write_or_replace(mark.as_ref(), &write)?;
+            if matches!(outcome, Some(Ok(_))) {
+                batch.add_later_fields(&write, later)?;
+            }
+            Ok(outcome.ok_or(Error::Conflict))
+        };
+        self.change(make).await??.map_err(|refusal| refusal.into_error(&self.catalog))
     }
 
     /// Makes a step of a removal by query: see `Batch::remove_selected`.

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use data_encoding::BASE64;
 use serde_json::Value;
 
 use super::check::Checked;
@@ -9,11 +10,12 @@ use crate::cluster::Window;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
-use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::run_all;
-use crate::schema::RecordId;
+use crate::handle::undo::Token;
+use crate::handle::{Receipt, RemovedRecord};
 use crate::schema::merge::{Merge, Text};
+use crate::schema::{RecordId, codec};
 
 impl JsonRecords {
     pub(super) fn is_in_copy(&self, record_type: RecordType<'_>) -> bool {
@@ -40,6 +42,14 @@ impl JsonRecords {
 /// Only `netabase-javascript` calls these.
 #[doc(hidden)]
 impl JsonRecords {
+    /// Like `restore_record`, for the result of `encoded_token`.
+    pub async fn restore_encoded(&self, record_type: &str, token: &str) -> Result<Receipt> {
+        match BASE64.decode(token.as_bytes()).ok().and_then(|bytes| codec::decode::<Token>(&bytes).ok()) {
+            Some(token) if token.record_type == record_type => self.restore(token).await,
+            _ => Err(invalid("the token is damaged: pass the result of `take` as it is".to_owned())),
+        }
+    }
+
     /// Returns whether a write with a request id counts once, although another connection repeats it at another member.
     pub fn detects_repetitions(&self, record_type: &str) -> Result<bool> {
         let record_type = self.record_type(record_type)?;
@@ -133,5 +143,13 @@ impl JsonRecords {
         let Some(stored) = self.stored(record_type, key).await? else { return Ok(None) };
         let [shown, stored] = [value, stored].map(|value| record_type.to_json(&value));
         Ok(fields.into_iter().find(|name| shown[name] != stored[name]))
+    }
+}
+
+#[doc(hidden)]
+impl RemovedRecord<Value> {
+    /// Returns the token as a text, since the worker of another tab may make the undo.
+    pub fn encoded_token(&self) -> Result<String> {
+        codec::encode(&self.token).map(|bytes| BASE64.encode(&bytes)).map_err(|error| invalid(error.to_string()))
     }
 }

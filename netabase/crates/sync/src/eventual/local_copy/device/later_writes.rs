@@ -7,7 +7,7 @@
 //! On a device, the app may replace such a record. The member then adds the fields that the app lacks. If the app is updated before that upload,
 //! the new program adds them, since the member then takes its writes as complete.
 //!
-//! Invariant: a record has a [`LaterWrite`] only if the last write of a member to it has a later version than this program.
+//! Invariant: a record has a [`LaterWrite`] only if the last write of a member to it, or its undo here, has a later version than this program.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,16 @@ use serde::{Deserialize, Serialize};
 use super::refused::hand_over_value;
 use super::subscriber::Subscriber;
 use super::subscription::{Subscription, is_unsent};
+use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
+use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::pages::read_content;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::damaged;
+use crate::eventual::local_copy::unread::count_unread;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WritePosition};
 use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in};
 use crate::eventual::{WriteRefusal, layout};
@@ -93,6 +96,32 @@ pub(in crate::eventual::local_copy) fn value_to_read(
         return Ok(form);
     }
     Ok(written.clone())
+}
+
+/// Replaces the write that this program has just made by the later version of the same record. Its value becomes the form.
+pub(in crate::eventual::local_copy) fn add_later_fields(
+    parts: &mut Parts<'_>,
+    write: &Write,
+    written: Bytes,
+) -> Result<()> {
+    let Parts { draft, writes, own, .. } = parts;
+    let record = write.record();
+    let program = draft.program();
+    let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(()) };
+    let Some(current) = draft.current(record, &key)? else { return Ok(()) };
+
+    let content = match current.generation {
+        Some(generation) => Content::PlainFields { generation, value: written.clone() },
+        None => Content::Record(written.clone()),
+    };
+    let form = Form::Converted(Bytes::copy_from_slice(vtable.plain(write.payload())));
+    let Some(later) = LaterWrite::of(draft, record, &content, form) else { return Ok(()) };
+    store(draft, record, &key, Some(&later))?;
+
+    let time = next_time(draft, writes, record, Some(&current));
+    let row = own.next_row(draft, writes, record, key, time, content)?;
+    count_unread(draft, record, current.original.as_ref(), Some(&written))?;
+    own.store(draft, writes, row, Effect { original: Some(written), ..Effect::default() })
 }
 
 /// Stores what a peer has sent with these forms about the later versions.

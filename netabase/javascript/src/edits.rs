@@ -1,0 +1,48 @@
+//! The calls with which a page states what a write means: an edit, an undo or an import.
+
+use serde_json::json;
+use wasm_bindgen::prelude::*;
+
+use crate::Connection;
+use crate::failure::coded;
+use crate::values::{from_js, json, restore_digits, to_js};
+
+#[wasm_bindgen]
+impl Connection {
+    /// Stores the difference between two versions of a record.
+    #[wasm_bindgen(js_name = saveChanges)]
+    pub async fn save_changes(
+        &self,
+        operation: JsValue,
+        record_type: String,
+        before: JsValue,
+        after: JsValue,
+    ) -> Result<(), JsError> {
+        let mut before = json(&before)?;
+        let mut after = json(&after)?;
+        if let Some(stored) = self.stored_digits(&record_type, &after).await? {
+            restore_digits(&mut before, &stored);
+            restore_digits(&mut after, &stored);
+        }
+        self.once(&operation)?.save_changes(&record_type, &before, &after).await.map(drop).map_err(coded)
+    }
+
+    /// Removes a record. Returns it with the token for its undo, or `null`.
+    pub async fn take(&self, record_type: String, key: JsValue) -> Result<JsValue, JsError> {
+        let removed = self.records.take_record(&record_type, &json(&key)?).await.map_err(coded)?;
+        let Some(removed) = removed else { return Ok(JsValue::NULL) };
+        let token = removed.encoded_token().map_err(coded)?;
+        to_js(&json!({ "type": record_type, "record": removed.record(), "token": token }))
+    }
+
+    /// Undoes that removal.
+    pub async fn restore(&self, record_type: String, token: String) -> Result<(), JsError> {
+        self.records.restore_encoded(&record_type, &token).await.map(drop).map_err(coded)
+    }
+
+    /// Stores the records whose key has none. Returns their number.
+    #[wasm_bindgen(js_name = importAll)]
+    pub async fn import_all(&self, record_type: String, records: JsValue) -> Result<JsValue, JsError> {
+        to_js(&self.records.import_records(&record_type, from_js(&records)?).await.map_err(coded)?)
+    }
+}

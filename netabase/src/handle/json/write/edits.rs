@@ -1,0 +1,142 @@
+//! The calls with which an app states what a write means: an edit, an undo or an import.
+
+use bytes::Bytes;
+use serde_json::Value;
+
+#[cfg(doc)]
+use crate::Netabase;
+use crate::command::Write;
+use crate::error::Result;
+use crate::eventual::READ_EARLIER;
+use crate::handle::import::insert_missing;
+use crate::handle::json::{JsonRecords, RecordType, invalid};
+use crate::handle::save_changes::agreed_type;
+use crate::handle::undo::{Token, restore, take};
+use crate::handle::write::submit;
+use crate::handle::{Receipt, RemovedRecord};
+use crate::schema::merge::{Merge as _, Text};
+
+impl JsonRecords {
+    /// Stores what has changed from `before` to `after`, as [`Netabase::save_changes`] does. The other fields keep their stored
+    /// values, also without `merge_fields`.
+    ///
+    /// Each call counts, so pass the version of your last save as `before`, and repeat a call only under a
+    /// [request id](Self::request_id). JSON does not show from which record it was read: if the key has got a new record since, that
+    /// one gets the changes.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::save_changes`] and of [`put_record`](Self::put_record).
+    pub async fn save_changes(&self, record_type: &str, before: &Value, after: &Value) -> Result<Receipt> {
+        let record_type = self.record_type(record_type)?;
+        if !record_type.vtable.eventual {
+            return Err(agreed_type(record_type.vtable));
+        }
+        let (key, whole) = self.checked(record_type, after, Some(before)).await?;
+        if self.checked(record_type, before, Some(before)).await?.0 != key {
+            let reason =
+                "the two versions have different keys: to move a record, put the new one and remove the old one";
+            return Err(invalid(reason.to_owned()));
+        }
+        if before == after {
+            return Ok(Receipt::nothing());
+        }
+
+        let origin = self.origin()?;
+        let put = |value| put_with_edits(record_type, value, before, after);
+        while let Some(stored) = self.stored(record_type, key.clone()).await? {
+            let mut changed = with_changes(record_type.to_json(&stored), before, after);
+            record_type.newest()?.take_merged_fields(&mut changed, after);
+            let (_, value) = self.checked(record_type, &changed, Some(before)).await?;
+            if let Some(applied) = origin.write_eventual(self.request, Some(stored), put(value)?).await? {
+                return Ok(Receipt::local(applied));
+            }
+        }
+
+        let undo = put(whole)?;
+        match origin.write_eventual(self.request, Some(READ_EARLIER), undo.clone()).await? {
+            Some(applied) => Ok(Receipt::local(applied)),
+            // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
+            None => self.submit(record_type, undo).await,
+        }
+    }
+
+    /// Removes a record, and returns a token for its undo, as [`Netabase::take_record`] does. A request id has no effect on this call.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the removal may still happen.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::take_record`] and of [`remove_record`](Self::remove_record).
+    pub async fn take_record(&self, record_type: &str, key: &Value) -> Result<Option<RemovedRecord<Value>>> {
+        let record_type = self.record_type(record_type)?;
+        let key = record_type.key(key)?;
+        take(self.origin()?, record_type.stored_type(), key, |value| Ok(record_type.to_json(value))).await
+    }
+
+    /// Undoes that removal, as [`Netabase::restore_record`] does. A request id has no effect on this call.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::restore_record`].
+    pub async fn restore_record(&self, removed: &RemovedRecord<Value>) -> Result<Receipt> {
+        self.restore(removed.token.clone()).await
+    }
+
+    /// Stores those of these records whose key has none, as [`Netabase::import_records`] does. A request id has no effect on this call.
+    ///
+    /// # Cancel safety
+    /// As for [`put_records`](Self::put_records).
+    ///
+    /// # Errors
+    /// Those of [`Netabase::import_records`].
+    pub async fn import_records(&self, record_type: &str, records: Vec<Value>) -> Result<u64> {
+        let record_type = self.record_type(record_type)?;
+        let mut sized = Vec::with_capacity(records.len());
+        for checked in self.check_all(record_type, &records, None).await? {
+            sized.push(checked.map(|(key, value)| (key, value.len(), value)));
+        }
+
+        let origin = self.origin()?;
+        let RecordType { id: record, vtable, .. } = record_type;
+        let insert = |value| submit(origin.clone(), vtable, None, Write::Insert { record, value });
+        insert_missing(&origin, record, sized.into_iter(), insert).await
+    }
+
+    pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {
+        let record_type = self.record_type(&token.record_type)?;
+        restore(self.origin()?, record_type.stored_type(), record_type.newest()?.has_merged_fields(), token).await
+    }
+}
+
+/// Gives the stored record those fields of `after` that differ from `before`.
+fn with_changes(stored: Value, before: &Value, after: &Value) -> Value {
+    let (Value::Object(mut fields), Value::Object(old), Value::Object(new)) = (stored, before, after) else {
+        return after.clone();
+    };
+    for name in old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)) {
+        match new.get(name) {
+            Some(value) => fields.insert(name.clone(), value.clone()),
+            None => fields.remove(name),
+        };
+    }
+    Value::Object(fields)
+}
+
+/// Marks the edits of each text as new ones. The node would otherwise take the equal edit of another user for a repetition.
+fn put_with_edits(record_type: RecordType<'_>, mut value: Bytes, before: &Value, after: &Value) -> Result<Write> {
+    let version = record_type.newest()?;
+    for name in version.text_names().filter(|name| before[name] != after[name]) {
+        let Some((old, new)) = before[name].as_str().zip(after[name].as_str()) else { continue };
+        let mut text = Text::from(old);
+        text.__forget_changes();
+        text.set(new);
+        text.__begin_write();
+        value = version.with_text(&value, name, &text).map_err(|reason| record_type.codec_error(reason))?.into();
+    }
+    Ok(Write::Put { record: record_type.id, value })
+}

@@ -1,0 +1,65 @@
+//! Stores the difference between two versions of a record. `schema/merge/changes.rs` finds it.
+
+use super::encode::{encode, encode_unmarked};
+use super::origin::Origin;
+use super::save::{send, write_once};
+use super::{Answer, Netabase, Receipt};
+use crate::command::Write;
+use crate::error::{Error, Result};
+use crate::read::StoredType;
+use crate::schema::merge::Changes;
+use crate::schema::{Key, RecordOf, RecordVtable, Schema};
+
+impl<S: Schema> Netabase<S> {
+    /// Stores what has changed from `before` to `after`, in a record with `consistency = "eventual"`. Unlike
+    /// [`put_record`](Self::put_record), it keeps the plain fields that others have changed since your read.
+    /// [The guide](crate::docs::merged_fields#save-an-editor) has an example.
+    ///
+    /// - Pass the version of your last successful save as `before`. Otherwise a plain field cannot return to its first value.
+    /// - Without `merge_fields`, a change to one plain field stores all of them.
+    /// - In a merged field, a change that a clone of `after` has stored counts once. Both versions may also come from JSON, and
+    ///   each call then counts.
+    /// - If the key has no record, the call puts `after`, which undoes a removal. If the key has a new record, the
+    ///   merged fields of the removed one return next to its own. Under a read rule, the call fails instead.
+    /// - If nothing has changed, nothing is written, and [`Receipt::existed`] is `false`.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the record type is an agreed one, if the keys differ, or if a merged field of `before` is a later
+    /// clone of that in `after`. Otherwise as for [`put_record`](Self::put_record). If the call was dropped or may have happened,
+    /// read the record again before you change it further.
+    pub fn save_changes<R: RecordOf<S>>(&self, before: &R, after: &R) -> Answer<Receipt> {
+        if const { !R::__VTABLE.eventual } {
+            return Answer::ready(Err(agreed_type(&R::__VTABLE)));
+        }
+        Answer::pending(save_changes::<S, R>(self.origin.clone(), before.__clone(), after.__clone()))
+    }
+}
+
+async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, mut after: R) -> Result<Receipt> {
+    let (changes, save) = Changes::begin(&mut before, &mut after).await?;
+    if changes.is_empty() {
+        return Ok(Receipt::nothing());
+    }
+
+    let stored_type = StoredType::of::<S, R>();
+    let put = |value| Write::Put { record: stored_type.id, value };
+    let key = after.key().to_bytes();
+    // Only once, since a second encoding would mark the texts as a repetition.
+    let mut value = encode::<S, R>(&origin, &after)?;
+    if R::__VTABLE.merged.is_some() {
+        value = save.stamp().attach(&value);
+    }
+
+    while let Some(stored) = origin.get(stored_type, key.clone()).await? {
+        let changed = changes.apply(&after, &value, &stored, |record| encode_unmarked::<S, R>(&origin, record))?;
+        if let Some(receipt) = write_once(&origin, &save, Some(stored), put(changed)).await? {
+            return Ok(receipt);
+        }
+    }
+    send(&origin, &save, put(value)).await
+}
+
+pub(super) fn agreed_type(vtable: &RecordVtable) -> Error {
+    let reason = format!("`{}` is not eventually consistent: change its fields in an update", vtable.name);
+    Error::InvalidCall { call: "save_changes", reason }
+}

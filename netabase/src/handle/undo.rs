@@ -1,0 +1,140 @@
+//! Removes a record with a token for its undo.
+//!
+//! Invariant: a token gives no right. A read fills it, and the undo is a write, so the rules for clients judge both as always.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::origin::Origin;
+use super::write::submit;
+use super::{Answer, Netabase, Receipt};
+use crate::command::Write;
+use crate::error::{Error, Result};
+use crate::eventual::READ_EARLIER;
+use crate::read::StoredType;
+use crate::schema::{IntoKey, Key, RecordOf, Schema};
+
+/// A record that [`Netabase::take_record`] has removed, with all that [`Netabase::restore_record`] needs to undo that.
+///
+/// It exists only in memory. For a bin that outlasts the program, give the record a field such as `is_trashed`.
+#[derive(Clone)]
+pub struct RemovedRecord<R> {
+    record: R,
+    pub(super) token: Token,
+}
+
+impl<R> RemovedRecord<R> {
+    /// Returns the record as it was read before its removal.
+    #[must_use]
+    pub fn record(&self) -> &R {
+        &self.record
+    }
+}
+
+impl<R: fmt::Debug> fmt::Debug for RemovedRecord<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RemovedRecord").field("record", &self.record).finish_non_exhaustive()
+    }
+}
+
+/// Its encoding only passes between the tabs of one web page.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Token {
+    pub(super) record_type: String,
+    key: Bytes,
+    /// The stored value, whose stamp names the removal to undo.
+    value: Bytes,
+    /// The plain fields as a program with a later version has written them.
+    later_fields: Option<Bytes>,
+}
+
+impl<S: Schema> Netabase<S> {
+    /// Removes a record with `consistency = "eventual"`, and returns a token for [`restore_record`](Self::restore_record).
+    /// [The guide](crate::docs::merged_fields#removals) has an example.
+    ///
+    /// Returns `None` and removes nothing if there is no record, or if the rules hide it.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the record type is an agreed one, whose removal can cascade. Otherwise as for
+    /// [`get_record`](Self::get_record) and [`remove_record`](Self::remove_record).
+    pub fn take_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<RemovedRecord<R>>> {
+        Answer::pending(take(self.origin.clone(), StoredType::of::<S, R>(), key.into_key().to_bytes(), R::__decode))
+    }
+
+    /// Undoes the removal of [`take_record`](Self::take_record). The rules for clients judge this like a put.
+    ///
+    /// The plain fields get the values that `take_record` has read, including those that only a newer program has. The merged fields
+    /// also get what others have changed meanwhile. If two users undo the same removal, each value counts once.
+    ///
+    /// - After 30 days, or after `forget_history`, the nodes have dropped the merged fields. The call then stores a copy of those in
+    ///   the token.
+    /// - The fields of a newer program can get their defaults if this copy has edited the record and not synced before the removal,
+    ///   or edits it before it has sent the undo. So do they on a client without a copy whose node runs 0.1.4 or earlier.
+    ///
+    /// # Errors
+    /// [`Error::AlreadyExists`] if the key has a record again: nothing was written. Otherwise as for
+    /// [`put_record`](Self::put_record).
+    pub fn restore_record<R: RecordOf<S>>(&self, removed: &RemovedRecord<R>) -> Answer<Receipt> {
+        restore(self.origin.clone(), StoredType::of::<S, R>(), R::__VTABLE.merged.is_some(), removed.token.clone())
+    }
+}
+
+pub(super) async fn take<R>(
+    origin: Origin,
+    record_type: StoredType,
+    key: Vec<u8>,
+    decode: impl FnOnce(&[u8]) -> Result<R>,
+) -> Result<Option<RemovedRecord<R>>> {
+    let StoredType { id, vtable } = record_type;
+    if !vtable.eventual {
+        let reason = format!("`{}` is not eventually consistent: mark it as removed in a field instead", vtable.name);
+        return Err(Error::InvalidCall { call: "take_record", reason });
+    }
+
+    let Some(value) = origin.get(record_type, key.clone()).await? else { return Ok(None) };
+    let record = decode(&value)?;
+    let key = Bytes::from(key);
+    let later_fields = origin.later_fields(id, key.clone()).await?;
+
+    let removal = submit(origin, vtable, None, Write::Remove { record: id, key: key.clone() }).await?;
+    let token = Token { record_type: vtable.name.to_owned(), key, value, later_fields };
+    Ok(removal.existed().then_some(RemovedRecord { record, token }))
+}
+
+/// The vtable of a tool does not show whether the type `has_merged_fields`.
+pub(super) fn restore(
+    origin: Origin,
+    record_type: StoredType,
+    has_merged_fields: bool,
+    token: Token,
+) -> Answer<Receipt> {
+    Answer::pending(async move {
+        let StoredType { id: record, vtable } = record_type;
+        let Token { key, value, later_fields, .. } = token;
+        if origin.get(record_type, key.to_vec()).await?.is_some() {
+            return Err(Error::AlreadyExists { record: vtable.name.to_owned() });
+        }
+
+        // An insert would store a copy of the merged fields.
+        let mark = has_merged_fields.then_some(READ_EARLIER);
+        let write_of =
+            |value| if has_merged_fields { Write::Put { record, value } } else { Write::Insert { record, value } };
+        let has_copy = origin.records(vtable).local().is_some();
+        match later_fields {
+            Some(later) if has_copy => {
+                let copy = origin.exchanged("restore_record")?.records;
+                copy.write_with_later_fields(mark, write_of(value), later).await.map(Receipt::local)
+            }
+            later => {
+                let write = write_of(later.map(|later| vtable.with_plain(&value, &later)).unwrap_or(value));
+                match origin.write_eventual(None, mark, write.clone()).await? {
+                    Some(applied) => Ok(Receipt::local(applied)),
+                    // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
+                    None => submit(origin, vtable, None, write).await,
+                }
+            }
+        }
+    })
+}
