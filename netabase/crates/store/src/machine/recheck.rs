@@ -24,9 +24,10 @@ const SEARCHED_ROWS: usize = 256;
 struct Parsers(BTreeSet<String>);
 
 impl Parsers {
-    fn load(store: &Store) -> Result<Parsers, Error> {
-        let row = store.meta(layout::META_CHECKED_PARSERS)?.unwrap_or_default();
-        Ok(Parsers(String::from_utf8_lossy(&row).lines().map(str::to_owned).collect()))
+    /// Returns `None` for the data of 0.1.4 and earlier.
+    fn load(store: &Store) -> Result<Option<Parsers>, Error> {
+        let row = store.meta(layout::META_CHECKED_PARSERS)?;
+        Ok(row.map(|row| Parsers(String::from_utf8_lossy(&row).lines().map(str::to_owned).collect())))
     }
 
     fn save(self, store: &mut Store) -> Result<(), Error> {
@@ -91,6 +92,9 @@ pub(super) fn check_records(
     let build = build_id(catalog);
     let is_new_build = build.is_none() || build != store.meta(layout::META_CHECKED_BUILD)?;
     let checked_parsers = Parsers::load(store)?;
+    // Earlier releases have accepted such a change, so their data must open even if a record does not decode.
+    let lists_parsers = checked_parsers.is_some();
+    let checked_parsers = checked_parsers.unwrap_or_default();
 
     let mut parsers = Parsers::default();
     let mut has_untraced = false;
@@ -110,7 +114,7 @@ pub(super) fn check_records(
             let has_other_parsers = parsers.of_version(vtable.name, known.version)
                 != checked_parsers.of_version(vtable.name, known.version);
             let may_have_records = stored.is_some_and(|stored| stored.version(vtable.name, known.version).is_some());
-            if may_differ || (may_have_records && has_other_parsers) {
+            if may_differ || (lists_parsers && may_have_records && has_other_parsers) {
                 unchecked.push(Unchecked { vtable: known, has_other_parsers, fields });
             }
         }
@@ -121,7 +125,7 @@ pub(super) fn check_records(
     if let Some(build) = build.filter(|_| is_new_build && has_untraced) {
         store.set_meta(layout::META_CHECKED_BUILD, build)?;
     }
-    if catalog.has_types() && parsers != checked_parsers {
+    if catalog.has_types() && (!lists_parsers || parsers != checked_parsers) {
         parsers.save(store)?;
     }
     Ok(())
