@@ -1,8 +1,8 @@
 //! The first hour with a schema: a type without records changes freely, and a short run converts its records.
 
-use netabase::Result;
 use netabase::prelude::*;
 use netabase::store::Store;
+use netabase::{Error, Migrations, Result};
 use netabase_tests::record;
 
 record!(Note(name = "note") {});
@@ -20,6 +20,18 @@ fn a_store_refuses_a_change_only_while_the_type_has_records() -> Result<()> {
     Store::<Note>::open(&path, StoreKind::Redb)?.remove_record::<Note>(1)?;
     Store::<Tidied>::open(&path, StoreKind::Redb)?.put_record(Tidied { id: 1, stars: 5 })?;
     assert_eq!(Store::<Tidied>::open(&path, StoreKind::Redb)?.verify()?.records, 1);
+    Ok(())
+}
+
+#[test]
+fn an_empty_type_cannot_return_to_a_version_before_its_steps() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("notes.redb");
+    let steps =
+        Migrations::<Starred>::new().for_each("stars", |tx, note: Starred| tx.put_record(Starred { stars: 1, ..note }));
+    drop(Store::open_with_migrations(&path, StoreKind::Redb, steps)?);
+
+    assert!(matches!(Store::<Note>::open(&path, StoreKind::Redb), Err(Error::SchemaMismatch { .. })));
     Ok(())
 }
 

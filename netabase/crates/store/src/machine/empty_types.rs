@@ -48,7 +48,10 @@ impl EmptyTypes {
             let record = RecordId::named(&definition.name);
             let is_eventual = consistencies.get(&record) == Some(&true);
             let is_empty = !is_eventual && !is_kept(record) && !has_records(&view, record)?;
-            if !is_empty || fits(catalog, definition, &versions, round_source) {
+            // After a rollback, the steps of the later program would still count as done, and skip the new records.
+            let is_rollback = catalog.record(record).is_some_and(|ours| Some(ours.version) < versions.active(record));
+            let skips_steps = is_rollback && !versions.migration_progress().done.is_empty();
+            if !is_empty || skips_steps || fits(catalog, definition, &versions, round_source) {
                 definitions.push(definition.clone());
                 continue;
             }
