@@ -25,7 +25,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("system", &[]),
     ("tasks", &["simulated", "system", "testing::follows_paused_clock"]),
     ("timing", &[]),
-    ("schema", &[]),
+    ("schema", &["entropy"]),
     (
         "command",
         &["clock", "schema", "storage::Mark", "storage::Ticket", "storage::UpgradePlan", "storage::Violations"],

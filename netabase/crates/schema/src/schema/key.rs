@@ -23,6 +23,7 @@ pub(super) mod moment;
 mod option;
 mod part;
 mod parts;
+mod position;
 mod record_spelling;
 mod shown;
 pub(super) mod spelling;

@@ -33,6 +33,7 @@ mod normal_form;
 mod outline;
 mod plain_field;
 mod plan;
+mod position;
 mod query;
 mod question;
 mod ranges;
@@ -89,6 +90,7 @@ pub use self::merge::{
 };
 pub use self::migration::{DeclaredIn, RetiredFields, StepDeclaration, retired_values, with_retired_values};
 pub use self::plan::{After, Plan, Totalled};
+pub use self::position::{Placement, Position};
 pub use self::query::{EncodedGroups, Query, QueryInternal, TotalsPlan};
 pub use self::question::Question;
 pub use self::ranges::Ranges;
