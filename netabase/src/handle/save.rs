@@ -39,7 +39,7 @@ pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_
                 }
             }
             if let Some(stored) = stored {
-                check_assigned(&mut record, &stored, false)?;
+                check_assigned(&mut record, &stored)?;
             }
         }
         send(&origin, &save, Write::Put { record: stored_type.id, value }).await

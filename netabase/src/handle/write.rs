@@ -222,7 +222,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// Nothing was written:
-    /// - [`Error::InvalidCall`] if the closure changes the key.
+    /// - [`Error::InvalidCall`] if the closure changes the key, or assigns a new value to a field with `merge` that cannot replace the stored one.
     /// - [`Error::NoQuorum`] if the record does not exist here and no majority can confirm that.
     ///
     /// Otherwise as for [`put_record`](Self::put_record), which also lists the errors after which the update may have
@@ -287,7 +287,7 @@ async fn update_eventual<S: Schema, R: RecordOf<S>>(
     let (record_id, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
     loop {
         let Some(before) = origin.get(StoredType::of::<S, R>(), key.clone()).await? else { return Ok(None) };
-        let (mut record, value) = merge::update(
+        let merge::Update { mut record, value, is_exact } = merge::update(
             &before,
             |record| apply_change(record, change),
             |record| encode_update::<S, R>(origin, record, Some(&before)),
@@ -296,6 +296,13 @@ async fn update_eventual<S: Schema, R: RecordOf<S>>(
             origin.write_eventual(None, Some(before.clone()), Write::Put { record: record_id, value }).await?
         {
             merge::mark_updated(&mut record, &before, applied.number);
+            // The write has happened, so a failed read must not make the caller repeat it.
+            if !is_exact
+                && let Ok(Some(stored)) = origin.get(StoredType::of::<S, R>(), key).await
+                && let Ok(joined) = merge::with_merged_fields(Ok(record.__clone()), &stored)
+            {
+                record = joined;
+            }
             return Ok(Some((Receipt::local(applied), record)));
         }
     }

@@ -51,8 +51,8 @@ pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
 pub(super) use self::value::check_places;
+pub use self::value::{Update, to_write, update};
 pub use self::value::{decode_merged, encode_merged, with_merged_fields};
-pub use self::value::{to_write, update};
 
 #[cfg(feature = "json")]
 pub(super) use self::parts::{joined as join_fields, split_fields};
@@ -97,6 +97,12 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
         0
     }
 
+    /// Returns whether the changes of this value turn the stored one into this one.
+    #[doc(hidden)]
+    fn __follows_from(&self, stored: &Self) -> bool {
+        encode(&self.__read_part()) == encode(stored)
+    }
+
     /// Makes the changes after which this value equals the other one.
     #[doc(hidden)]
     fn __change_to(&mut self, shown: &Self);
@@ -133,6 +139,8 @@ pub trait MergedField: Send {
 
     fn missing_in(&self, other: &[u8]) -> Result<usize, String>;
 
+    fn follows_from(&self, stored: &[u8]) -> Result<bool, String>;
+
     /// Replaces the changes by those since the value `saved`. If it `may_repeat`, an earlier write had the same ones.
     fn rebase(&mut self, saved: &[u8], may_repeat: bool) -> Result<(), String>;
 
@@ -167,6 +175,10 @@ impl<F: Merge> MergedField for F {
 
     fn missing_in(&self, other: &[u8]) -> Result<usize, String> {
         Ok(self.__missing_in(&decode_field(other)?))
+    }
+
+    fn follows_from(&self, stored: &[u8]) -> Result<bool, String> {
+        Ok(self.__follows_from(&decode_field(stored)?))
     }
 
     fn rebase(&mut self, saved: &[u8], may_repeat: bool) -> Result<(), String> {

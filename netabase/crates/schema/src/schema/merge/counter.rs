@@ -36,8 +36,9 @@ use super::{Joined, Merge, OwnWrite};
 /// # }
 /// ```
 ///
-/// A write stores what was added since the record was read, not the value. So a record with `Counter::default()` adds
+/// A write stores what was added since the record was read, not the value. So a put with `Counter::default()` adds
 /// nothing and resets nothing. If you store clones of a changed record, each addition counts once.
+/// An update fails if it assigns a new counter to one that is not zero. To reset it, call `likes.add(-likes.value())`.
 /// A write to a key without a record stores the whole value.
 ///
 /// In JSON and other text formats, a counter is its value. A counter that is read from there adds nothing to a stored one, so

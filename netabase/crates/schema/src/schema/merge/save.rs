@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 
+use super::parts::merged_parts;
 use super::provenance::{Origin, Place, Provenance, Turn};
 use super::stamp::{Stamp, record_hash};
 use crate::error::{Error, Result};
@@ -140,15 +141,15 @@ impl Save {
     }
 }
 
-/// Fails if a write would ignore a value that was assigned to a merged field. In an update, that includes a new text.
-pub fn check_assigned<R: Record>(record: &mut R, stored: &Bytes, is_update: bool) -> Result<()> {
+/// Fails if a write would ignore a value that was assigned to a merged field.
+pub fn check_assigned<R: Record>(record: &mut R, stored: &Bytes) -> Result<()> {
     let codec_error = |reason| codec_error(R::NAME, reason);
     for (place, field) in places(record).zip(record.__merged_fields()) {
         let provenance = field.provenance().clone();
         let is_assigned = match provenance.origin() {
             Origin::Read(origin) => origin != place,
             Origin::TextFormat => true,
-            Origin::Program => is_update && field.is_text(),
+            Origin::Program => false,
         };
         if !is_assigned {
             continue;
@@ -174,6 +175,34 @@ pub fn check_assigned<R: Record>(record: &mut R, stored: &Bytes, is_update: bool
         );
     }
     Ok(())
+}
+
+/// Fails if an update has assigned a value that cannot replace the stored one. Returns whether it stores exactly the values of the record.
+///
+/// It does not if a value was read earlier: its changes then join those that others have made since.
+pub(super) fn check_update<R: Record>(record: &mut R, stored: &Bytes) -> Result<bool> {
+    check_assigned(record, stored)?;
+
+    let codec_error = |reason| codec_error(R::NAME, reason);
+    let fields = record.__merged_fields();
+    let parts = merged_parts(stored, fields.len()).map_err(codec_error)?;
+    let mut is_exact = true;
+    for (field, stored) in fields.into_iter().zip(parts) {
+        if field.follows_from(&stored).map_err(codec_error)? {
+            continue;
+        }
+        // A set or a counter that did not begin empty was read, and has passed through a binary format.
+        if field.provenance().origin() == Origin::Program
+            && (field.is_text() || field.follows_from(&[]).map_err(codec_error)?)
+        {
+            return Err(refusal::<R>(
+                "has a merged field that was assigned a new value, which would be added to the stored one: change the field with `set`, \
+                 `retain`, `clear` or `add` instead",
+            ));
+        }
+        is_exact = false;
+    }
+    Ok(is_exact)
 }
 
 fn refusal<R: Record>(reason: &str) -> Error {

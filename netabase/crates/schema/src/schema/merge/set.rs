@@ -46,8 +46,9 @@ use super::provenance::{Origin, Provenance};
 /// # }
 /// ```
 ///
-/// A write stores the insertions and removals since the record was read, not the elements. So a record with
-/// `Set::default()` removes nothing. A write to a key without a record stores all elements.
+/// A write stores the insertions and removals since the record was read, not the elements. So a put with
+/// `Set::default()` removes nothing, and an update fails if it assigns a new set that lacks a stored element. Use [`set`](Set::set),
+/// [`retain`](Set::retain) or [`clear`](Set::clear) instead. A write to a key without a record stores all elements.
 ///
 /// In JSON and other text formats, a set is a list of its elements. A set that is read from there does not change a stored
 /// one, so that a record can be sent to a browser and back. If the elements differ, the write logs a warning.
@@ -91,6 +92,30 @@ impl<T: Ord + Clone> Set<T> {
         self.provenance.note_edit();
         self.changes.insert(element.clone(), true);
         self.elements.insert(element)
+    }
+
+    /// [Removes](Self::remove) the elements for which `keep` returns `false`.
+    pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
+        let removed: Vec<T> = self.iter().filter(|element| !keep(element)).cloned().collect();
+        for element in &removed {
+            self.remove(element);
+        }
+    }
+
+    /// [Removes](Self::remove) all elements that were read. Those that others insert at the same time stay.
+    pub fn clear(&mut self) {
+        self.retain(|_| false);
+    }
+
+    /// Replaces the elements. Only the difference is stored, so concurrent changes to other elements remain.
+    pub fn set(&mut self, elements: impl IntoIterator<Item = T>) {
+        let elements: BTreeSet<T> = elements.into_iter().collect();
+        self.retain(|element| elements.contains(element));
+        for element in elements {
+            if !self.contains(&element) {
+                self.insert(element);
+            }
+        }
     }
 }
 
@@ -160,6 +185,10 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
         Set::unchanged(
             self.iter().filter(|element| !self.changes.contains_key(element)).chain(self.removed()).cloned().collect(),
         )
+    }
+
+    fn __follows_from(&self, stored: &Self) -> bool {
+        self.elements.symmetric_difference(&stored.elements).all(|element| self.changes.contains_key(element))
     }
 
     fn __change_to(&mut self, shown: &Self) {

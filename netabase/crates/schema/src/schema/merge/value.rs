@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::parts::{joined, merged_parts, split};
-use super::save::{check_assigned, mark_read, mark_stored};
+use super::save::{check_update, mark_read, mark_stored};
 use super::{MergedField, Stamp, TYPE_NAMES};
 use crate::error::Result;
 use crate::schema::codec::Encoding;
@@ -62,6 +62,13 @@ pub fn with_merged_fields<R: Record>(record: Result<R>, value: &[u8]) -> Result<
     Ok(record)
 }
 
+pub struct Update<R> {
+    pub record: R,
+    pub value: Bytes,
+    /// Whether the write stores exactly the merged fields of `record`.
+    pub is_exact: bool,
+}
+
 /// Decodes a stored record, changes it, and returns it with its new value.
 ///
 /// If the change leaves the plain fields as they were, the new value has their stored bytes. Without that, a `HashMap`
@@ -70,16 +77,16 @@ pub fn update<R: Record>(
     stored: &Bytes,
     change: impl FnOnce(R) -> Result<R>,
     to_value: impl FnOnce(&R) -> Result<Bytes>,
-) -> Result<(R, Bytes)> {
+) -> Result<Update<R>> {
     let record = R::__decode(stored)?;
     if R::__VTABLE.merged.is_none() {
         let record = change(record)?;
         let value = to_value(&record)?;
-        return Ok((record, value));
+        return Ok(Update { record, value, is_exact: true });
     }
     let before = record.__encode()?;
     let mut record = change(record)?;
-    check_assigned(&mut record, stored, true)?;
+    let is_exact = check_update(&mut record, stored)?;
     let mut value = to_value(&record)?;
     if let (Some((before, _)), Some((after, _)), Some((stored, _))) = (split(&before), split(&value), split(stored))
         && before == after
@@ -87,7 +94,7 @@ pub fn update<R: Record>(
         value = [stored, &value[after.len()..]].concat().into();
     }
     mark_stored(&mut record);
-    Ok((record, value))
+    Ok(Update { record, value, is_exact })
 }
 
 /// Returns an error if the shape of a record has a merged type anywhere but in its merged fields: there, concurrent

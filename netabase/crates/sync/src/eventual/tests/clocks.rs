@@ -34,7 +34,10 @@ fn a_write_replaces_what_its_node_has_read() -> Result<()> {
         for write in [put(1, "new"), remove(2)] {
             nodes[1].write(&write)?;
         }
-        nodes[1].update(|post| *post = new_post("new", 2))?;
+        nodes[1].update(|post| {
+            post.text = "new".to_owned();
+            post.likes.add(2);
+        })?;
         exchange(&mut nodes)?;
         let [one, other] = &mut nodes;
         assert_eq!(other.audit(one)?.map(|(repaired, _)| repaired), Some(Default::default()), "{skews:?}");

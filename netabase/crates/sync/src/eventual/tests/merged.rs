@@ -53,7 +53,7 @@ impl Node {
             change(&mut post);
             Ok(post)
         };
-        let (_, value) = merge::update(&stored, changed, |post| Ok(post.__encode()?.into()))?;
+        let merge::Update { value, .. } = merge::update(&stored, changed, |post| Ok(post.__encode()?.into()))?;
         let write = Write::Put { record: record(), value };
         self.commit(|batch| Ok(batch.replace(&stored, &write)?.expect("the record has not changed")))
     }

@@ -40,7 +40,7 @@ fn edit(copy: &mut LocalCopy, change: impl FnOnce(&mut Text)) -> Result<Vec<Row>
         Ok(page)
     };
     let stored = stored.map_or(empty, |(_, value)| value);
-    let (_, value) = merge::update(&stored, changed, |page| Ok(page.__encode()?.into()))?;
+    let merge::Update { value, .. } = merge::update(&stored, changed, |page| Ok(page.__encode()?.into()))?;
     let mut batch = copy.begin();
     batch.write(&Write::Put { record, value })?.expect("the write is valid");
     batch.install()
