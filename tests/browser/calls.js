@@ -2,6 +2,8 @@
 
 import { account, equal, fails, post, range, task, until } from "./helpers.js";
 
+export * from "./positions.js";
+
 export async function aConditionThatIsNotUnderstoodSelectsNothing(db) {
     await db.putAll("task", range(3).map((id) => task(id, { list: id })));
     for (const value of [NaN, undefined, null, () => 1, new Date("soon"), [undefined]]) {

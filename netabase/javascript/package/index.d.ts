@@ -363,3 +363,14 @@ export function connect(invite: string | Promise<string> | (() => Promise<string
 /** Deletes the copy with this `name`, also its unsent and refused writes, and closes its database in all tabs. Call it at a logout. */
 export function eraseCopy(name?: string): Promise<void>;
 
+
+/** Makes the values of a field of the Rust type `Position`. They are strings: compare them with `<`. */
+export const Position: {
+    /** Returns a new position between two others. A missing one stands for the start or the end of the list. */
+    between(previous?: string | null, next?: string | null): string;
+    /**
+     * Finds a position for an item that is inserted into a sorted list, also between equal positions. `moves` has the items that
+     * must make room: store their positions first, in that order.
+     */
+    place(list: readonly string[], index: number): { position: string; moves: Array<[index: number, position: string]> };
+};

@@ -12,7 +12,10 @@ import { Calls } from "./parts/calls.js";
 import { database, text } from "./parts/database.js";
 import { failure, timeout } from "./parts/errors.js";
 import { newInvite, renewFailingInvite, renewSharedInvite, secretFor } from "./parts/invites.js";
+import { placeInList, positionBetween } from "./parts/position.js";
 import { SILENCE_MAX_S } from "./watchdog.js";
+
+export const Position = { between: positionBetween, place: placeInList };
 
 /** Connects to a cluster with an invite for a client. All tabs of one user with the same `name` share one connection. */
 export async function connect(invite, options = {}) {
