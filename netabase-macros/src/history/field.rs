@@ -90,8 +90,15 @@ impl VersionedField<'_> {
         let starts_unique = declarations.iter().any(|it| it.word == keyword::UNIQUE && it.versions.since.is_none());
         if since.is_some() && !is_option && is_ttl {
             mistakes.at(ty, "all stored records would expire with the default of this field: make it an `Option`");
-        } else if since.is_some() && !is_option && starts_unique {
-            mistakes.at(ty, "all stored records would have the same value in this unique field: make it an `Option`");
+        } else if let Some(attr::VersionNumber { value, .. }) = since
+            && !is_option
+            && starts_unique
+        {
+            let message = format!(
+                "all stored records would have the same value in this unique field: make it an `Option`, or write \
+                 `unique(since = {value})` and fill it in a migration step"
+            );
+            mistakes.at(ty, message);
         }
     }
 }

@@ -143,6 +143,45 @@ fn a_violation_that_no_step_corrects_stops_the_erasure() -> Result<()> {
 }
 
 #[test]
+fn a_skipped_record_without_its_reference_stops_the_erasure() -> Result<()> {
+    let directory = old_store()?;
+    let steps = Migrations::<New>::new().for_each("all but one", |tx, task: Task| {
+        if task.id == 3 { Ok(()) } else { tx.put_record(Task { owner: 1, minutes: task.id, ..task }) }
+    });
+    assert_stops(open(&directory, steps.clone()), "at the key 3: it has visited all records");
+    assert_stops(open(&directory, steps.clone()), "Do that in a new step");
+
+    assert_eq!(minutes(&open(&directory, with_minutes(steps))?)?, [60, 120, 180, 240]);
+    Ok(())
+}
+
+#[test]
+fn skipped_duplicates_stop_the_erasure() -> Result<()> {
+    let directory = old_store()?;
+    let steps = Migrations::<New>::new().for_each("remove one duplicate", |tx, _: Task| {
+        tx.put_record(User { id: 0 })?;
+        tx.remove_record::<Task>(1)
+    });
+    assert_stops(open(&directory, steps.clone()), "the keys 2 and 3 have the same value");
+
+    assert_eq!(minutes(&open(&directory, with_minutes(steps))?)?, [120, 180, 240]);
+    Ok(())
+}
+
+#[test]
+fn a_step_in_a_store_queries_a_new_index() -> Result<()> {
+    let directory = old_store()?;
+    let steps = Migrations::<New>::new().for_each("count", |tx, task: Task| {
+        let waiting = tx.count(Task::by_owner(0))?;
+        let done = tx.count(Task::by_owner(1))?;
+        tx.put_record(Task { owner: 1, minutes: waiting * 10 + done, ..task })
+    });
+
+    assert_eq!(minutes(&open(&directory, steps)?)?, [40, 31, 22, 13]);
+    Ok(())
+}
+
+#[test]
 fn a_cleared_reference_keeps_the_retired_values() -> Result<()> {
     let directory = old_store()?;
     let steps = Migrations::<New>::new().for_each("replace the helper", |tx, user: User| {

@@ -240,6 +240,10 @@ impl StepBatch {
         change.record == self.step.source && change.key > self.current_key
     }
 
+    pub(super) fn rows(&self) -> &TransactionView {
+        &self.rows
+    }
+
     pub(super) fn vtable(&self, record: RecordId) -> &'static RecordVtable {
         self.program.catalog.record(record).expect("the steps and the catalog have the same schema")
     }

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use super::batch::{Program, StepBatch, StepRecord};
 use super::progress::{Migration, PendingStep, Stage};
 use crate::batch_size::batch_size;
+use crate::collections::HashMap;
 use crate::command::{Action, BatchEnd, MigrationChange, MigrationCommand, NoteKind, StepFailure, StepWrite};
 use crate::error::{Error, Result};
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
-use crate::schema::{After, Catalog, Plan, RecordId, StepDeclaration};
+use crate::schema::{After, Catalog, Plan, RecordId, StepDeclaration, ValueVersion};
 use crate::storage::{Rows, RowsExt, View, layout, panic_message};
 
 /// A batch ends after the record with which it reaches one of these. It delays the rounds after it.
@@ -126,7 +127,40 @@ impl Migrator {
             position.after = Some(key);
             position.visited_records += 1;
         }
+
+        if end == BatchEnd::StepDone
+            && migration.steps.len() == 1
+            && let Some(failure) = self.check_unwritten(&batch, versions, &declaration.name)?
+        {
+            end = BatchEnd::Failed(failure);
+        }
         Ok(MigrationChange::Batch { writes: batch.writes, position: Some(position), end })
+    }
+
+    /// The switch has left the violations of new constraints to the steps. This finds one in a record that no step has written.
+    /// The conversion would find it too late, when the retired values that can correct it are erased.
+    fn check_unwritten(&self, batch: &StepBatch, versions: &Versions, last_step: &str) -> Result<Option<StepFailure>> {
+        let Some(preparation) = versions.preparation() else { return Ok(None) };
+        let rows = batch.rows();
+        for rising in preparation.plan.rising.iter().filter(|rising| !rising.constraints.is_empty()) {
+            let record = rising.record;
+            let vtable = batch.vtable(record);
+            let mut unclaimed = HashMap::default();
+            for row in rows.select(&Plan::all(record), vtable)? {
+                let row = row?;
+                if ValueVersion::of(&row.value) != rising.version
+                    && let Some(violation) =
+                        self.program.rules.violation(rows, versions, record, &row.key, &mut unclaimed)?
+                {
+                    let reason = format!(
+                        "it has visited all records, but no step has corrected this `{}`: {violation}. Do that in a new step",
+                        vtable.name
+                    );
+                    return Ok(Some(self.failure(last_step, record, Some(&row.key), &reason)));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// After the last step: checks the records that a step has stored unchecked, and then removes the other notes.
@@ -139,7 +173,8 @@ impl Migrator {
                 let (row_key, note) = row?;
                 let key = row_key.slice(prefix.len()..);
                 if kind == NoteKind::Unchecked
-                    && let Some(violation) = self.program.rules.violation(view, versions, record, &key)?
+                    && let Some(violation) =
+                        self.program.rules.violation(view, versions, record, &key, &mut HashMap::default())?
                 {
                     let reason =
                         format!("no later step has corrected what it wrote: {violation}. Do that in a new step");

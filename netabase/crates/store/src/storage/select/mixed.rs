@@ -62,7 +62,11 @@ impl MixedIndex {
                         .get(&layout::meta_key(layout::META_ROUND_SOURCE))?
                         .is_some_and(|source| source == layout::STANDALONE)
                     {
-                        rows.check_index_complete(record, id, newest)?;
+                        match rows.check_index_complete(record, id, newest) {
+                            // Migration steps read between the switch and the conversion.
+                            Err(Error::IndexNotReady { .. }) if asked.version <= active => {}
+                            checked => checked?,
+                        }
                     }
                     uncertain.insert(other.version, None);
                     change = KeyChange::Declared;

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::RecordKeys;
 use crate::Error;
-use crate::command::{Applied, Outcome, Refusal};
+use crate::collections::HashMap;
+use crate::command::{Applied, Claim, Outcome, Refusal};
 use crate::machine::claims;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
@@ -56,13 +57,15 @@ impl WriteRules {
         Ok((changes, Ok(Applied::new(round, old_row.is_some()))))
     }
 
-    /// Describes a unique index or a reference that the record with this key violates.
+    /// Describes a unique index or a reference that the record with this key violates. `unclaimed` collects the unique values
+    /// that have neither an index row nor a claim, each with the key of its record.
     pub(in crate::machine) fn violation(
         &self,
         rows: &dyn Rows,
         versions: &Versions,
         record: RecordId,
         key: &[u8],
+        unclaimed: &mut HashMap<Claim, Bytes>,
     ) -> Result<Option<String>, Error> {
         let (Some(record_type), Some(stored)) = (self.records.get(&record), versions.get(record)) else {
             return Ok(None);
@@ -78,6 +81,15 @@ impl WriteRules {
                 && let Some(holder) = record_type.other_holders(rows, stored, (index.id, index_key), key, 1)?.pop()
             {
                 return Ok(Some(self.duplicate(record, [&holder, key], record_type.index_name(index.id))));
+            }
+            // Of three duplicates, only the first has a claim. If a step removes that one, no row shows the other two.
+            if index.unique && stored.is_claimed(index.id) && ValueVersion::of(&value) != stored.active {
+                let claim = (index.id, Bytes::copy_from_slice(index_key));
+                if claims::claimants(rows, record, &claim, 1)?.is_empty()
+                    && let Some(holder) = unclaimed.insert(claim, Bytes::copy_from_slice(key))
+                {
+                    return Ok(Some(self.duplicate(record, [&holder, key], record_type.index_name(index.id))));
+                }
             }
             if let Some(target) = index.target
                 && rows.undoomed(target, index_key)?.is_none()
