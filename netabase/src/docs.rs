@@ -33,7 +33,7 @@ pages! {
     testing: "data/testing.md" needs "testing",
     consistency: "offline/consistency.md",
     merged_fields: "offline/merged-fields.md",
-    lists: "offline/lists.md",
+    reordering: "offline/reordering.md",
     scopes: "offline/scopes.md" needs "testing",
     old_apps: "offline/old-apps.md",
     rust: "clients/rust.md",
