@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};
-use netabase::{ClientRules, Error, Netabase, NetabaseSchema, Result, Text};
+use netabase::{ClientRules, Error, Netabase, NetabaseSchema, Record as _, Result, Text};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::sleep;
