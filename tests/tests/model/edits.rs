@@ -1,10 +1,13 @@
 //! Nothing typed is lost: apps on nodes, clients, copies and devices make the calls of real apps, while links fail and backups return.
 //!
-//! Each edit inserts a word of its own into a text and a set, and adds a bit of its own to a counter. At the end, it must be there
-//! once, or a user has removed it or its record, or an app has got it back. A removal that was undone excuses nothing. Then the apps
-//! retry what they have got back, and each edit must be there once. The checker uses only what the calls return.
+//! Each edit inserts a word of its own into a text and a set, and adds an amount of its own to a counter. The words are similar, and
+//! several people may type theirs at once, key by key. At the end, each must be there once and whole, or a user has removed it or its
+//! record, or an app has got it back. A removal that was undone excuses nothing, and a removed record returns whole or not at all. Then
+//! the apps retry what they have got back, and each edit must be there once. The checker uses only what the calls return.
 
 mod card;
+mod cases;
+mod editor;
 mod ledger;
 mod steps;
 mod world;
@@ -17,8 +20,8 @@ use netabase_tests::draw_level;
 #[test]
 fn nothing_typed_is_lost() {
     Simulation::seeds(16).time_limit(Duration::from_secs(14_400)).run(async |random| {
-        draw_level(&random, 2);
-        steps::run(random).await
+        let level = draw_level(&random, 2);
+        steps::run_with_typists(random, level).await
     });
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::card::{Card, HEADING};
+use super::card::{Card, HEADING, TEMPLATE};
 use crate::Checked;
 
 /// Who has made a call, and when.
@@ -12,6 +12,7 @@ pub(super) struct Call {
     pub(super) app: usize,
     /// Whether only the members store its result.
     pub(super) is_on_member: bool,
+    pub(super) is_on_client: bool,
 }
 
 #[derive(Debug)]
@@ -20,6 +21,8 @@ struct Edit {
     card: u64,
     number: u64,
     is_creation: bool,
+    /// The edits that its app has shown.
+    builds_on: BTreeSet<u64>,
 }
 
 #[derive(Debug)]
@@ -27,6 +30,7 @@ struct Removal {
     call: Call,
     shown: Card,
     undo: Option<Call>,
+    is_move: bool,
     /// The steps of the restores that may have taken it from the members. Its device or a copy can bring it back.
     lost_at: Vec<u64>,
 }
@@ -35,7 +39,11 @@ struct Removal {
 pub(super) struct Ledger {
     edits: Vec<Edit>,
     erased: BTreeSet<u64>,
+    /// The cards with the edits whose words all apps have shown as erased.
+    gone: BTreeSet<(u64, u64)>,
     removals: Vec<Removal>,
+    /// The cards with the steps that have written their plain fields. That may undo a concurrent removal.
+    plain_writes: Vec<(u64, u64)>,
     /// The cards that an app has stored as it had kept or copied them. That may undo any removal.
     stored_again: BTreeSet<u64>,
     /// The steps at which all apps have shown the same.
@@ -44,23 +52,34 @@ pub(super) struct Ledger {
     restored_after: Option<usize>,
     /// After `forget_history`, an undo may be a copy. That has only what its app has read, and two copies add up.
     has_forgotten: bool,
+    /// Below protocol level 5, a read may have no stamp.
+    has_stamps: bool,
 }
 
 impl Ledger {
-    pub(super) fn note_edit(&mut self, call: Call, card: u64, number: u64) {
-        self.edits.push(Edit { call, card, number, is_creation: false });
+    pub(super) fn new(level: u8) -> Self {
+        Ledger { has_stamps: level >= 5, ..Ledger::default() }
+    }
+
+    pub(super) fn note_edit(&mut self, call: Call, shown: &Card, number: u64) {
+        let builds_on = shown.edits.iter().copied().collect();
+        self.edits.push(Edit { call, card: shown.id, number, is_creation: false, builds_on });
     }
 
     pub(super) fn note_creation(&mut self, call: Call, card: u64) {
-        self.edits.push(Edit { call, card, number: call.step, is_creation: true });
+        self.edits.push(Edit { call, card, number: call.step, is_creation: true, builds_on: BTreeSet::new() });
+    }
+
+    pub(super) fn note_plain_write(&mut self, call: Call, card: u64) {
+        self.plain_writes.push((card, call.step));
     }
 
     pub(super) fn note_erasure(&mut self, number: u64) {
         self.erased.insert(number);
     }
 
-    pub(super) fn note_removal(&mut self, call: Call, shown: Card) {
-        self.removals.push(Removal { call, shown, undo: None, lost_at: Vec::new() });
+    pub(super) fn note_removal(&mut self, call: Call, shown: Card, is_move: bool) {
+        self.removals.push(Removal { call, shown, undo: None, is_move, lost_at: Vec::new() });
     }
 
     /// Returns the record with which an app can undo its last removal.
@@ -83,8 +102,11 @@ impl Ledger {
         self.has_forgotten = true;
     }
 
-    pub(super) fn note_sync(&mut self, step: u64) {
+    pub(super) fn note_sync(&mut self, step: u64, stored: &[Card]) {
         self.syncs.push(step);
+        for card in stored {
+            self.gone.extend(card.edits.iter().filter(|edit| !card.has_word(**edit)).map(|edit| (card.id, *edit)));
+        }
     }
 
     /// The operator removes the calls on members since the backup, unless they have reached the other apps.
@@ -112,6 +134,9 @@ impl Ledger {
             if let Some(removal) = self.removals.iter().find(|removal| self.has_returned(removal, card)) {
                 return Err(format!("{card:?} has returned after {removal:?}").into());
             }
+            if self.has_all_history() {
+                self.check_whole(card)?;
+            }
         }
 
         for edit in self.edits.iter().filter(|edit| !self.removals.iter().any(|removal| self.may_remove(removal, edit)))
@@ -128,6 +153,28 @@ impl Ledger {
             }
         }
         Ok(())
+    }
+
+    fn has_all_history(&self) -> bool {
+        self.has_stamps && !self.has_forgotten && self.restored_after.is_none()
+    }
+
+    fn check_whole(&self, card: &Card) -> Checked {
+        if card.edits.is_empty() && card.id != TEMPLATE {
+            return Err(format!("{card:?} has returned without its values").into());
+        }
+        if let Some((_, edit)) = self.gone.iter().find(|(id, edit)| *id == card.id && card.has_word(*edit)) {
+            return Err(format!("{card:?} has the erased word of edit {edit} again").into());
+        }
+
+        let edits = || self.edits.iter().filter(|edit| edit.card == card.id && card.edits.contains(&edit.number));
+        // An edit that is concurrent with a removal and a creation can show in the new record.
+        let is_in_new_record = |edit: &Edit| edits().any(|it| it.is_creation && !edit.builds_on.contains(&it.number));
+        let is_scrap =
+            |edit: &&Edit| !edit.builds_on.iter().all(|it| card.edits.contains(it)) && !is_in_new_record(edit);
+        edits()
+            .find(is_scrap)
+            .map_or(Ok(()), |edit| Err(format!("{card:?} is a scrap of what {edit:?} has shown").into()))
     }
 
     fn may_have_copies(&self, card: &Card) -> bool {
@@ -150,12 +197,33 @@ impl Ledger {
         let was_seen = (removal.call.app == edit.call.app && !between.is_empty() && lost_at.is_none())
             || self.syncs.iter().any(|sync| between.contains(sync));
         let is_undone = removal.undo.is_some() && (!self.has_forgotten || removal.shown.edits.contains(&edit.number));
-        removal.shown.id == edit.card && !is_undone && !was_seen
+        removal.shown.id == edit.card && !is_undone && !was_seen && !self.is_spared_by_move(removal, edit)
+    }
+
+    /// A move ends only the edits that it has taken along, unless the old key gets another record.
+    fn is_spared_by_move(&self, removal: &Removal, edit: &Edit) -> bool {
+        let is_other_record =
+            |it: &Edit| it.card == edit.card && it.is_creation && !removal.shown.edits.contains(&it.number);
+        let is_only_removal = self.removals.iter().filter(|it| it.shown.id == edit.card).count() == 1;
+        // The node of a client can receive an edit between the read and the removal.
+        removal.is_move
+            && !removal.call.is_on_client
+            && !removal.shown.edits.contains(&edit.number)
+            && self.has_all_history()
+            && is_only_removal
+            && !self.edits.iter().any(is_other_record)
     }
 
     fn has_returned(&self, removal: &Removal, card: &Card) -> bool {
-        let is_final =
-            removal.shown.id == card.id && !self.stored_again.contains(&card.id) && self.restored_after.is_none();
+        let may_undo = |(id, step): &(u64, u64)| {
+            let between = removal.call.step..*step;
+            *id == card.id && !between.is_empty() && !self.syncs.iter().any(|sync| between.contains(sync))
+        };
+        let is_final = removal.shown.id == card.id
+            && !removal.is_move
+            && !self.stored_again.contains(&card.id)
+            && !self.plain_writes.iter().any(may_undo)
+            && self.restored_after.is_none();
         // A node stores no removal of a record that it has never had. So the edit must have left its own app.
         let has_spread = |edit: &&Edit| {
             edit.call.app != removal.call.app
