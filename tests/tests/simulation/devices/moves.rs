@@ -8,7 +8,7 @@ use netabase_tests::boards::{Boards, Card};
 use netabase_tests::{HandleKind, test_in_simulation, wait_until};
 use tokio::time::sleep;
 
-use super::removals::append;
+use super::removals::{append, while_apart};
 use super::{TEAM, card, simulate, start, stored};
 
 test_in_simulation!(node and client: a_move_keeps_what_an_offline_copy_has_typed);
@@ -97,4 +97,21 @@ fn forgetting_the_history_erases_the_plain_fields_of_a_moved_record() {
         assert!(backup.contains("a live title") && !backup.contains("a removed title"));
         Ok(())
     });
+}
+
+#[test]
+fn a_record_that_moves_back_continues_with_its_editors() {
+    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+        let mut kept = stored(device, 1).await?;
+        for (from, to, word) in [(1, 2, "away "), (2, 1, "back ")] {
+            device.put_record(Card { id: to, ..stored(device, from).await? }).await?;
+            device.remove_record::<Card>((TEAM, from)).await?;
+            append(device, to, word).await?;
+        }
+
+        kept.text.push_str("kept ");
+        device.put_record(kept).await?;
+        append(node, 1, "there ").await
+    };
+    while_apart(calls, 1, &["agenda", "away", "back", "kept", "there"], 5);
 }

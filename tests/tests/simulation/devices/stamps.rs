@@ -82,6 +82,23 @@ fn an_older_client_undoes_the_last_removal() {
     });
 }
 
+#[test]
+fn an_older_client_does_not_give_a_new_record_the_readers_of_a_removed_one() {
+    simulate(async |_| {
+        let cluster = Cluster::<Memo>::start(1).client_rules(public_memos()).await?;
+        set_protocol_level(4);
+        let db = cluster.client().await?;
+        db.put_record(Memo { id: 1, is_public: true, text: "first".into() }).await?;
+        let read = db.get_record::<Memo>(1).await?.expect("it is public");
+
+        db.remove_record::<Memo>(1).await?;
+        cluster.node(0).put_record(Memo { id: 1, is_public: false, text: "secret".into() }).await?;
+        assert!(db.put_record(read).await.is_err());
+        assert_eq!(db.count(Memo::all()).await?, 0);
+        Ok(())
+    });
+}
+
 async fn lengthen(db: &Netabase<Boards>) -> Result<()> {
     sleep(Duration::from_secs(1)).await;
     let edit = |card: &mut Card| {

@@ -32,7 +32,7 @@
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
 //! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/late_saves.rs`
 //! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
-//! moved        [0x24][RecordId BE4][key]             -> codec(Moved)                see `local_copy/moves.rs`
+//! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/moves.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]

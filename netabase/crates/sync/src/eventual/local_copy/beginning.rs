@@ -15,6 +15,7 @@ use super::device::subscription::{Subscription, store_unsent};
 use super::fate::{Fate, Removal, plain_hash, was_read};
 use super::join::Join;
 use super::merged::check_size;
+use super::moves::moved_at;
 use super::own_fates::store_fate;
 use super::parts::Parts;
 use super::program::Program;
@@ -57,6 +58,8 @@ pub(super) struct Beginning {
     base: Option<(WriterSecret, Row)>,
     /// Whether the write must add the part that it has read as a change of its own.
     pub(super) lacks_read_part: bool,
+    /// If the record moves back, the merged fields from which that change starts.
+    pub(super) before_move: Option<Bytes>,
 }
 
 /// What a put does if its key has a record.
@@ -71,9 +74,15 @@ pub(super) enum Resumption {
 
 impl Creation<'_> {
     /// For a key without a record.
-    pub(super) fn begin(&self, parts: &Parts<'_>) -> Result<Beginning> {
+    pub(super) fn begin(&self, parts: &Parts<'_>, copied_from: Option<u64>) -> Result<Beginning> {
         let mut beginning = self.empty(parts)?;
         if let Some(undo) = self.stamped_undo(parts, &beginning).or_else(|| self.unstamped_undo(parts, &beginning)) {
+            return Ok(undo);
+        }
+        if let Some(source) = copied_from
+            && let Some(time) = moved_at(&parts.draft, self.record, self.key, source)?
+            && let Some(undo) = self.move_back(parts, &beginning, time)
+        {
             return Ok(undo);
         }
 
@@ -85,6 +94,30 @@ impl Creation<'_> {
         }
 
         self.copy_into(parts, beginning)
+    }
+
+    /// Others may still be editing the record under this key, so it must return with its own contributions.
+    fn move_back(&self, parts: &Parts<'_>, empty: &Beginning, removed_at: HybridTime) -> Option<Beginning> {
+        let (_, removal) = empty.contributions.fate().standing_removals().find(|(time, _)| *time == removed_at)?;
+        if !is_recent(&parts.draft, removed_at) || !self.keeps_readers(parts, removal) {
+            return None;
+        }
+
+        let undo = self.undo(empty, removed_at, removal)?;
+        let before_move = undo.join(self.fields).fields.value(&[]).ok()?;
+        Some(Beginning { lacks_read_part: true, before_move: Some(before_move), ..undo })
+    }
+
+    /// Returns whether this put would give the readers of a removed record merged fields that its writer has not read.
+    fn restores_readers(&self, fate: &Fate, stored: &Bytes) -> bool {
+        let plain = Some(plain_hash(self.plain));
+        merge::plain(stored).as_ref() != Some(self.plain)
+            && fate.standing_removals().any(|(_, removal)| removal.plain == plain)
+            && !self.has_read(stored)
+    }
+
+    fn has_read(&self, stored: &Bytes) -> bool {
+        merge::read_part(self.fields, stored).is_ok_and(|shown| shown == self.read)
     }
 
     fn copy_into(&self, parts: &Parts<'_>, mut beginning: Beginning) -> Result<Beginning> {
@@ -101,6 +134,9 @@ impl Creation<'_> {
         let current = self.empty(parts)?;
         let counting = Vec::from_iter(current.contributions.counting_marks(current.generation));
         let Some(stamp) = self.stamp else {
+            if self.restores_readers(current.contributions.fate(), stored) {
+                return Ok(Resumption::Refuse);
+            }
             if !counting.is_empty() || merge::has_read_part(self.fields, &self.read) != Ok(true) {
                 return Ok(Resumption::Edit);
             }
@@ -119,7 +155,7 @@ impl Creation<'_> {
 
         // An equal record is a copy of the removed one, so an undo would double it.
         let was_removed = current.contributions.fate().verdict().ended_sources().any(|source| was_read(stamp, source));
-        if !was_removed || merge::read_part(self.fields, stored).is_ok_and(|shown| shown == self.read) {
+        if !was_removed || self.has_read(stored) {
             return Ok(Resumption::Edit);
         }
         Ok(match self.stamped_undo(parts, &current) {
@@ -136,7 +172,7 @@ impl Creation<'_> {
         contributions.add_fate(&fate);
 
         let generation = self.replaced.map(CurrentWrite::next_generation).unwrap_or_default();
-        Ok(Beginning { generation, contributions, fate, base: None, lacks_read_part: false })
+        Ok(Beginning { generation, contributions, fate, base: None, lacks_read_part: false, before_move: None })
     }
 
     /// Undoes the removals that have ended the record with the stamp. Returns `None` unless all that was read then counts.
@@ -227,7 +263,7 @@ impl Creation<'_> {
         fate.opened.extend(contributions.counting(empty.generation).map(|(_, _, it)| it.generation.time));
         fate.join(&empty.fate);
         contributions.add_fate(&fate);
-        Some(Beginning { generation, contributions, fate, base: None, lacks_read_part: false })
+        Some(Beginning { generation, contributions, fate, base: None, lacks_read_part: false, before_move: None })
     }
 
     fn has_room_for_base(&self, parts: &Parts<'_>) -> Result<bool> {

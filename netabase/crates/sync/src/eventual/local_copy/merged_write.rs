@@ -9,6 +9,7 @@ use super::fields::times_after;
 use super::join::Join;
 use super::late_saves::LastWrites;
 use super::merged::{check_growth, check_size};
+use super::moves::Route;
 use super::old_edits::name_program;
 use super::own_writers::next_time;
 use super::parts::Parts;
@@ -97,7 +98,7 @@ pub(super) fn write_merged(
     let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
     let join = parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?;
     let beginning = match &before {
-        None => Some(creation().begin(parts)?),
+        None => Some(creation().begin(parts, sent_stamp.copied_from())?),
         Some(stored) if was_read_here && may_be_other_record(&join, stamp) => match creation()
             .resume(parts, stored, is_update)?
         {
@@ -111,7 +112,7 @@ pub(super) fn write_merged(
     let whole = beginning
         .as_ref()
         .filter(|it| it.lacks_read_part)
-        .and_then(|_| merge::as_changes(fields, write.payload(), None).ok());
+        .and_then(|it| merge::as_changes(fields, write.payload(), it.before_move.as_deref()).ok());
     let mut join = match &beginning {
         Some(beginning) => beginning.join(fields).after(join),
         None => join,
@@ -172,8 +173,8 @@ pub(super) fn write_merged(
     if has_base || (continues_record && !keeps_plain) {
         LastWrites::note(&mut parts.draft, record, &key, time, has_base || contribution.is_some())?;
     }
-    if let Some(source) = sent_stamp.copied_from() {
-        parts.merges.moves.on_copy(&mut parts.draft, source)?;
+    if let Some((from, vtable)) = sent_stamp.copied_from().zip(parts.draft.program().catalog().record(record)) {
+        parts.merges.moves.on_copy(&mut parts.draft, Route { from, to: merge::record_hash(vtable.name, &key) })?;
     }
     let mark = if contribution.is_some() || replaces_stamp { join.stamp().last() } else { None };
     let number = mark.map(|mark| StampChange { mark, replaces: replaces_stamp }.into());

@@ -50,11 +50,18 @@ impl Moved {
 /// Pairs the two writes of each move, by the `record_hash` of its old key.
 #[derive(Default)]
 pub(super) struct Moves {
-    copied: VecDeque<u64>,
+    copied: VecDeque<Route>,
     removed: VecDeque<Removed>,
     removed_bytes: usize,
     /// The keys that may have got a contribution after their move. Empty between two batches.
     unchecked: BTreeSet<(RecordId, Bytes)>,
+}
+
+/// The `record_hash` of both keys.
+#[derive(Clone, Copy)]
+pub(super) struct Route {
+    pub(super) from: u64,
+    pub(super) to: u64,
 }
 
 struct Removed {
@@ -66,11 +73,11 @@ struct Removed {
 }
 
 impl Moves {
-    pub(super) fn on_copy(&mut self, draft: &mut CopyDraft<'_>, source: u64) -> Result<()> {
-        if let Some(Removed { record, key, row, .. }) = self.removed.iter().rfind(|removed| removed.hash == source)
+    pub(super) fn on_copy(&mut self, draft: &mut CopyDraft<'_>, route: Route) -> Result<()> {
+        if let Some(Removed { record, key, row, .. }) = self.removed.iter().rfind(|removed| removed.hash == route.from)
             && draft.current(*record, key)?.is_some_and(|write| write.generation.is_none())
         {
-            draft.set_row(layout::moved_key(*record, key), Some(row.clone()));
+            store_move(draft, *record, key, route, row);
             self.unchecked.insert((*record, key.clone()));
             return Ok(());
         }
@@ -78,7 +85,7 @@ impl Moves {
         if self.copied.len() == WAITING_MAX {
             self.copied.pop_front();
         }
-        self.copied.push_back(source);
+        self.copied.push_back(route);
         Ok(())
     }
 
@@ -92,9 +99,9 @@ impl Moves {
         let Some(vtable) = draft.program().catalog().record(record) else { return Ok(()) };
         let hash = merge::record_hash(vtable.name, key);
         let row = Bytes::from(codec::encode(moved).map_err(|_| damaged())?);
-        if self.copied.contains(&hash) {
-            self.copied.retain(|source| *source != hash);
-            draft.set_row(layout::moved_key(record, key), Some(row));
+        if let Some(route) = self.copied.iter().copied().rfind(|route| route.from == hash) {
+            self.copied.retain(|route| route.from != hash);
+            store_move(draft, record, key, route, &row);
             return Ok(());
         }
 
@@ -113,11 +120,27 @@ impl Moves {
     }
 }
 
+fn store_move(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8], route: Route, moved: &[u8]) {
+    draft.set_row(layout::moved_key(record, key), Some([&route.to.to_be_bytes()[..], moved].concat().into()));
+}
+
+/// Returns the hash of the new key, and the record.
+fn decode_move(row: &[u8]) -> Option<(u64, Moved)> {
+    let (to, moved) = row.split_first_chunk()?;
+    Some((u64::from_be_bytes(*to), codec::decode(moved).ok()?))
+}
+
+/// Returns the time of the removal, if this copy has moved the record under a key to the one with this hash.
+pub(super) fn moved_at(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], to: u64) -> Result<Option<HybridTime>> {
+    let moved = draft.rows().get(&layout::moved_key(record, key))?.and_then(|row| decode_move(&row));
+    Ok(moved.filter(|(stored, _)| *stored == to).map(|(_, moved)| moved.removed_at))
+}
+
 /// Brings back each moved record that has got a change in this batch.
 pub(super) fn undo_incomplete_moves(parts: &mut Parts<'_>) -> Result<()> {
     for (record, key) in std::mem::take(&mut parts.merges.moves.unchecked) {
         let row = parts.draft.rows().get(&layout::moved_key(record, &key))?;
-        if let Some(moved) = row.and_then(|row| codec::decode(&row).ok()) {
+        if let Some((_, moved)) = row.and_then(|row| decode_move(&row)) {
             undo_if_changed(parts, record, key, moved)?;
         }
     }
@@ -185,6 +208,6 @@ mod tests {
             plain: vec![42].into(),
             sequences: [(WriterId(7), 3)].into(),
         };
-        assert_eq!(codec::decode::<Moved>(&[9, 0, 0, 1, 42, 1, 7, 3]).expect("a row"), expected);
+        assert_eq!(decode_move(&[0, 0, 0, 0, 0, 0, 0, 5, 9, 0, 0, 1, 42, 1, 7, 3]), Some((5, expected)));
     }
 }
