@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::NetabaseSchema;
-use crate::cluster::client_message::{ValueHash, WriteId};
+use crate::cluster::client_message::{self, ValueHash, WriteId};
 use crate::command::{Outcome, Refusal};
 use crate::schema::{Counter, Record as _};
 
@@ -105,8 +105,8 @@ async fn a_write_that_arrives_several_times_is_made_once() {
 
     // A replacement is made only if the client has seen the current value.
     assert_eq!(write(&peer, numbered(2), Some([0; 32]), put("second")).await, Ok(None));
-    let current = db.get_record::<Page>(7).await.unwrap().expect("it was stored").__encode().expect("it encodes");
-    let hash = *blake3::hash(&current).as_bytes();
+    let current: client_message::Page = peer.ask(read(Plan::all(PAGE()))).await.unwrap();
+    let hash = *blake3::hash(&current.values[0]).as_bytes();
     assert!(matches!(write(&peer, numbered(3), Some(hash), put("second")).await, Ok(Some(Ok(_)))));
     assert_eq!(visits().await, 2);
     let insert = Write::Insert { record: PAGE(), value: current.into() };
