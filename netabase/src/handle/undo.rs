@@ -74,8 +74,8 @@ impl<S: Schema> Netabase<S> {
     ///   or edits it before it has sent the undo. So do they on a client without a copy whose node runs 0.1.4 or earlier.
     ///
     /// # Errors
-    /// [`Error::AlreadyExists`] if the key has a record again: nothing was written. Otherwise as for
-    /// [`put_record`](Self::put_record).
+    /// [`Error::AlreadyExists`] if the key has a record again: nothing was written, and you can put the record under a new key.
+    /// Otherwise as for [`put_record`](Self::put_record).
     pub fn restore_record<R: RecordOf<S>>(&self, removed: &RemovedRecord<R>) -> Answer<Receipt> {
         restore(self.origin.clone(), StoredType::of::<S, R>(), R::__VTABLE.merged.is_some(), removed.token.clone())
     }
