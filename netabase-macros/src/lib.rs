@@ -43,7 +43,7 @@ use syn::{DeriveInput, parse_macro_input};
 ///
 /// | netabase feature | types |
 /// |---|---|
-/// | none | integers of a fixed width, `f32`, `f64`, `bool`, `char`, `String`, `[u8; N]`, `Vec<u8>`, `SystemTime`, `Duration`, `IpAddr`, `Ipv4Addr`, `Ipv6Addr` |
+/// | none | integers of a fixed width, `f32`, `f64`, `bool`, `char`, `String`, `[u8; N]`, `Vec<u8>`, `SystemTime`, `Duration`, `IpAddr`, `Ipv4Addr`, `Ipv6Addr`, `Position` |
 /// | `chrono` | `DateTime<Utc>`, `NaiveDateTime`, `NaiveDate`, `NaiveTime` |
 /// | `jiff` | `Timestamp`, `SignedDuration`, and the civil `DateTime`, `Date` and `Time` |
 /// | `rust_decimal` | `Decimal`. Equal numbers are the same key: `1.0` and `1.00` |

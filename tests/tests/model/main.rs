@@ -19,6 +19,7 @@ mod coverage;
 mod devices;
 mod edits;
 mod generate;
+mod lists;
 mod migrations;
 mod observers;
 mod reference;

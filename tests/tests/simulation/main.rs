@@ -24,6 +24,7 @@ mod resting;
 mod retired_fields;
 mod rewrites;
 mod scopes;
+mod step_rights;
 mod swarm;
 mod sync_model;
 mod time_limits;

@@ -84,8 +84,8 @@ pub enum Error {
         index: String,
     },
 
-    /// `insert_record` found a record with this key. Nothing was written.
-    #[error("the `{record}` with this key already exists: use `put_record` to overwrite it")]
+    /// `insert_record` or `restore_record` found a record with this key. Nothing was written.
+    #[error("the `{record}` with this key already exists: use another key to keep both, or `put_record` to change it")]
     AlreadyExists {
         /// The stored name of the record type.
         record: String,

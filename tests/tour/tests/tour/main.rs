@@ -18,6 +18,7 @@ mod monitoring;
 mod private_network;
 mod prototypes;
 mod recovering;
+mod reordering;
 mod request_ids;
 mod transactions;
 mod watches;
