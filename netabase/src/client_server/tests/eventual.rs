@@ -109,7 +109,7 @@ async fn a_write_that_arrives_several_times_is_made_once() {
     let hash = *blake3::hash(&current.values[0]).as_bytes();
     assert!(matches!(write(&peer, numbered(3), Some(hash), put("second")).await, Ok(Some(Ok(_)))));
     assert_eq!(visits().await, 2);
-    let insert = Write::Insert { record: PAGE(), value: current.into() };
+    let insert = Write::Insert { record: PAGE(), value: current.values[0].clone() };
     let exists = Refusal::AlreadyExists { record: PAGE() };
     assert_eq!(write(&peer, numbered(4), None, insert).await, Ok(Some(Err(exists))));
     cluster.shutdown().await.unwrap();

@@ -191,12 +191,12 @@ fn an_update_of_a_merged_field_keeps_the_bytes_of_the_others() -> Result<()> {
         post.likes.add(1);
         Ok(post)
     };
-    let (updated, value) = update(&stored, change, encode)?;
+    let super::value::Update { record: updated, value, .. } = update(&stored, change, encode)?;
     assert_eq!(plain(&value), plain(&stored));
     assert_eq!(Post::__decode(&value)?.likes.value(), 4);
     assert!(!updated.likes.__is_changed(), "the caller can store it again");
     let change = |post: Post| Ok(Post { text: "Bye".to_owned(), ..post });
-    assert_ne!(plain(&update(&stored, change, encode)?.1), plain(&stored));
+    assert_ne!(plain(&update(&stored, change, encode)?.value), plain(&stored));
     Ok(())
 }
 
