@@ -46,11 +46,12 @@ pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_
     })
 }
 
-/// A put finds an existing record in its way only if that has replaced the one which it has read.
-fn explain_replaced(error: Error) -> Error {
+/// A put finds an existing record in its way only if that may have replaced the one which it has read.
+pub(super) fn explain_replaced(error: Error) -> Error {
     let Error::AlreadyExists { record, .. } = error else { return error };
     let reason = format!(
-        "this `{record}` was removed, and its key now has another record that may have other readers: store it under a new key"
+        "the key of this `{record}` was used again after a removal, and its record may have other readers than the one that you \
+         have read: read it again, or store yours under a new key"
     );
     Error::InvalidCall { call: "write", reason }
 }

@@ -7,7 +7,7 @@ use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
-use crate::schema::merge::Changes;
+use crate::schema::merge::{Changes, Stamp};
 use crate::schema::{Key, RecordOf, RecordVtable, Schema};
 
 impl<S: Schema> Netabase<S> {
@@ -50,11 +50,20 @@ async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, 
         value = save.stamp().attach(&value);
     }
 
+    let lacks_stamp = R::__VTABLE.merged.is_some() && save.stamp().last().is_none();
     while let Some(stored) = origin.get(stored_type, key.clone()).await? {
-        let changed = changes.apply(&after, &value, &stored, |record| encode_unmarked::<S, R>(&origin, record))?;
+        let mut changed = changes.apply(&after, &value, &stored, |record| encode_unmarked::<S, R>(&origin, record))?;
+        if lacks_stamp && !Changes::knows_plain_fields([&before, &after], &stored)? {
+            changed = Stamp::unidentified().attach(&changed);
+        }
         if let Some(receipt) = write_once(&origin, &save, Some(stored), put(changed)).await? {
             return Ok(receipt);
         }
+    }
+
+    // The rules may hide a record.
+    if lacks_stamp {
+        value = Stamp::unidentified().attach(&value);
     }
     send(&origin, &save, put(value)).await
 }

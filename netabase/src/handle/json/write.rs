@@ -143,7 +143,8 @@ impl JsonRecords {
     /// If you drop the future, the write may still happen, at most once.
     ///
     /// # Errors
-    /// Those of [`put_record`](Self::put_record).
+    /// Those of [`put_record`](Self::put_record). Under a read rule, [`Error::InvalidCall`] if the key
+    /// [may have another record](crate::docs::merged_fields#removals) by now.
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;

@@ -180,6 +180,57 @@ fn a_token_gives_no_right() {
     });
 }
 
+/// Saves in each way that has no stamp, and returns how many of the three were refused.
+async fn refusals_without_stamp(db: &Netabase<Note>, before: &Note, after: &Note) -> Result<usize> {
+    let outcomes = [
+        db.save_changes(&through_json(before), &through_json(after)).await,
+        db.json()?.save_changes("note", &json!(before), &json!(after)).await,
+        db.json()?.put_changed_record("note", &json!(before), &json!(after)).await,
+    ];
+    let mut refusals = 0;
+    for outcome in outcomes {
+        match outcome {
+            Ok(_) => {}
+            Err(Error::InvalidCall { reason, .. }) if reason.contains("new key") => refusals += 1,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(refusals)
+}
+
+/// Regression: a backend that saved the JSON of Ada put her words into the new record of Bob.
+#[test]
+fn a_late_save_without_a_stamp_stays_out_of_the_record_of_another_owner() {
+    simulate(async |_| {
+        for text in ["diary", ""] {
+            let rules = ClientRules::new(|token: &str| Some(token.to_owned()))
+                .allow_reads(|user: &String, note: &Note| note.owner == *user)
+                .allow_writes(|_: &String, _: Option<&Note>, _: Option<&Note>| true);
+            let cluster = Cluster::<Note>::start(1).client_rules(rules).await?;
+            let node = &cluster.node(0);
+            let ada = &cluster.client_with_token("ada").await?;
+            let bob = &cluster.client_with_token("bob").await?;
+            let before = note("ada", text);
+
+            // The first record of a key takes a save, whatever has changed.
+            node.put_record(Note { due: None, ..note("ada", text) }).await?;
+            let postponed = |due| Note { due: Some(due), ..note("ada", text) };
+            assert_eq!(refusals_without_stamp(node, &before, &postponed(8)).await?, 0);
+
+            node.remove_record::<Note>(KEY).await?;
+            node.put_record(note("bob", text)).await?;
+            let after = Note { body: "secret".into(), ..postponed(9) };
+            for db in [node, ada, bob] {
+                assert_eq!(refusals_without_stamp(db, &before, &after).await?, 3);
+            }
+            assert_eq!(read(node).await?, note("bob", text));
+
+            assert_eq!(refusals_without_stamp(bob, &note("bob", text), &note("bob", "plans")).await?, 0);
+        }
+        Ok(())
+    });
+}
+
 /// Regression: a put before the first download doubled the text on all devices.
 #[test]
 fn an_import_on_a_new_device_adds_only_the_missing_records() {

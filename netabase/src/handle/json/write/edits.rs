@@ -10,11 +10,12 @@ use crate::error::Result;
 use crate::eventual::READ_EARLIER;
 use crate::handle::import::insert_missing;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
+use crate::handle::save::explain_replaced;
 use crate::handle::save_changes::agreed_type;
 use crate::handle::undo::{Token, restore, take};
 use crate::handle::write::submit;
 use crate::handle::{Receipt, RemovedRecord};
-use crate::schema::merge::{Merge as _, Text};
+use crate::schema::merge::{Merge as _, Stamp, Text};
 
 impl JsonRecords {
     /// Stores what has changed from `before` to `after`, as [`Netabase::save_changes`] does. The other fields keep their stored
@@ -22,7 +23,7 @@ impl JsonRecords {
     ///
     /// Each call counts, so pass the version of your last save as `before`, and repeat a call only under a
     /// [request id](Self::request_id). JSON does not show from which record it was read: if the key has got a new record since, that
-    /// one gets the changes.
+    /// one gets the changes. Under a read rule, the call [fails instead](crate::docs::merged_fields#removals) if the type has merged fields.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -45,18 +46,21 @@ impl JsonRecords {
         }
 
         let origin = self.origin()?;
-        let put = |value| put_with_edits(record_type, value, before, after);
+        let edited = |value| with_edits(record_type, value, before, after);
         while let Some(stored) = self.stored(record_type, key.clone()).await? {
             let mut changed = with_changes(record_type.to_json(&stored), before, after);
             record_type.newest()?.take_merged_fields(&mut changed, after);
             let (_, value) = self.checked(record_type, &changed, Some(before)).await?;
-            if let Some(applied) = origin.write_eventual(self.request, Some(stored), put(value)?).await? {
+            let put = self.guarded_put(record_type, edited(value)?, [before, after], Some(&stored)).await?;
+            if let Some(applied) =
+                origin.write_eventual(self.request, Some(stored), put).await.map_err(explain_replaced)?
+            {
                 return Ok(Receipt::local(applied));
             }
         }
 
-        let undo = put(whole)?;
-        match origin.write_eventual(self.request, Some(READ_EARLIER), undo.clone()).await? {
+        let undo = self.guarded_put(record_type, edited(whole)?, [before, after], None).await?;
+        match origin.write_eventual(self.request, Some(READ_EARLIER), undo.clone()).await.map_err(explain_replaced)? {
             Some(applied) => Ok(Receipt::local(applied)),
             // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
             None => self.submit(record_type, undo).await,
@@ -107,6 +111,41 @@ impl JsonRecords {
         insert_missing(&origin, record, sized.into_iter(), insert).await
     }
 
+    /// JSON has no stamp. So the put tells the copy if neither of the `versions` has the stored plain fields, which decide who may read.
+    pub(super) async fn guarded_put(
+        &self,
+        record_type: RecordType<'_>,
+        value: Bytes,
+        versions: [&Value; 2],
+        stored: Option<&Bytes>,
+    ) -> Result<Write> {
+        let record = record_type.id;
+        let newest = record_type.newest()?;
+        // The vtable of a tool shows no merged fields, so its client would not remove the stamp for an older member.
+        let can_send_stamp =
+            record_type.vtable.merged.is_some() || stored.is_some_and(|stored| Stamp::of(stored).last().is_some());
+        if !newest.has_merged_fields() || !can_send_stamp {
+            return Ok(Write::Put { record, value });
+        }
+
+        if let Some(Value::Object(mut plain)) = stored.map(|stored| record_type.to_json(stored)) {
+            plain.retain(|name, _| newest.merged_names().all(|merged| merged != name));
+            let has_plain = |version: &Value| plain.iter().all(|(name, field)| version.get(name) == Some(field));
+            for version in versions {
+                // A caller may leave out a default, or write `1.0` as `1`.
+                let is_known = has_plain(version)
+                    || self
+                        .checked(record_type, version, Some(version))
+                        .await
+                        .is_ok_and(|(_, checked)| has_plain(&record_type.to_json(&checked)));
+                if is_known {
+                    return Ok(Write::Put { record, value });
+                }
+            }
+        }
+        Ok(Write::Put { record, value: Stamp::unidentified().attach(&value) })
+    }
+
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {
         let record_type = self.record_type(&token.record_type)?;
         restore(self.origin()?, record_type.stored_type(), record_type.newest()?.has_merged_fields(), token).await
@@ -128,7 +167,7 @@ fn with_changes(stored: Value, before: &Value, after: &Value) -> Value {
 }
 
 /// Marks the edits of each text as new ones. The node would otherwise take the equal edit of another user for a repetition.
-fn put_with_edits(record_type: RecordType<'_>, mut value: Bytes, before: &Value, after: &Value) -> Result<Write> {
+fn with_edits(record_type: RecordType<'_>, mut value: Bytes, before: &Value, after: &Value) -> Result<Bytes> {
     let version = record_type.newest()?;
     for name in version.text_names().filter(|name| before[name] != after[name]) {
         let Some((old, new)) = before[name].as_str().zip(after[name].as_str()) else { continue };
@@ -138,5 +177,5 @@ fn put_with_edits(record_type: RecordType<'_>, mut value: Bytes, before: &Value,
         text.__begin_write();
         value = version.with_text(&value, name, &text).map_err(|reason| record_type.codec_error(reason))?.into();
     }
-    Ok(Write::Put { record: record_type.id, value })
+    Ok(value)
 }

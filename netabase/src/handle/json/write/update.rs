@@ -10,6 +10,7 @@ use crate::command::{Applied, Write};
 use crate::error::Result;
 use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
+use crate::handle::save::explain_replaced;
 use crate::schema::{evolution, unreadable_value};
 
 impl JsonRecords {
@@ -162,6 +163,7 @@ impl JsonRecords {
         let unchanged: Vec<_> = plain.iter().filter(|name| is_unchanged(*name)).collect();
 
         let origin = self.origin()?;
+        let versions = [before, record];
         loop {
             let stored = self.stored(record_type, key.to_vec()).await?;
             let mut record = record.clone();
@@ -176,8 +178,8 @@ impl JsonRecords {
             }
 
             let (_, value) = self.checked(record_type, &record, Some(before)).await?;
-            let write = Write::Put { record: record_type.id, value };
-            if let Some(applied) = origin.write_eventual(self.request, stored, write).await? {
+            let write = self.guarded_put(record_type, value, versions, stored.as_ref()).await?;
+            if let Some(applied) = origin.write_eventual(self.request, stored, write).await.map_err(explain_replaced)? {
                 return Ok(Receipt::local(applied));
             }
         }

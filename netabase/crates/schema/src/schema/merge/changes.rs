@@ -55,6 +55,17 @@ impl Changes {
         Ok((Changes { plain, has_merged }, save))
     }
 
+    /// Returns whether one of these versions has the plain fields of the stored record.
+    pub fn knows_plain_fields<R: Record>(versions: [&R; 2], stored: &Bytes) -> Result<bool> {
+        let stored = without_merged_fields(&R::__decode(stored)?)?;
+        for version in versions {
+            if R::__VTABLE.is_same_record(&without_merged_fields(version)?, &stored) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     pub fn is_empty(&self) -> bool {
         !self.has_merged && matches!(self.plain, PlainChanges::None)
     }

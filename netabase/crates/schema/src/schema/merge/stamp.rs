@@ -58,8 +58,18 @@ impl Mark {
 pub struct Stamp {
     /// The one that was added last is at the end.
     marks: Vec<Mark>,
-    /// Only in a write: the [`record_hash`] of the other key from which its merged fields come.
-    copied_from: Option<u64>,
+    source: Source,
+}
+
+/// From which record the merged fields come. A stored value always has the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Source {
+    #[default]
+    Marks,
+    /// The [`record_hash`] of another key.
+    OtherKey(u64),
+    /// Any record that this key has had.
+    Unidentified,
 }
 
 impl Stamp {
@@ -71,7 +81,12 @@ impl Stamp {
     }
 
     pub(super) fn of_copy(copied_from: Option<u64>) -> Stamp {
-        Stamp { marks: Vec::new(), copied_from }
+        Stamp { marks: Vec::new(), source: copied_from.map_or(Source::Marks, Source::OtherKey) }
+    }
+
+    /// For the save of a read without a stamp, if its writer does not know the stored plain fields.
+    pub fn unidentified() -> Stamp {
+        Stamp { marks: Vec::new(), source: Source::Unidentified }
     }
 
     /// Returns a value with this stamp in the place of its own. A damaged value stays as it is.
@@ -94,7 +109,10 @@ impl Stamp {
     }
 
     pub fn copied_from(&self) -> Option<u64> {
-        self.copied_from
+        match self.source {
+            Source::OtherKey(hash) => Some(hash),
+            Source::Marks | Source::Unidentified => None,
+        }
     }
 
     pub fn last(&self) -> Option<Mark> {
@@ -129,7 +147,7 @@ impl Stamp {
 
     /// Returns the stamp of a record after a write whose outcome has this [`StampChange`].
     pub(super) fn after_write(&self, change: Option<u64>) -> Stamp {
-        let mut stamp = Stamp { marks: self.marks.clone(), copied_from: None };
+        let mut stamp = Stamp { marks: self.marks.clone(), source: Source::Marks };
         if let Some(StampChange { mark, replaces }) = change.map(StampChange::from) {
             if replaces {
                 stamp.marks.clear();

@@ -97,16 +97,28 @@ pub(super) fn write_merged(
     // Each refusal below drops the join, since it then has a contribution that is not stored.
     let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
     let join = parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?;
+    // An update has taken its plain fields from the stored record, so only its writer could compare them.
+    let may_have_other_readers = sent_stamp == Stamp::unidentified()
+        && draft.program().has_read_rule(record)
+        && is_key_reused(&join)
+        && before.as_ref().is_some_and(|stored| is_update || merge::plain(stored).as_ref() != Some(&plain));
+    let refuse_late_save = || -> Result<Outcome> {
+        let may_write = user.may_write(draft, write)?;
+        Ok(Err(if may_write { Refusal::AlreadyExists { record } } else { Refusal::NotAllowed { record } }))
+    };
+    if may_have_other_readers {
+        return refuse_late_save();
+    }
+
     let beginning = match &before {
         None => Some(creation().begin(parts, sent_stamp.copied_from())?),
-        Some(stored) if was_read_here && may_be_other_record(&join, stamp) => match creation()
-            .resume(parts, stored, is_update)?
-        {
-            Resumption::Edit => None,
-            Resumption::Refill(beginning) => Some(*beginning),
-            Resumption::Refuse if user.may_write(draft, write)? => return Ok(Err(Refusal::AlreadyExists { record })),
-            Resumption::Refuse => return Ok(Err(Refusal::NotAllowed { record })),
-        },
+        Some(stored) if was_read_here && may_be_other_record(&join, stamp) => {
+            match creation().resume(parts, stored, is_update)? {
+                Resumption::Edit => None,
+                Resumption::Refill(beginning) => Some(*beginning),
+                Resumption::Refuse => return refuse_late_save(),
+            }
+        }
         Some(_) => None,
     };
     let whole = beginning
@@ -203,12 +215,15 @@ pub(super) fn write_merged(
 
 /// Spares most puts a look at all contributions.
 fn may_be_other_record(join: &Join, stamp: Option<&Stamp>) -> bool {
-    let has_ended_authors = join.verdict.ended_authors().next().is_some();
-    let Some(stamp) = stamp else { return has_ended_authors };
-    if !has_ended_authors && join.generation == Generation::default() {
+    let Some(stamp) = stamp else { return join.verdict.ended_authors().next().is_some() };
+    if !is_key_reused(join) {
         return false;
     }
     has_ended_mark(join, stamp) || !join.stamp().contributions().any(|mark| stamp.names(mark))
+}
+
+fn is_key_reused(join: &Join) -> bool {
+    join.verdict.ended_authors().next().is_some() || join.generation != Generation::default()
 }
 
 fn has_ended_mark(join: &Join, stamp: &Stamp) -> bool {
