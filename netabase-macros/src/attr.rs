@@ -91,6 +91,7 @@ pub(crate) struct Field {
     pub(crate) merge: Option<Ident>,
     pub(crate) since: Option<VersionNumber>,
     pub(crate) retired: Option<VersionNumber>,
+    pub(crate) moved_by: Option<LitStr>,
     pub(crate) renamed: Vec<Renamed>,
     pub(crate) retyped: Vec<Retyped>,
     pub(crate) store: Option<Ident>,
@@ -126,6 +127,7 @@ impl Field {
 pub(crate) struct Variant {
     pub(crate) name: Option<LitStr>,
     pub(crate) retired: Option<Ident>,
+    pub(crate) moved_by: Option<LitStr>,
 }
 
 pub(crate) fn container(attributes: &[Attribute], position: Position, mistakes: &mut Mistakes) -> Container {
@@ -192,6 +194,7 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             }
             keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
             keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),
+            keyword::MOVED_BY => once(&mut field.moved_by, text(&item, "name of the step", mistakes), &item, mistakes),
             keyword::RENAMED => field.renamed.extend(change::renamed(&item, mistakes)),
             keyword::RETYPED => field.retyped.extend(retyped::of(&item, mistakes)),
             keyword::STORE => {
@@ -205,6 +208,9 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             _ => {}
         }
     }
+    if let (Some(step), None) = (&field.moved_by, &field.retired) {
+        mistakes.at(step, "only a retired field can be moved: add `retired = …`, or remove `moved_by`");
+    }
     field
 }
 
@@ -213,10 +219,15 @@ pub(crate) fn variant(attributes: &[Attribute], mistakes: &mut Mistakes) -> Vari
     for item in items(attributes, Position::Variant, mistakes) {
         if item.word == keyword::NAME {
             once(&mut variant.name, name(&item, mistakes), &item, mistakes);
+        } else if item.word == keyword::MOVED_BY {
+            once(&mut variant.moved_by, text(&item, "name of the step", mistakes), &item, mistakes);
         } else {
             bare(&item, mistakes);
             once(&mut variant.retired, Some(item.word.clone()), &item, mistakes);
         }
+    }
+    if let (Some(step), None) = (&variant.moved_by, &variant.retired) {
+        mistakes.at(step, "only a retired type can be moved: add `retired`, or remove `moved_by`");
     }
     variant
 }

@@ -379,6 +379,7 @@ fn schema(input: &DeriveInput, data: &DataEnum, mistakes: &mut Mistakes) -> Opti
             ty: ty.clone(),
             stored_name: attributes.name,
             is_retired: attributes.retired.is_some(),
+            moved_by: attributes.moved_by,
         });
     }
     if variants.is_empty() {

@@ -21,6 +21,7 @@ pub(crate) const KEY_TYPE: &str = "key_type";
 pub(crate) const LOWERCASE: &str = "lowercase";
 pub(crate) const MERGE: &str = "merge";
 pub(crate) const MERGE_FIELDS: &str = "merge_fields";
+pub(crate) const MOVED_BY: &str = "moved_by";
 pub(crate) const NAME: &str = "name";
 pub(crate) const OLDEST: &str = "oldest";
 pub(crate) const PUBLISH: &str = "publish";
@@ -87,11 +88,11 @@ impl Position {
                 SINCE,
             ],
             Position::Field => &[
-                KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, RENAMED, RETYPED,
-                STORE,
+                KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, MOVED_BY, RENAMED,
+                RETYPED, STORE,
             ],
             Position::Schema | Position::OwnKey => &[CRATE],
-            Position::Variant => &[NAME, RETIRED],
+            Position::Variant => &[NAME, RETIRED, MOVED_BY],
         }
     }
 

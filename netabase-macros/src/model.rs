@@ -94,6 +94,8 @@ pub(crate) struct RetiredField {
     pub(crate) ty: Type,
     /// The last version that stores it.
     pub(crate) last_version: u8,
+    /// The migration step that copies the values.
+    pub(crate) moved_by: Option<LitStr>,
     /// The attributes of serde that replace the `Serialize` or `Deserialize` of its type.
     pub(crate) serde_functions: Vec<Attribute>,
 }
@@ -321,6 +323,8 @@ pub(crate) struct Variant {
     pub(crate) stored_name: Option<LitStr>,
     /// Whether the program no longer uses the records, so that they can be removed.
     pub(crate) is_retired: bool,
+    /// The migration step that copies the records.
+    pub(crate) moved_by: Option<LitStr>,
 }
 
 /// A user-defined type with `#[derive(NetabaseKey)]`.

@@ -11,7 +11,7 @@ struct Customer {
     #[netabase(key)]
     id: u64,
     name: String,
-    #[netabase(retired = 2)]
+    #[netabase(retired = 2, moved_by = "addresses get their own type")]
     #[serde(skip)]
     city: String,
     #[netabase(since = 2)]

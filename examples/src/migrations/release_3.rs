@@ -11,7 +11,7 @@ struct Customer {
     #[netabase(key)]
     id: u64,
     name: String,
-    #[netabase(retired = 2)]
+    #[netabase(retired = 2, moved_by = "addresses get their own type")]
     #[serde(skip)]
     city: String,
     #[netabase(since = 2, retyped(3, from = u32))]
@@ -49,7 +49,7 @@ struct CustomerOrder {
 enum Shop {
     Customer(Customer),
     Address(Address),
-    #[netabase(retired)]
+    #[netabase(retired, moved_by = "key orders by customer")]
     Order(Order),
     CustomerOrder(CustomerOrder),
 }

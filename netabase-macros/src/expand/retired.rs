@@ -16,7 +16,7 @@ pub(super) fn visit(record: &Record) -> Option<TokenStream> {
     let private = record.runtime.private();
     let path = record.runtime.path();
     let serde = quote!(#path::serde).to_string();
-    let visits = retired.iter().map(|RetiredField { ident, name, ty, last_version, serde_functions }| {
+    let visits = retired.iter().map(|RetiredField { ident, name, ty, last_version, serde_functions, .. }| {
         if serde_functions.is_empty() {
             return quote!(self.#ident = __fields.visit(#name, #last_version, self.#ident););
         }

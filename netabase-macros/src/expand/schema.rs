@@ -120,10 +120,14 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
             }
         }
     });
-    let vtables = schema.variants.iter().enumerate().map(|(index, Variant { ty, is_retired, .. })| {
+    let vtables = schema.variants.iter().enumerate().map(|(index, Variant { ty, is_retired, moved_by, .. })| {
         let record = key::as_record(&schema.runtime, ty);
         let vtable = quote_spanned!(place(ty)=> #record::__VTABLE);
         let vtable = if *is_retired { quote!(#private::retired(#vtable)) } else { vtable };
+        let vtable = match moved_by {
+            Some(step) => quote!(#private::with_moved_records(#vtable, #step)),
+            None => vtable,
+        };
         quote!(#private::named(__NAMES[#index], #vtable))
     });
     let local = Ident::new("__key", Span::call_site());

@@ -106,6 +106,10 @@ pub(super) fn with_field_names(record: &Record, vtable: TokenStream) -> TokenStr
     });
     let vtable = quote!(#private::with_field_names(#vtable, &[#(#names),*]));
 
+    let just_retired = lineage.retired.iter().filter(|field| field.last_version + 1 == record.version.number);
+    let steps = Vec::from_iter(just_retired.filter_map(|field| field.moved_by.as_ref()));
+    let vtable = if steps.is_empty() { vtable } else { quote!(#private::with_moved_fields(#vtable, &[#(#steps),*])) };
+
     let retyped = lineage.retyped_in(record.version.number);
     if retyped.is_empty() { vtable } else { quote!(#private::with_retyped_fields(#vtable, &[#(#retyped),*])) }
 }

@@ -48,6 +48,7 @@ impl VersionedField<'_> {
         let is_function = |word: &str| ["with", "serialize_with", "deserialize_with"].contains(&word);
         Some(RetiredField {
             last_version: self.attributes.retired.as_ref()?.value - 1,
+            moved_by: self.attributes.moved_by.clone(),
             ident: self.field.ident.clone()?,
             name: self.name(),
             ty: self.field.ty.clone(),

@@ -3,6 +3,7 @@
 
 use netabase::prelude::*;
 use netabase::store::Store;
+use netabase::testing::{Cluster, Simulation};
 use netabase::{Migrations, Result, Tuning};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -61,6 +62,33 @@ enum Old {
 enum New {
     User(User),
     Task(Task),
+}
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "task")]
+struct MovedTask {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(references(User, clear))]
+    helper: Option<u64>,
+    #[netabase(retired = 2, moved_by = "move")]
+    #[serde(skip, with = "as_text")]
+    hours: u64,
+    #[netabase(since = 2)]
+    minutes: u64,
+}
+
+#[derive(NetabaseSchema)]
+enum MovedField {
+    User(User),
+    Task(MovedTask),
+}
+
+#[derive(NetabaseSchema)]
+enum MovedType {
+    User(User),
+    #[netabase(retired, moved_by = "move")]
+    Task(OldTask),
 }
 
 fn old_tasks() -> impl Iterator<Item = OldTask> {
@@ -241,4 +269,55 @@ async fn a_restored_backup_runs_only_the_steps_that_it_lacks() -> Result<()> {
     let db = start().migrations(with_minutes(founding)).await?;
     assert_eq!(db.get_record::<Task>(4).await?.map(|task| task.minutes), Some(240));
     db.shutdown().await
+}
+
+fn move_hours() -> Migrations<MovedField> {
+    Migrations::<MovedField>::new()
+        .for_each("move", |tx, task: MovedTask| tx.put_record(MovedTask { minutes: task.hours * 60, ..task }))
+}
+
+#[track_caller]
+fn assert_lacks_step<T>(result: Result<T>) {
+    let error = result.err().expect("the program is refused");
+    assert!(error.to_string().contains("`moved_by = \"move\"`, but this program lacks that step"), "{error}");
+}
+
+#[test]
+fn a_store_without_the_moving_step_erases_nothing() -> Result<()> {
+    let directory = old_store()?;
+    assert_lacks_step(open(&directory, Migrations::<MovedField>::new()));
+    assert_lacks_step(open(&directory, Migrations::<MovedType>::new().for_each("another", |_, _: User| Ok(()))));
+
+    assert_eq!(open(&directory, move_hours())?.get_record::<MovedTask>(4)?.map(|task| task.minutes), Some(240));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_without_the_moving_step_does_not_start() -> Result<()> {
+    let directory = tempfile::tempdir().or_abort()?;
+    assert_lacks_step(Netabase::<MovedField>::start().data_dir(directory.path().join("node")).await);
+    Ok(())
+}
+
+#[test]
+fn an_old_client_writes_a_moved_field_only_until_the_switch() {
+    Simulation::seeds(1).run(async |_| write_across_the_switch().await);
+}
+
+async fn write_across_the_switch() -> Result<()> {
+    let mut cluster = Cluster::<Old>::start(1).tuning(Tuning::default().upgrade_trial(true)).await?;
+    cluster.node(0).put_record(OldTask { id: 1, helper: None, hours: 1 }).await?;
+    cluster.change_migrations(move_hours())?;
+    cluster.stop(0).await?;
+    cluster.restart(0).await?;
+
+    let client = cluster.client_with::<Old>().await?;
+    client.put_record(OldTask { id: 1, helper: None, hours: 2 }).await?;
+    let node = cluster.node_with::<MovedField>(0);
+    node.finish_upgrade().await?;
+
+    let late = client.put_record(OldTask { id: 1, helper: None, hours: 3 }).await;
+    assert!(matches!(late, Err(Error::SchemaMismatch { .. })), "{late:?}");
+    assert_eq!(node.get_record::<MovedTask>(1).await?.map(|task| task.minutes), Some(120));
+    cluster.shutdown().await
 }

@@ -35,5 +35,6 @@ pub use crate::schema::{
     Words, Writer, cast, change_value, combinations, decode, decode_merged, describe, deserialize_variant, encode,
     encode_merged, encode_with_loss, encode_without_loss, eventual, expiry_form, fields_form, filters, generated,
     is_unused_name, is_version, merged, named, old_value, published, retired, scoped, separate, serialize_variant,
-    through_json, visit_texts, vtable, with_field_names, with_merged_fields, with_retyped_fields, with_same_key,
+    through_json, visit_texts, vtable, with_field_names, with_merged_fields, with_moved_fields, with_moved_records,
+    with_retyped_fields, with_same_key,
 };

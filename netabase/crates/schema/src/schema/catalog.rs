@@ -102,6 +102,10 @@ impl Catalog {
             return Err(Error::Configuration { option: "migrations", reason });
         }
 
+        for (_, vtable) in self.records() {
+            vtable.check_moves(&steps).map_err(|reason| Error::Configuration { option: "migrations", reason })?;
+        }
+
         Arc::make_mut(&mut self.inner).steps = steps;
         Ok(self)
     }

@@ -37,6 +37,44 @@ impl StepDeclaration {
     }
 }
 
+/// Adds the steps that move fields, for the generated `__VTABLE`.
+#[doc(hidden)]
+#[must_use]
+pub const fn with_moved_fields(vtable: RecordVtable, steps: &'static [&'static str]) -> RecordVtable {
+    RecordVtable { fields_moved_by: steps, ..vtable }
+}
+
+/// Adds the step that moves the records of a retired type.
+#[doc(hidden)]
+#[must_use]
+pub const fn with_moved_records(vtable: RecordVtable, step: &'static str) -> RecordVtable {
+    RecordVtable { records_moved_by: Some(step), ..vtable }
+}
+
+impl RecordVtable {
+    /// Fails if `moved_by` names a step that the program lacks. That holds for a new database, too: it would not count the
+    /// step as done, and so would later run it on defaults.
+    pub(super) fn check_moves(&self, steps: &[StepDeclaration]) -> Result<(), String> {
+        let record = self.name;
+        let of_fields = self.versions().flat_map(|version| version.fields_moved_by.iter().copied());
+        for name in of_fields.chain(self.records_moved_by) {
+            if self.eventual {
+                return Err(format!(
+                    "`{record}` has `moved_by`, but steps take only agreed types: remove it, and copy the values in your \
+                     program before you retire them"
+                ));
+            }
+            if steps.iter().all(|step| step.name != name) {
+                return Err(format!(
+                    "`{record}` has `moved_by = {name:?}`, but this program lacks that step: pass it to `Start::migrations` \
+                     or `Store::open_with_migrations`. No record was changed"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
 /// A record type of the schema `S`, even a retired one. Migration steps can read and write it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a record of the schema `{S}`",

@@ -88,7 +88,10 @@ pub use self::merge::{
     Counter, IsMerged, Joined, Merge, MergedField, NotMerged, Set, decode_merged, encode_merged, separate,
     with_merged_fields,
 };
-pub use self::migration::{DeclaredIn, RetiredFields, StepDeclaration, retired_values, with_retired_values};
+pub use self::migration::{
+    DeclaredIn, RetiredFields, StepDeclaration, retired_values, with_moved_fields, with_moved_records,
+    with_retired_values,
+};
 pub use self::plan::{After, Plan, Totalled};
 pub use self::position::{Placement, Position};
 pub use self::query::{EncodedGroups, Query, QueryInternal, TotalsPlan};

@@ -201,6 +201,10 @@ pub struct RecordVtable {
     pub published: bool,
     /// Whether its variant is declared `retired`: the program keeps the type only to remove its records.
     pub retired: bool,
+    /// The migration step in `moved_by` on that variant.
+    pub records_moved_by: Option<&'static str>,
+    /// The migration steps in `moved_by` on the fields that this version has retired.
+    pub fields_moved_by: &'static [&'static str],
     /// Creates the fields with `merge`. `None` if there are none.
     pub merged: Option<NewMergedFields>,
     /// The plain fields, if the record type is declared `merge_fields`.
@@ -238,6 +242,8 @@ impl RecordVtable {
             eventual: false,
             published: false,
             retired: false,
+            records_moved_by: None,
+            fields_moved_by: &[],
             merged: None,
             separate: None,
             scope: None,

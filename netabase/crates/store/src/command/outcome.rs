@@ -164,7 +164,7 @@ impl Refusal {
             }
             Refusal::Outdated { record, version, active } => Error::SchemaMismatch {
                 ours: format!("`{}` version {version}", name(record)),
-                theirs: format!("`{}` version {active}, which is in use", name(record)),
+                theirs: format!("`{}` version {active}, which is in use; update this program", name(record)),
             },
             Refusal::AlreadyExists { record } => Error::AlreadyExists { record: name(record) },
             Refusal::UnknownRecord { record } => Error::UpgradePending { record: name(record), active: None },

@@ -220,9 +220,9 @@ impl<'d> FieldRemedy<'d> {
 
     fn erasure(&self) -> String {
         let copier = if self.mismatch.is_eventual {
-            "your program, and retire the field in a later release"
+            "your program, and retire the field in a later release".to_owned()
         } else {
-            MIGRATION_STEP
+            format!("{MIGRATION_STEP}, and name that step in `moved_by` on the field")
         };
         format!("This erases its values: to keep them, copy them in {copier}")
     }

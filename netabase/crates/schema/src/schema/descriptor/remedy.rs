@@ -143,7 +143,8 @@ impl<'d> Mismatch<'d> {
             "in your program".to_owned()
         } else {
             format!(
-                "in {MIGRATION_STEP}. With `#[netabase(retired)]` on the old variant of the schema, the old records are erased after that step"
+                "in {MIGRATION_STEP}. With `#[netabase(retired)]` on the old variant of the schema, the old records are erased after that step. \
+                 Name the step there in `moved_by`"
             )
         };
         format!(

@@ -25,7 +25,15 @@ impl RecordVtable {
     /// Returns whether a node converts the records of this agreed type for a client, while the cluster writes the version `active`.
     pub fn converts_for(&self, client: u8, active: u8) -> bool {
         let is_earlier = client < active && self.at(client).is_some();
-        is_earlier && self.at(active).is_some_and(|active| active.follows_by_attributes(client))
+        is_earlier
+            && self
+                .at(active)
+                .is_some_and(|active| active.follows_by_attributes(client) && !active.moves_fields_of(client))
+    }
+
+    /// Returns whether a field is moved after `version`. No step would see what a client with that version writes to it.
+    fn moves_fields_of(&self, version: u8) -> bool {
+        self.versions().any(|later| later.version > version && !later.fields_moved_by.is_empty())
     }
 
     /// Returns a stored value with other plain fields.
