@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 
 /// Stored positions may have this length, so it cannot be lowered.
 const LENGTH_MAX: usize = 1024;
-const FORMAT: &str = "a position: 1 to 1,024 of the characters 0-9 and a-z, without a 0 at the end";
+const SPELLING: &str = "a position: 1 to 1,024 of the characters 0-9 and a-z, without a 0 at the end";
 
 /// The place of an item in a list: a fractional index. Make each item a record, and index its position. A move then changes one field of
 /// one record.
@@ -135,7 +135,7 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Self> {
         if text.len() > LENGTH_MAX || !digits::is_fraction(text) {
-            return Err(Error::InvalidCall { call: "parse", reason: format!("the text is not {FORMAT}") });
+            return Err(Error::InvalidCall { call: "parse", reason: format!("the text is not {SPELLING}") });
         }
         Ok(Position(text.to_owned()))
     }
@@ -154,7 +154,7 @@ impl Visitor<'_> for PositionVisitor {
     type Value = Position;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(FORMAT)
+        f.write_str(SPELLING)
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Position, E> {
