@@ -34,8 +34,10 @@ struct History {
     notes: BTreeMap<u64, bool>,
     /// Each like also inserts a tag of its own.
     tags: BTreeSet<String>,
-    /// The tags that a device has shown when it removed the post.
-    removed_tags: BTreeSet<String>,
+    /// For each removal of the post, the tags that its device has shown.
+    removals: Vec<BTreeSet<String>>,
+    /// The tags of the updates that have also changed the title. Such an update can undo a removal that has missed it.
+    retitled: BTreeSet<String>,
 }
 
 /// What the devices have acknowledged in the card. No two of its characters or values are equal.
@@ -106,6 +108,7 @@ impl History {
             post.text = title.unwrap_or(&post.text).to_owned();
         };
         if node.post().is_some() {
+            self.retitled.extend(title.map(|_| tag.clone()));
             return node.update(like);
         }
         let mut post = new_post("new", 0);
@@ -117,6 +120,7 @@ impl History {
 fn run(seed: u64) -> Result<()> {
     let (mut random, mut history) = (Random::new(seed), History::default());
     let removes_post = !seed.is_multiple_of(3);
+    let changes_title = seed % 3 != 1;
     let skew =
         |random: &mut Random| [-60 * YEAR_S, -3 * YEAR_S, -300, 0, 0, 300, 3 * YEAR_S, 80 * YEAR_S][random.index(8)];
     let mut nodes = [(); DEVICES].map(|()| Node::new(skew(&mut random)));
@@ -131,10 +135,10 @@ fn run(seed: u64) -> Result<()> {
         let action = random.index(36);
         match action {
             0..4 => rows = history.write_note(node, random.below(3), random.index(3) == 0)?,
-            4..6 => rows = history.like(node, None)?,
-            6..8 => rows = history.like(node, Some(&step.to_string()))?,
+            6..8 if changes_title => rows = history.like(node, Some(&step.to_string()))?,
+            4..8 => rows = history.like(node, None)?,
             8..10 if removes_post => {
-                history.removed_tags.extend(node.post().iter().flat_map(|post| post.tags.iter().cloned()));
+                history.removals.extend(node.post().map(|post| post.tags.iter().cloned().collect()));
                 rows = node.write(&merged::remove())?;
             }
             10..12 => {
@@ -188,6 +192,8 @@ fn run(seed: u64) -> Result<()> {
     if !removes_post {
         assert_eq!(tags, history.tags, "seed {seed}");
     }
-    assert!(tags.is_disjoint(&history.removed_tags), "seed {seed}: a removed like has returned in {post:?}");
+    for removed in history.removals.iter().filter(|removed| removed.is_superset(&history.retitled)) {
+        assert!(tags.is_disjoint(removed), "seed {seed}: a removed like has returned in {post:?}");
+    }
     Ok(())
 }
