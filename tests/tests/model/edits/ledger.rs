@@ -46,6 +46,8 @@ pub(super) struct Ledger {
     plain_writes: Vec<(u64, u64)>,
     /// The cards that an app has stored as it had kept or copied them. That may undo any removal.
     stored_again: BTreeSet<u64>,
+    /// The moved cards whose plain fields may have overtaken their merged ones on the way to the mover.
+    moved_early: BTreeSet<u64>,
     /// The steps at which all apps have shown the same.
     syncs: Vec<u64>,
     /// How many removals came before the last restore.
@@ -96,6 +98,10 @@ impl Ledger {
 
     pub(super) fn note_stored_again(&mut self, card: u64) {
         self.stored_again.insert(card);
+    }
+
+    pub(super) fn note_early_move(&mut self, card: u64) {
+        self.moved_early.insert(card);
     }
 
     pub(super) fn note_forgetting(&mut self) {
@@ -160,7 +166,7 @@ impl Ledger {
     }
 
     fn check_whole(&self, card: &Card) -> Checked {
-        if card.edits.is_empty() && card.id != TEMPLATE {
+        if card.edits.is_empty() && card.id != TEMPLATE && !self.moved_early.contains(&card.id) {
             return Err(format!("{card:?} has returned without its values").into());
         }
         if let Some((_, edit)) = self.gone.iter().find(|(id, edit)| *id == card.id && card.has_word(*edit)) {
@@ -219,10 +225,17 @@ impl Ledger {
             let between = removal.call.step..*step;
             *id == card.id && !between.is_empty() && !self.syncs.iter().any(|sync| between.contains(sync))
         };
+        // A move that has missed a change writes the plain fields again, at its own time.
+        let is_undone_move = |it: &Removal| {
+            it.is_move
+                && (it.shown.edits != card.edits || it.shown.body != card.body)
+                && may_undo(&(it.shown.id, it.call.step))
+        };
         let is_final = removal.shown.id == card.id
             && !removal.is_move
             && !self.stored_again.contains(&card.id)
             && !self.plain_writes.iter().any(may_undo)
+            && !self.removals.iter().any(is_undone_move)
             && self.restored_after.is_none();
         // A node stores no removal of a record that it has never had. So the edit must have left its own app.
         let has_spread = |edit: &&Edit| {

@@ -196,6 +196,10 @@ impl Run {
             (Action::Move, Some(card)) => {
                 let moved = Card { id: FIRST_MOVED + step, ..card.clone() };
                 db.insert_record(moved.clone()).await?;
+                // Among three peers, the write of one can arrive before that of another on which it builds.
+                if moved.edits.is_empty() && !self.world.has_one_node() {
+                    self.ledger.note_early_move(moved.id);
+                }
                 for edit in moved.edits.iter().filter(|edit| moved.has_word(**edit)) {
                     self.ledger.note_edit(call, &moved, *edit);
                 }
