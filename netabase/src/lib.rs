@@ -225,7 +225,7 @@ pub mod requirement {
     pub use crate::deprecated::{MadeFrom, RecordThreads, WrittenAs};
     pub use crate::schema::{
         ComputedKeys, DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync, RecordSerialize,
-        RefersTo, SameKeyAs, Texts, UpgradeFrom,
+        RefersTo, RetypedFrom, SameKeyAs, Texts, UpgradeFrom,
     };
 }
 
