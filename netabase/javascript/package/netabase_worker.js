@@ -9,7 +9,7 @@ import { Order } from "./parts/order.js";
 const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
 /** Their first values are the id of the write and the record type. */
 const SINGLE_WRITES = ["put", "insert", "update", "editText", "saveChanges", "remove"];
-const READS = ["get", "getText", "query", "count", "countBy", "totals", "totalsBy"];
+const READS = ["get", "getText", "getWithToken", "query", "count", "countBy", "totals", "totalsBy"];
 
 // Every tab loads the module at once, since the network may be gone when it becomes the owner.
 const loaded = load().then(() => typescript());
@@ -208,7 +208,6 @@ class Session {
                 return this.#write(method, values, values[1], values[2]);
             case "putAll":
             case "removeAll":
-            case "take":
             case "restore":
             case "importAll":
                 return this.#write(method, values, values[0]);

@@ -27,9 +27,10 @@ impl Connection {
         self.once(&operation)?.save_changes(&record_type, &before, &after).await.map(drop).map_err(coded)
     }
 
-    /// Removes a record. Returns it with the token for its undo, or `null`.
-    pub async fn take(&self, record_type: String, key: JsValue) -> Result<JsValue, JsError> {
-        let removed = self.records.take_record(&record_type, &json(&key)?).await.map_err(coded)?;
+    /// Returns a record with the token that undoes its removal, or `null`.
+    #[wasm_bindgen(js_name = getWithToken)]
+    pub async fn get_with_token(&self, record_type: String, key: JsValue) -> Result<JsValue, JsError> {
+        let removed = self.records.get_with_token(&record_type, &json(&key)?).await.map_err(coded)?;
         let Some(removed) = removed else { return Ok(JsValue::NULL) };
         let token = removed.encoded_token().map_err(coded)?;
         to_js(&json!({ "type": record_type, "record": removed.record(), "token": token }))

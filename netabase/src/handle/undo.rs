@@ -87,6 +87,19 @@ pub(super) async fn take<R>(
     key: Vec<u8>,
     decode: impl FnOnce(&[u8]) -> Result<R>,
 ) -> Result<Option<RemovedRecord<R>>> {
+    let Some(removed) = read_with_token(origin.clone(), record_type, key, decode).await? else { return Ok(None) };
+    let write = Write::Remove { record: record_type.id, key: removed.token.key.clone() };
+    let removal = submit(origin, record_type.vtable, None, write).await?;
+    Ok(removal.existed().then_some(removed))
+}
+
+/// The first half of `take`, which changes nothing.
+pub(super) async fn read_with_token<R>(
+    origin: Origin,
+    record_type: StoredType,
+    key: Vec<u8>,
+    decode: impl FnOnce(&[u8]) -> Result<R>,
+) -> Result<Option<RemovedRecord<R>>> {
     let StoredType { id, vtable } = record_type;
     if !vtable.eventual {
         let reason = format!("`{}` is not eventually consistent: mark it as removed in a field instead", vtable.name);
@@ -98,9 +111,8 @@ pub(super) async fn take<R>(
     let key = Bytes::from(key);
     let later_fields = origin.later_fields(id, key.clone()).await?;
 
-    let removal = submit(origin, vtable, None, Write::Remove { record: id, key: key.clone() }).await?;
     let token = Token { record_type: vtable.name.to_owned(), key, value, later_fields };
-    Ok(removal.existed().then_some(RemovedRecord { record, token }))
+    Ok(Some(RemovedRecord { record, token }))
 }
 
 /// The vtable of a tool does not show whether the type `has_merged_fields`.

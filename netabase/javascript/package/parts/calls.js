@@ -6,9 +6,9 @@ import { SILENCE_MAX_S, Watchdog } from "../watchdog.js";
 import { failure, timeout, withCallName } from "./errors.js";
 import { followsToken, namesUser } from "./login.js";
 
-const WRITES = ["put", "putAll", "insert", "update", "editText", "saveChanges", "remove", "removeAll", "take", "restore", "importAll"];
+const WRITES = ["put", "putAll", "insert", "update", "editText", "saveChanges", "remove", "removeAll", "restore", "importAll"];
 /** The writes that an owner cannot recognise as repeated. A second run would undo the writes that others have made since the first. */
-const BULK_WRITES = ["putAll", "removeAll", "take", "restore", "importAll"];
+const BULK_WRITES = ["putAll", "removeAll", "restore", "importAll"];
 /** The calls that wait for a change, for any time. */
 const WATCHES = ["nextChanges", "nextList", "nextResult", "nextSyncStatus", "endWatch"];
 

@@ -77,7 +77,13 @@ export function database(calls, persistent) {
         remove: async (type, key) => write("remove", named(type), encode(key, "key")),
         saveChanges: async (type, before, after) => write("saveChanges", named(type), encode(before, "before"), encode(after, "after")),
         importAll: async (type, records) => inTurn("importAll", named(type), encode(records, "records")),
-        take: async (type, key) => inTurn("take", named(type), encode(key, "key")),
+
+        async take(type, key) {
+            // With two calls, this tab has the token, and the next owner can repeat the removal.
+            const encoded = encode(key, "key");
+            const read = inTurn("getWithToken", named(type), encoded);
+            return turns.sendWith(type, read, async (found) => (found && (await writeNow("remove", type, encoded)) ? found : null));
+        },
 
         async restore(removed) {
             if (typeof removed?.token !== "string") throw failure("InvalidCall", "`restore` needs the object that `take` has returned");

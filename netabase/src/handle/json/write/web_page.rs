@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::run_all;
-use crate::handle::undo::Token;
+use crate::handle::undo::{Token, read_with_token};
 use crate::handle::{Receipt, RemovedRecord};
 use crate::schema::merge::{Merge, Text};
 use crate::schema::{RecordId, codec};
@@ -42,6 +42,13 @@ impl JsonRecords {
 /// Only `netabase-javascript` calls these.
 #[doc(hidden)]
 impl JsonRecords {
+    /// Like `take_record`, but leaves the removal to the caller, which gives it a request id.
+    pub async fn get_with_token(&self, record_type: &str, key: &Value) -> Result<Option<RemovedRecord<Value>>> {
+        let record_type = self.record_type(record_type)?;
+        let key = record_type.key(key)?;
+        read_with_token(self.origin()?, record_type.stored_type(), key, |value| Ok(record_type.to_json(value))).await
+    }
+
     /// Like `restore_record`, for the result of `encoded_token`.
     pub async fn restore_encoded(&self, record_type: &str, token: &str) -> Result<Receipt> {
         match BASE64.decode(token.as_bytes()).ok().and_then(|bytes| codec::decode::<Token>(&bytes).ok()) {
