@@ -45,7 +45,11 @@ pub(super) fn check(address: &Multiaddr) -> Result<(), Error> {
 /// Binds the port as the transport will, and frees it again.
 #[cfg(not(target_family = "wasm"))]
 fn bind_tcp(at: SocketAddr) -> io::Result<()> {
-    super::tcp::bind(at).map(drop)
+    let socket = super::tcp::bind(at)?;
+    // If another thread is starting a process, that process holds a copy of the socket until its `exec`. On Linux, this frees
+    // the port anyway. Other systems refuse the call.
+    let _ = socket.shutdown(std::net::Shutdown::Read);
+    Ok(())
 }
 
 /// The same for QUIC, which also leaves the port of `0.0.0.0` alone when it binds `::`.
