@@ -238,7 +238,7 @@ fn server_sent_event(frame: &str) -> Result<Option<Event>> {
         Some("record") => Ok(Some(changed(Value::Null, data))),
         Some("change") => Ok(Some(changed(data["previous"].take(), data["record"].take()))),
         Some("problem") if data["code"] == "missed_changes" => Ok(Some(Event::Lagged)),
-        Some("ready") | None => Ok(None),
+        Some("ready" | "quiet") | None => Ok(None),
         Some(_) => Err(Error::abort(frame.to_owned())),
     }
 }
