@@ -1,5 +1,6 @@
 //! The run of one seed: draws its steps. Most are one call. The others arrange what random calls would rarely meet.
 
+use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
 use netabase::testing::{Random, note, now};
@@ -12,7 +13,7 @@ use crate::checker::{Checker, Request};
 use crate::generate::{Generator, Kind, agreed_table, pick};
 use crate::observers::{Mode, Observer};
 use crate::reference::{Caller, RowId};
-use crate::ways::{Place, Way};
+use crate::ways::{Interface, Place, Way};
 use crate::world::World;
 
 const STEPS: usize = 30;
@@ -21,6 +22,13 @@ struct Run {
     random: Random,
     world: World,
     checker: Checker,
+}
+
+/// The interface of a request, whether it has an id, and its kind of call.
+type Form = (Discriminant<Interface>, bool, Discriminant<Op>);
+
+fn form(Request { way, call }: &Request) -> Form {
+    (discriminant(&way.interface), way.request_id.is_some(), discriminant(&call.op))
 }
 
 pub(crate) async fn run(mut random: Random) -> Checked {
@@ -49,6 +57,7 @@ pub(crate) async fn run_at_one_place(mut random: Random, places: &[Place]) -> Ch
 
     let mut run = Run { random, world, checker: Checker::default() };
     Box::pin(run.prepare()).await?;
+    let mut made = Vec::new();
     for _ in 0..3 * STEPS {
         if run.has_few_records() {
             Box::pin(run.fill()).await?;
@@ -56,8 +65,8 @@ pub(crate) async fn run_at_one_place(mut random: Random, places: &[Place]) -> Ch
         if run.random.happens(50) {
             Box::pin(run.observe_at(|way| way.place == place)).await?;
         }
-        let table = run.table();
-        let request = run.request(table, None, |_, way, _| way.place == place);
+        let request = run.rare_request(place, &made);
+        made.push(form(&request));
         Box::pin(run.perform(&[request])).await?;
     }
     drop(run.checker);
@@ -137,6 +146,20 @@ impl Run {
                 let call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
                     .call(kind, table);
                 return Request { way, call };
+            }
+        }
+    }
+
+    /// Prefers the forms that have not been made. A transaction always counts as new, since it has calls of its own.
+    fn rare_request(&mut self, place: Place, made: &[Form]) -> Request {
+        loop {
+            let table = self.table();
+            let request = self.request(table, None, |_, way, _| way.place == place);
+            if matches!(request.call.op, Op::Transaction(_))
+                || !made.contains(&form(&request))
+                || self.random.happens(20)
+            {
+                return request;
             }
         }
     }
