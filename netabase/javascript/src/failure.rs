@@ -53,7 +53,10 @@ fn code_of(error: &Error) -> &'static str {
         Error::NotAuthorized { .. } => "NotAuthorized",
         Error::InvalidInvite { .. } | Error::Removed => "InvalidInvite",
         Error::NoQuorum | Error::Overloaded { .. } | Error::Network { .. } | Error::Conflict => "Unavailable",
-        Error::UpgradePending { .. } | Error::IndexNotReady { .. } | Error::MigrationFailed { .. } => "UpgradePending",
+        Error::UpgradePending { .. }
+        | Error::IndexNotReady { .. }
+        | Error::MigrationFailed { .. }
+        | Error::MigrationPending { .. } => "UpgradePending",
         Error::ShutDown => "ShutDown",
         Error::Timeout | Error::ConnectionLost => "OutcomeUnknown",
         Error::NotDurable { .. } => "NotDurable",

@@ -301,6 +301,7 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
         ServerError::TransactionTooLarge { reason } => Error::TransactionTooLarge { reason },
         ServerError::IndexNotReady { record, index } => Error::IndexNotReady { record, index },
         ServerError::ConversionStuck { record, records, reason } => Error::ConversionStuck { record, records, reason },
+        ServerError::MigrationPending { record } => Error::MigrationPending { record },
         ServerError::Malformed { reason } => {
             Error::Network { reason: format!("the member rejected an invalid request: {reason}") }
         }

@@ -42,6 +42,8 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed request.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The additional pause while the rules wait for migration steps.
+const MIGRATION_PAUSE: Duration = Duration::from_millis(500);
 
 type Asking = BoxFuture<'static, Asked>;
 
@@ -266,6 +268,9 @@ async fn ask(shared: Arc<Shared>, watch: WatchRequest, follower: Follower) -> As
             Ok(watched) => return Asked::Answered(Ok(watched)),
             Err(failure) if shared.is_retryable(member, &failure) => {}
             Err(RequestFailure::ServerError(ServerError::Overloaded { .. })) => {}
+            Err(RequestFailure::ServerError(ServerError::MigrationPending { .. })) => {
+                time::sleep(MIGRATION_PAUSE).await
+            }
             Err(failure) => return Asked::Answered(Err(into_error(failure))),
         }
         time::sleep(RETRY_DELAY).await;

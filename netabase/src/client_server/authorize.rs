@@ -14,6 +14,7 @@ use crate::command::{
     Action, Command, EncodedCommand, Login, NODE_NUMBER_MIN, NumbersCommand, NumbersStep, OwnerId, Read, Refusal,
     RequestOwner, Transaction, TurnRequest, Write, entry_bytes_max, single_command_body_bytes,
 };
+use crate::error::Error;
 use crate::level::Level;
 use crate::rights::{Access, Completion, GuardedTransaction};
 use crate::schema::{RecordId, ValueVersion};
@@ -207,8 +208,14 @@ impl Authorizer<'_> {
             };
 
             // The rules come first: the other refusal would reveal something about a record that they hide.
-            let forbidden = seen.forbidden(&self.parts.write_rules, vtable, &write)?;
-            if let Some(refusal) = forbidden.map(|record| Refusal::NotAllowed { record }).or(unwritable) {
+            let forbidden = match seen.forbidden(&self.parts.write_rules, vtable, &write) {
+                // An error would also fail the other commands of the request. Each release reports this as `UpgradePending`.
+                Err(Error::MigrationPending { record }) => {
+                    Some(Refusal::UnknownRecord { record: RecordId::named(&record) })
+                }
+                forbidden => forbidden?.map(|record| Refusal::NotAllowed { record }),
+            };
+            if let Some(refusal) = forbidden.or(unwritable) {
                 // A member that has applied the command has its outcome. Then the client has only missed the answer.
                 if self.parts.replica.has_outcome(*session, *number) {
                     return Ok(Ok(with_transaction(Transaction::default())));

@@ -114,6 +114,8 @@ pub(super) fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
         ServerError::ConversionStuck { record, reason, .. } if reply.level() < Level::SECOND => {
             ServerError::Codec { record, reason }
         }
+        // The watch of an earlier release waits after this error, too.
+        ServerError::MigrationPending { .. } if reply.level() < Level::FIFTH => ServerError::Overloaded { limit: 0 },
         error => error,
     });
     match codec::encode(&answer) {

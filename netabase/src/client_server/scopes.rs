@@ -20,6 +20,8 @@ use crate::tasks::time::{self, Instant};
 
 /// How long a request waits for a majority that confirms the rights of its user.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a device keeps an upload that waits for migration steps, before it asks again.
+const MIGRATION_PAUSE: Duration = Duration::from_secs(2);
 /// How many requests about scopes a client may have in progress. A device has two, and those whose end it has not awaited. Each can make
 /// the member call the rule for thousands of scopes, every second.
 const REQUESTS_MAX: usize = 8;
@@ -90,6 +92,7 @@ impl DeviceUser for User<'_> {
     }
 
     fn count_upload(&self, bytes: usize) -> Result<(), (Duration, String)> {
+        self.client.access.check_uploads_settled().map_err(|error| (MIGRATION_PAUSE, error.to_string()))?;
         let token = self.devices.clients.logins.borrow().token(self.client.peer);
         token.map_or(Ok(()), |token| self.devices.scope_usage.borrow_mut().count_upload(Instant::now(), token, bytes))
     }

@@ -99,6 +99,15 @@ impl Watches {
         };
         // The client must learn at once that it has missed changes.
         let wait = if is_same_log { wait.min(WAIT_MAX) } else { Duration::ZERO };
+        let first_round = match &start {
+            Start::At(place) => place.round,
+            Start::Rest { base, .. } => base + 1,
+            Start::Now | Start::Current => applied + 1,
+        };
+        let check_history =
+            || self.parts.gate.agreed(&client.access).versions().check_history(plan.record, first_round);
+        check_history()?;
+
         let watcher = self.parts.gate.watch(&plan, vtable, start.clone())?;
         let empty = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
         let mut watched = match follower.filter(|_| !client.access.is_unlimited()) {
@@ -109,6 +118,8 @@ impl Watches {
             }
             None => self.collect_changes(client, None, watcher, empty, wait).await?,
         };
+        // A step may have begun to write this type meanwhile.
+        check_history()?;
         convert_changes(
             self.parts.reader_of(&client.access, vtable, 0).await?.versions(),
             client,

@@ -1,6 +1,7 @@
 //! The rules that say what clients may read and write.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -14,7 +15,6 @@ use crate::schema::{
     Agreed, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, ScopeVtable, bytes_of_plain_key,
     decode_all,
 };
-use crate::storage::View;
 
 /// The rules that say what clients may read and write, for [`Start::client_rules`]. Whatever no rule allows is denied.
 ///
@@ -94,6 +94,7 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
             writes: HashMap::default(),
             scopes: None,
             scope_limits: ScopeLimits::default(),
+            served_during_migrations: BTreeSet::new(),
         };
         ClientRules { rules, types: PhantomData }
     }
@@ -194,13 +195,24 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
         mut self,
         rule: impl Fn(&U, &K, &AgreedRecords<S>) -> Result<ScopeAccess> + Send + Sync + 'static,
     ) -> Self {
-        let rule = move |user: &User, scope: &[u8], view: View| match (user_of(user), decode_all(scope)) {
-            (Some(user), Ok(scope)) => rule(user, &scope, &AgreedRecords::new(RuleRecords::View(view))),
+        let rule = move |user: &User, scope: &[u8], records: RuleRecords| match (user_of(user), decode_all(scope)) {
+            (Some(user), Ok(scope)) => rule(user, &scope, &AgreedRecords::new(records)),
             _ => Ok(ScopeAccess::None),
         };
         let scoped = S::__RECORDS.iter().filter(|vtable| vtable.scope.is_some());
         let records = scoped.map(|vtable| (RecordId::named(vtable.name), vtable)).collect();
         self.rules.scopes = Some(ScopeRule { scope: ScopeVtable::of::<K>(), records, rule: Box::new(rule) });
+        self
+    }
+
+    /// Keeps this type and its history available to users while [migration steps](crate::Migrations) are pending. Otherwise a type
+    /// that the steps or their release touch fails with [`Error::MigrationPending`](crate::Error::MigrationPending).
+    ///
+    /// Call it only if no rule depends on what a step writes to this type. A rule sees the default of a field that is not filled
+    /// yet, so a new `is_private` would reveal private records.
+    #[must_use]
+    pub fn serve_during_migrations<R: RecordOf<S> + Agreed>(mut self) -> Self {
+        self.rules.served_during_migrations.insert(RecordId::of_member::<S, R>());
         self
     }
 

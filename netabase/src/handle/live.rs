@@ -179,13 +179,18 @@ impl LiveValues {
                 if self.is_retry {
                     continue;
                 }
-                if let Err(error @ (Error::IndexNotReady { .. } | Error::ConversionStuck { .. })) = &values {
+                if let Err(
+                    error @ (Error::IndexNotReady { .. }
+                    | Error::MigrationPending { .. }
+                    | Error::ConversionStuck { .. }),
+                ) = &values
+                {
                     self.pause = Some(Answer::pending(async {
                         time::sleep(INDEX_PAUSE).await;
                         Ok(())
                     }));
                     // Somebody must correct the records of a stuck conversion, so the caller gets that error.
-                    if matches!(error, Error::IndexNotReady { .. }) {
+                    if !matches!(error, Error::ConversionStuck { .. }) {
                         continue;
                     }
                 }

@@ -81,6 +81,7 @@ impl Problem {
             | Error::IndexNotReady { .. }
             | Error::ConversionStuck { .. }
             | Error::MigrationFailed { .. }
+            | Error::MigrationPending { .. }
             | Error::Removed
             | Error::ShutDown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             // These messages have paths and addresses.

@@ -1,6 +1,7 @@
 //! The rules of an application, and what they allow one user.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -16,9 +17,9 @@ use crate::collections::HashMap;
 use crate::command::{Login, OwnerId};
 use crate::error::Error;
 use crate::eventual::{Rights, ScopeAccess, UserRights};
-use crate::machine::OpenTransaction;
-use crate::schema::{RecordId, RecordVtable};
-use crate::storage::View;
+use crate::machine::{OpenTransaction, Settled};
+use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::storage::{Rows, View};
 
 /// The user whom a token identifies. Its type belongs to the application.
 pub(crate) type User = Arc<dyn Any + Send + Sync>;
@@ -35,6 +36,8 @@ pub(crate) struct Rules {
     pub(crate) writes: HashMap<RecordId, WriteRule>,
     pub(crate) scopes: Option<ScopeRule>,
     pub(crate) scope_limits: ScopeLimits,
+    /// The types in which no rule reads what a migration step writes.
+    pub(crate) served_during_migrations: BTreeSet<RecordId>,
 }
 
 impl Rules {
@@ -45,7 +48,13 @@ impl Rules {
     }
 
     /// Returns the rights of the user with this token. `None` if it is refused.
-    pub(crate) fn access(self: &Arc<Self>, token: &str, client: Option<PeerId>, agreed: AgreedView) -> Option<Access> {
+    pub(crate) fn access(
+        self: &Arc<Self>,
+        token: &str,
+        client: Option<PeerId>,
+        catalog: &Catalog,
+        agreed: AgreedView,
+    ) -> Option<Access> {
         let log_in = || (self.log_in)(token).map(|user| ((self.name)(&user), user));
         let (name, user) = catch_unwind(AssertUnwindSafe(log_in)).unwrap_or_else(|_| {
             tracing::error!("the login function for clients panicked, so the login is refused");
@@ -58,7 +67,7 @@ impl Rules {
             token,
             client: client.map_or(token, |client| OwnerId::of("client", &client.to_bytes())),
         };
-        Some(Access(Some(Arc::new(Limited { rules: Arc::clone(self), user, login, agreed }))))
+        Some(Access(Some(Arc::new(Limited { rules: Arc::clone(self), user, login, catalog: catalog.clone(), agreed }))))
     }
 }
 
@@ -76,6 +85,7 @@ struct Limited {
     rules: Arc<Rules>,
     user: User,
     login: Login,
+    catalog: Catalog,
     agreed: AgreedView,
 }
 
@@ -108,6 +118,33 @@ impl Access {
         self.0.as_ref().map(|limited| limited.rules.scope_limits)
     }
 
+    /// Fails while migration steps may still fill this type. Otherwise returns the round after which its changes are complete.
+    pub(super) fn check_settled(&self, rows: &dyn Rows, record: RecordId) -> Result<u64, Error> {
+        let Some(Limited { rules, catalog, .. }) = self.0.as_deref() else { return Ok(0) };
+        if rules.served_during_migrations.contains(&record) {
+            return Ok(0);
+        }
+        match Settled::of(catalog, rows, record)? {
+            Settled::InRound(round) => Ok(round),
+            Settled::NotYet => {
+                let name = catalog.record(record).map_or("", |vtable| vtable.name);
+                Err(Error::MigrationPending { record: name.to_owned() })
+            }
+        }
+    }
+
+    /// Fails while the write rule for an upload could read an unsettled type. It would refuse the upload for good.
+    pub(crate) fn check_uploads_settled(&self) -> Result<(), Error> {
+        let Some(Limited { catalog, agreed, .. }) = self.0.as_deref() else { return Ok(()) };
+        if catalog.records().any(|(record, vtable)| vtable.scope.is_some() && self.write_rule_reads(record)) {
+            let view = agreed()?;
+            for (record, _) in catalog.records().filter(|(_, vtable)| !vtable.retired) {
+                self.check_settled(&view, record)?;
+            }
+        }
+        Ok(())
+    }
+
     /// To a user, a record that the rules hide does not exist.
     pub(crate) fn shown(&self, record: RecordId, value: Option<Bytes>) -> Option<Bytes> {
         value.filter(|value| self.may_read(record, value))
@@ -128,7 +165,7 @@ impl Access {
         let Some(Limited { rules, user, agreed: view, .. }) = self.0.as_deref() else { return Ok(ScopeAccess::Write) };
         let rule =
             rules.scopes.as_ref().ok_or("the nodes have no rule for scopes: call `ClientRules::allow_scopes`")?;
-        rule.access(user, scope, view)
+        rule.access(user, scope, || Ok(RuleRecords::View(view()?).settled_for(self)))
     }
 
     /// Returns a record type if the rule for scopes decides about it.
@@ -176,7 +213,7 @@ impl Access {
             false
         };
         let ask = |records: RuleRecords| {
-            allows(record, || rule(user, before, after, records.within(scene)).unwrap_or_else(deny))
+            allows(record, || rule(user, before, after, records.within(scene).settled_for(self)).unwrap_or_else(deny))
         };
         view().map_or_else(deny, |view| match seen {
             Some(seen) => RuleRecords::lend(seen, view, ask),

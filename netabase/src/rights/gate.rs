@@ -20,6 +20,7 @@ use crate::storage::Views;
 pub(crate) struct Gate {
     /// `None` if clients may access everything.
     rules: Option<Arc<Rules>>,
+    catalog: Catalog,
     views: Views,
     hub: Arc<Hub>,
     /// `None` if the schema has no such records.
@@ -29,11 +30,12 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(
         rules: Option<Arc<Rules>>,
+        catalog: Catalog,
         views: Views,
         hub: Arc<Hub>,
         eventual: Option<EventualRecords>,
     ) -> Gate {
-        Gate { rules, views, hub, eventual }
+        Gate { rules, catalog, views, hub, eventual }
     }
 
     pub(crate) fn has_rules(&self) -> bool {
@@ -48,7 +50,7 @@ impl Gate {
     pub(crate) fn log_in(&self, token: &str, client: PeerId) -> Option<Access> {
         let Some(rules) = &self.rules else { return Some(Access::UNLIMITED) };
         let views = self.views.clone();
-        rules.access(token, Some(client), Arc::new(move || Ok(views.view())))
+        rules.access(token, Some(client), &self.catalog, Arc::new(move || Ok(views.view())))
     }
 
     /// Returns the last round that readers see.

@@ -15,6 +15,8 @@
 //!   record, and each page, count and watch reads on until it has found enough of them.
 //! - A write to an agreed record is applied only if all records that the rule has seen are unchanged. For an eventually
 //!   consistent one, the rule runs inside the commit.
+//! - No rule gets a record that a migration step may still fill, or a change from before that. The default of a new
+//!   `is_private` would allow too much.
 
 mod access;
 mod gate;

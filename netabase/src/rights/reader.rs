@@ -64,6 +64,7 @@ impl Reader {
         key: &[u8],
         form: ValueForm,
     ) -> Result<Option<Bytes>> {
+        self.versions().check_settled(record)?;
         let value = self.view.record(record, vtable, key)?.map(|(_, value)| value);
         // No read rule can be asked about a stuck record, so its existence stays hidden from users.
         if value.is_none() && self.access.is_unlimited() {

@@ -2,7 +2,7 @@
 
 use super::access::Access;
 use crate::error::{Error, Result};
-use crate::schema::{After, Plan, RecordId, RecordVtable};
+use crate::schema::{After, Condition, Plan, RecordId, RecordVtable};
 use crate::storage::{MixedIndex, Rows, RowsExt, not_in_index};
 
 #[derive(Clone, Copy)]
@@ -38,8 +38,25 @@ impl RowVersions<'_> {
         }
     }
 
+    /// Fails while migration steps may still fill this type.
+    pub(crate) fn check_settled(self, record: RecordId) -> Result<()> {
+        self.access.check_settled(self.rows, record).map(drop)
+    }
+
+    /// Fails unless the changes from this round on have all values that migration steps give them.
+    pub(crate) fn check_history(self, record: RecordId, first_round: u64) -> Result<()> {
+        let settled_round = self.access.check_settled(self.rows, record)?;
+        if first_round.max(1) <= settled_round {
+            return Err(Error::Compacted { oldest: settled_round + 1 });
+        }
+        Ok(())
+    }
+
     /// Refuses a plan whose success or error would tell something about a record that the client may not read.
     pub(crate) fn check_plan(self, plan: &Plan, vtable: &RecordVtable) -> Result<()> {
+        self.check_settled(plan.record)?;
+        Condition::targets(&plan.conditions).into_iter().try_for_each(|target| self.check_settled(target))?;
+
         let RowVersions { rows, access } = self;
         if plan.limit == Some(0) {
             self.check_built(plan, vtable)?;

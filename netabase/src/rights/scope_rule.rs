@@ -2,15 +2,15 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::access::{AgreedView, User};
+use super::access::User;
+use super::write_rule::RuleRecords;
 use crate::collections::SortedMap;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::eventual::ScopeAccess;
 use crate::schema::{RecordId, RecordVtable, ScopeVtable};
-use crate::storage::View;
 
 /// Gets the encoded scope, and the agreed records.
-type Rule = Box<dyn Fn(&User, &[u8], View) -> Result<ScopeAccess> + Send + Sync>;
+type Rule = Box<dyn Fn(&User, &[u8], RuleRecords) -> Result<ScopeAccess> + Send + Sync>;
 
 pub(crate) struct ScopeRule {
     /// The type of the scopes that the rule takes.
@@ -36,9 +36,15 @@ impl ScopeRule {
     }
 
     /// Returns the rights of a user, or why they are unknown. The reason has nothing about records.
-    pub(super) fn access(&self, user: &User, scope: &[u8], view: &AgreedView) -> Result<ScopeAccess, String> {
-        match catch_unwind(AssertUnwindSafe(|| (self.rule)(user, scope, view()?))) {
+    pub(super) fn access(
+        &self,
+        user: &User,
+        scope: &[u8],
+        records: impl FnOnce() -> Result<RuleRecords>,
+    ) -> Result<ScopeAccess, String> {
+        match catch_unwind(AssertUnwindSafe(|| (self.rule)(user, scope, records()?))) {
             Ok(Ok(access)) => return Ok(access),
+            Ok(Err(error @ Error::MigrationPending { .. })) => return Err(error.to_string()),
             Ok(Err(error)) => tracing::warn!(%error, "the rule for scopes failed, so the access is refused"),
             Err(_) => tracing::error!("the rule for scopes panicked, so the access is refused"),
         }

@@ -43,6 +43,7 @@ impl GuardedTransaction {
     }
 
     pub(crate) fn get(&mut self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>> {
+        self.versions().check_settled(record)?;
         Ok(self.access.shown(record, self.open.get(record, vtable, key)?))
     }
 
@@ -77,6 +78,7 @@ impl GuardedTransaction {
         }
 
         let all = self.open.affected(write_rules, write)?;
+        all.iter().try_for_each(|other| self.versions().check_settled(other.record))?;
         let mut order = RemovalOrder::new(&self.access, Checked::InCommand(&mut self.open));
         let mut is_allowed = |other: &Affected| match self.access.write_rule_reads(other.record) {
             true => self.access.may_read(other.record, &other.value),

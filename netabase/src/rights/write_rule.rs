@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::access::User;
+use super::access::{Access, User};
 use super::removal_order::Scene;
 use crate::error::Result;
 use crate::machine::OpenTransaction;
-use crate::schema::{Plan, RecordId, RecordVtable};
+use crate::schema::{Condition, Plan, RecordId, RecordVtable};
 use crate::storage::{RowsExt, View};
 use crate::sync::lock;
 
@@ -29,6 +29,8 @@ pub(crate) enum RuleRecords {
     Transaction(Arc<Mutex<OpenTransaction>>),
     /// Lacks the records that a removal has taken before.
     Within(Box<RuleRecords>, Arc<Scene>),
+    /// Fails for a type that migration steps may still fill.
+    Settled(Box<RuleRecords>, Access),
 }
 
 impl RuleRecords {
@@ -48,11 +50,27 @@ impl RuleRecords {
         }
     }
 
+    pub(super) fn settled_for(self, access: &Access) -> RuleRecords {
+        RuleRecords::Settled(Box::new(self), access.clone())
+    }
+
+    fn check_settled(&self, access: &Access, record: RecordId) -> Result<u64> {
+        match self {
+            RuleRecords::View(view) => access.check_settled(view, record),
+            RuleRecords::Transaction(transaction) => access.check_settled(lock(transaction).rows(), record),
+            RuleRecords::Within(all, _) | RuleRecords::Settled(all, _) => all.check_settled(access, record),
+        }
+    }
+
     pub(crate) fn get(&self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>> {
         match self {
             RuleRecords::View(view) => Ok(view.record(record, vtable, key)?.map(|(_, value)| value)),
             RuleRecords::Transaction(transaction) => lock(transaction).get(record, vtable, key),
             RuleRecords::Within(all, scene) => scene.get(all, record, vtable, key),
+            RuleRecords::Settled(all, access) => {
+                all.check_settled(access, record)?;
+                all.get(record, vtable, key)
+            }
         }
     }
 
@@ -61,6 +79,12 @@ impl RuleRecords {
             RuleRecords::View(view) => view.select(plan, vtable)?.values(),
             RuleRecords::Transaction(transaction) => lock(transaction).query(plan, vtable),
             RuleRecords::Within(all, scene) => scene.query(all, plan, vtable),
+            RuleRecords::Settled(all, access) => {
+                for record in Condition::targets(&plan.conditions).into_iter().chain([plan.record]) {
+                    all.check_settled(access, record)?;
+                }
+                all.query(plan, vtable)
+            }
         }
     }
 }

@@ -52,6 +52,7 @@ impl Access {
         }
 
         let record = write.record();
+        self.check_settled(seen.rows(), record)?;
         if let Some(key) = write.value().and_then(|_| write_rules.key(write)) {
             let before = seen.get(record, vtable, &key)?;
             let is_allowed = self.ask_write_rule(Some(seen), None, record, before.as_deref(), write.value());
@@ -64,6 +65,9 @@ impl Access {
         let roots =
             write.removed_keys().map(|key| Ok((seen.get(record, vtable, &key)?, key))).collect::<Result<Vec<_>>>()?;
         let others = seen.affected(write_rules, write)?;
+        for other in &others {
+            self.check_settled(seen.rows(), other.record)?;
+        }
         let mut order = RemovalOrder::new(self, Checked::InCommand(seen));
         if !roots.iter().all(|(before, key)| order.add(record, key, before.as_deref())) {
             return Ok(Some(record));

@@ -301,6 +301,13 @@ pub enum Error {
         reason: String,
     },
 
+    /// A user of `ClientRules` cannot use this record type until the migration steps have ended. Nothing was written.
+    #[error("the rules for clients cannot decide about `{record}` until the migration steps have ended: retry later")]
+    MigrationPending {
+        /// The stored name of the record type.
+        record: String,
+    },
+
     /// The record, with its key, is larger than the limit. Nothing was written.
     #[error(
         "the `{record}` takes {bytes} bytes, more than the limit of {bytes_max}: make it smaller, or raise \

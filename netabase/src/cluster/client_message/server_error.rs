@@ -73,6 +73,10 @@ pub(crate) enum ServerError {
     InvalidQuery {
         reason: String,
     },
+    /// The rules wait for migration steps. From protocol level 5 on.
+    MigrationPending {
+        record: String,
+    },
 }
 
 impl ServerError {
@@ -96,6 +100,7 @@ impl From<Error> for ServerError {
                 ServerError::ConversionStuck { record, records, reason }
             }
             Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },
+            Error::MigrationPending { record } => ServerError::MigrationPending { record },
             other => ServerError::Elsewhere { reason: other.to_string() },
         }
     }

@@ -48,7 +48,8 @@ impl Caller {
     pub(crate) fn log_in(&self, token: &str) -> Option<Caller> {
         let (rules, origin) = (self.rules()?, self.records.origin().ok()?);
         let agreed = Arc::new(move || origin.node("with_client_rules")?.view());
-        Some(Caller { access: rules.access(token, None, agreed)?, ..self.clone() })
+        let catalog = &self.records.backend.as_member()?.catalog;
+        Some(Caller { access: rules.access(token, None, catalog, agreed)?, ..self.clone() })
     }
 
     pub(crate) fn types(&self) -> Result<Vec<JsonType>> {
@@ -140,6 +141,9 @@ impl Caller {
         with_current: bool,
     ) -> Result<CallerChanges> {
         let (record_type, version) = (self.records.record_type(name)?, self.version(name)?);
+        // Taken before the watch starts, so that none of its changes is earlier.
+        let next_round = self.reader(record_type.vtable)?.map_or(0, |reader| reader.applied() + 1);
+        let first_round = after.map_or(next_round, |cursor| cursor.position().next().round);
         let changes = match after {
             None if !with_current => self.records.watch_from_now(name, query).await?,
             after => self.records.watch(name, query, after).await?,
@@ -150,9 +154,10 @@ impl Caller {
             let selection =
                 Selection { plan: query.plan(&self.records, record_type, version)?, vtable: record_type.vtable };
             reader.versions().check_plan(&selection.plan, record_type.vtable)?;
+            reader.versions().check_history(record_type.id, first_round)?;
             followed = Some((WatchRights::new(reader, &selection).await, selection));
         }
-        Ok(CallerChanges { changes, record: record_type.id, followed })
+        Ok(CallerChanges { changes, record: record_type.id, first_round, followed })
     }
 
     /// Returns the stored value of a record, unless the rules hide it.
@@ -185,6 +190,7 @@ impl Caller {
 pub(crate) struct CallerChanges {
     changes: JsonChanges,
     record: RecordId,
+    first_round: u64,
     /// `None` if no rules limit the caller.
     followed: Option<(WatchRights, Selection)>,
 }
@@ -218,6 +224,12 @@ impl CallerChanges {
         loop {
             tokio::task::coop::consume_budget().await;
             let event = poll_fn(|cx| self.changes.source.poll_next(cx)).await.ok_or(Error::ShutDown)??;
+            // A step may have begun to write this type since the start.
+            if let Some((_, selection)) = &self.followed
+                && let Some(reader) = caller.reader(selection.vtable)?
+            {
+                reader.versions().check_history(self.record, self.first_round)?;
+            }
             match Filtered::of(event, &caller.access, self.followed.as_mut().map(|(rights, _)| rights)) {
                 Filtered::Shown(event) => return self.changes.shown(&event),
                 Filtered::Hidden => {}

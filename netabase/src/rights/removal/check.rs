@@ -57,6 +57,7 @@ impl Check {
         let Some(vtable) = self.catalog.record(record) else {
             return Ok(Verdict::Refused(Refusal::UnknownRecord { record }));
         };
+        self.access.check_settled(view, record)?;
         let mut order = RemovalOrder::new(&self.access, Checked::WithMarks(view));
         let roots = match self.allowed_roots(view, vtable, may_grow, &mut order)? {
             Ok(roots) => roots,
@@ -194,9 +195,9 @@ impl Check {
             return Ok(None);
         }
         for other in cascade.others() {
-            if let Some(affected) = self.rules.affected(view, versions, cascade, other)?
-                && !order.add_affected(&affected)
-            {
+            let Some(affected) = self.rules.affected(view, versions, cascade, other)? else { continue };
+            self.access.check_settled(view, affected.record)?;
+            if !order.add_affected(&affected) {
                 return Ok(Some(Refusal::NotAllowed { record: affected.record }));
             }
         }

@@ -18,7 +18,7 @@ mod runner;
 pub use self::batch::{StepBatch, StepRecord};
 pub(super) use self::progress::MigrationProgress;
 use self::progress::PendingStep;
-pub use self::progress::{Migration, Stage, pending_steps};
+pub use self::progress::{Migration, Settled, Stage, pending_steps};
 pub use self::runner::{Migrator, Step};
 use super::upgrade::activate;
 use super::versions::Versions;
@@ -91,7 +91,10 @@ pub fn execute(
             }
         }
         MigrationChange::Retry => {}
-        MigrationChange::End => progress.running = None,
+        MigrationChange::End => {
+            progress.settled_rounds.extend(migration.paused.iter().map(|record| (*record, round)));
+            progress.running = None;
+        }
     }
     draft.write(versions.set_migration_progress(progress));
     Ok(applied)

@@ -52,7 +52,9 @@ pub use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};
 pub use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
-pub use migration::{Migration, Migrator, Stage, Step, StepBatch, StepRecord, execute as migrate, pending_steps};
+pub use migration::{
+    Migration, Migrator, Settled, Stage, Step, StepBatch, StepRecord, execute as migrate, pending_steps,
+};
 pub use numbers::{last_number, take_number};
 pub use prepare::{
     DifferentPrograms, PlannedChange, Preparer, VIOLATIONS_MAX, awaits_unchecked, execute as prepare, planned_changes,

@@ -285,6 +285,12 @@ impl Caller {
         idempotency_key: Option<&str>,
         hash: Option<[u8; 32]>,
     ) -> Result<Outcome> {
+        for Encoded { record_type, .. } in all {
+            if let Some(reader) = self.reader(record_type.vtable)? {
+                reader.versions().check_settled(record_type.id)?;
+            }
+        }
+
         let origin = &self.records.origin()?;
         let closure = |run: Arc<Run>| async move {
             self.apply(&run, all).await.map(|results| Outcome { operations_hash: hash, results })

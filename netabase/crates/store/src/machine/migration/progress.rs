@@ -1,6 +1,6 @@
 //! Which migration steps are done, and how far the others are. This is one row of the replicated state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use crate::Error;
 use crate::command::{NoteKind, Refusal, StepFailure, StepPosition, StepWrite};
 use crate::machine::versions::Versions;
 use crate::schema::{Catalog, RecordId, StepDeclaration, codec};
-use crate::storage::{StoreError, Violations};
+use crate::storage::{Rows, RowsExt as _, StoreError, Violations, layout};
 
 /// The first byte of the row. No row with the versions of a record type begins with it.
 const MARKER: u8 = 0;
@@ -21,6 +21,8 @@ pub(in crate::machine) struct MigrationProgress {
     /// The ids of the steps.
     pub(in crate::machine) done: BTreeSet<RecordId>,
     pub(in crate::machine) running: Option<Migration>,
+    /// For each type, the round that ended the last migration that paused it.
+    pub(super) settled_rounds: BTreeMap<RecordId, u64>,
 }
 
 /// The steps that a switch has begun.
@@ -89,6 +91,35 @@ pub fn pending_steps<'c>(catalog: &'c Catalog, versions: &Versions) -> Vec<&'c S
     catalog.steps().iter().filter(|step| !versions.migration_progress().done.contains(&step.id())).collect()
 }
 
+/// Whether the records of a type have all values that steps give them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Settled {
+    /// The type is paused, or the switch to this program will pause it.
+    NotYet,
+    /// Changes up to this round may lack such values. 0 if no migration has paused the type.
+    InRound(u64),
+}
+
+impl Settled {
+    pub fn of(catalog: &Catalog, rows: &dyn Rows, record: RecordId) -> Result<Settled, Error> {
+        let Some(newest) = catalog.record(record).filter(|it| !it.eventual) else { return Ok(Settled::InRound(0)) };
+        let row = rows.get(layout::MIGRATION_KEY)?;
+        let progress = row.as_deref().map(MigrationProgress::decode).transpose()?.unwrap_or_default();
+        if progress.running.is_some_and(|migration| migration.paused.contains(&record)) {
+            return Ok(Settled::NotYet);
+        }
+
+        let pending = Vec::from_iter(catalog.steps().iter().filter(|step| !progress.done.contains(&step.id())));
+        if !pending.is_empty() {
+            let is_rising = rows.versions_of(record)?.is_none_or(|(_, active)| active < newest.version);
+            if is_rising || pending.iter().any(|step| step.source == record) {
+                return Ok(Settled::NotYet);
+            }
+        }
+        Ok(Settled::InRound(progress.settled_rounds.get(&record).copied().unwrap_or(0)))
+    }
+}
+
 /// How the stored progress relates to the steps of one program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -149,7 +180,8 @@ mod tests {
     /// The fixture of this row.
     #[test]
     fn stored_progress_stays_valid() {
-        let row = [0, 1, 1, 5, 1, 9, 1, 1, b's', 7, 1, 1, 4, 3, 1, 7, 1, 2, 7, 1, 1, b's', 7, 1, 1, b'k', 1, b'r'];
+        let row =
+            [0, 1, 1, 5, 1, 9, 1, 1, b's', 7, 1, 1, 4, 3, 1, 7, 1, 2, 7, 1, 1, b's', 7, 1, 1, b'k', 1, b'r', 1, 7, 6];
         let record = RecordId(7);
         let declaration = StepDeclaration { name: "s".into(), source: record };
         let position = StepPosition { after: Some(Bytes::from_static(&[4])), visited_records: 3 };
@@ -160,7 +192,11 @@ mod tests {
             noted: [(NoteKind::RetiredValues, record)].into(),
             failure: Some(StepFailure { step: "s".into(), record, key: Some("k".into()), reason: "r".into() }),
         };
-        let progress = MigrationProgress { done: [RecordId(5)].into(), running: Some(migration) };
+        let progress = MigrationProgress {
+            done: [RecordId(5)].into(),
+            running: Some(migration),
+            settled_rounds: [(record, 6)].into(),
+        };
 
         assert_eq!(MigrationProgress::decode(&row).unwrap(), progress);
         assert_eq!(progress.encode(), row[..]);
