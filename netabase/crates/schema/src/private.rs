@@ -28,13 +28,13 @@ pub use crate::error::Error;
 pub use crate::schema::{
     Agreed, AnyKey, ClearElements, ComputedKeys, DebugPart, Declared, DeclaredIn, DowngradeTo, EXPIRY, Encoding,
     Expiry, FieldForm, Formats, Generated, Generator, IndexKeys, IndexVtable, IntoField, IntoSelection, IsMerged,
-    Joined, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry, Lowercase, Merge,
-    MergedField, Mirror, NotMerged, OnRemoval, PartReader, PartWriter, Query, Reader, Record, RecordClone,
+    Joined, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry, Lowercase, MarkedField,
+    Merge, MergedField, Mirror, NotMerged, OnRemoval, PartReader, PartWriter, Query, Reader, Record, RecordClone,
     RecordDeserialize, RecordFor, RecordOf, RecordSendSync, RecordSendSyncFor, RecordSerialize, RecordVtable, RefersTo,
     RetiredFields, RetypedFrom, SameKeyAs, Schema, SchemaKey, Text, TextFor, Texts, UpgradeFrom, ValueFormat, VecKey,
     Words, Writer, cast, change_value, combinations, decode, decode_merged, describe, deserialize_variant, encode,
     encode_merged, encode_with_loss, encode_without_loss, eventual, expiry_form, fields_form, filters, generated,
     is_unused_name, is_version, merged, named, old_value, published, retired, scoped, separate, serialize_variant,
-    through_json, visit_texts, vtable, with_field_names, with_merged_fields, with_moved_fields, with_moved_records,
+    through_json, visit_texts, vtable, with_field_names, with_marked_fields, with_merged_fields, with_moved_records,
     with_retyped_fields, with_same_key,
 };
