@@ -92,6 +92,7 @@ pub(crate) struct Field {
     pub(crate) since: Option<VersionNumber>,
     pub(crate) retired: Option<VersionNumber>,
     pub(crate) moved_by: Option<LitStr>,
+    pub(crate) discarded: Option<Ident>,
     pub(crate) renamed: Vec<Renamed>,
     pub(crate) retyped: Vec<Retyped>,
     pub(crate) store: Option<Ident>,
@@ -195,6 +196,10 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
             keyword::SINCE => once(&mut field.since, version::number(&item, mistakes), &item, mistakes),
             keyword::RETIRED => once(&mut field.retired, version::number(&item, mistakes), &item, mistakes),
             keyword::MOVED_BY => once(&mut field.moved_by, text(&item, "name of the step", mistakes), &item, mistakes),
+            keyword::DISCARDED => {
+                bare(&item, mistakes);
+                once(&mut field.discarded, Some(item.word.clone()), &item, mistakes);
+            }
             keyword::RENAMED => field.renamed.extend(change::renamed(&item, mistakes)),
             keyword::RETYPED => field.retyped.extend(retyped::of(&item, mistakes)),
             keyword::STORE => {
@@ -210,6 +215,11 @@ pub(crate) fn field(attributes: &[Attribute], mistakes: &mut Mistakes) -> Field 
     }
     if let (Some(step), None) = (&field.moved_by, &field.retired) {
         mistakes.at(step, "only a retired field can be moved: add `retired = …`, or remove `moved_by`");
+    }
+    if let Some(word) = &field.discarded
+        && (field.retired.is_none() || field.moved_by.is_some())
+    {
+        mistakes.at(word, "`discarded` is for a field with `retired = …` and without `moved_by`: remove it");
     }
     field
 }

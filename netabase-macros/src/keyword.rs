@@ -8,6 +8,7 @@ pub(crate) const CASCADE: &str = "cascade";
 pub(crate) const CLEAR: &str = "clear";
 pub(crate) const CONSISTENCY: &str = "consistency";
 pub(crate) const CRATE: &str = "crate";
+pub(crate) const DISCARDED: &str = "discarded";
 pub(crate) const EACH: &str = "each";
 pub(crate) const FIELDS: &str = "fields";
 pub(crate) const FILTER: &str = "filter";
@@ -88,8 +89,8 @@ impl Position {
                 SINCE,
             ],
             Position::Field => &[
-                KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, MOVED_BY, RENAMED,
-                RETYPED, STORE,
+                KEY, GENERATED, SCOPE, INDEX, UNIQUE, FILTER, REFERENCES, MERGE, SINCE, RETIRED, MOVED_BY, DISCARDED,
+                RENAMED, RETYPED, STORE,
             ],
             Position::Schema | Position::OwnKey => &[CRATE],
             Position::Variant => &[NAME, RETIRED, MOVED_BY],

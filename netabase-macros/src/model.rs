@@ -96,6 +96,7 @@ pub(crate) struct RetiredField {
     pub(crate) last_version: u8,
     /// The migration step that copies the values.
     pub(crate) moved_by: Option<LitStr>,
+    pub(crate) is_discarded: bool,
     /// The attributes of serde that replace the `Serialize` or `Deserialize` of its type.
     pub(crate) serde_functions: Vec<Attribute>,
 }

@@ -48,7 +48,7 @@ struct Note {
     #[netabase(index)]
     folder: u64,
     text: String,
-    #[netabase(since = 2, retired = 3)]
+    #[netabase(since = 2, retired = 3, moved_by = "move")]
     #[serde(skip)]
     title: String,
 }

@@ -25,7 +25,7 @@ use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclarati
 /// struct Note {
 ///     #[netabase(key)]
 ///     id: u64,
-///     #[netabase(retired = 2)]
+///     #[netabase(retired = 2, moved_by = "stars get their own type")]
 ///     #[serde(skip)]
 ///     is_starred: bool,
 /// }

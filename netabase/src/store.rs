@@ -42,7 +42,7 @@ use crate::receipt::Receipt;
 use crate::schema::evolution::{self, Choice, Phase, Upgrade};
 use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
-    TotalsPlan, assert_no_merged_fields,
+    TotalsPlan, assert_no_merged_fields, check_moved_fields,
 };
 use crate::storage::{self, Engine, MemoryEngine, Pages, RowsExt, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
@@ -455,7 +455,14 @@ impl Writer {
 }
 
 fn encode<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R) -> Result<Bytes> {
+    encode_update::<S, R>(inner, record, None)
+}
+
+/// Like `encode`, for a record that was read from `stored`.
+fn encode_update<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R, stored: Option<&[u8]>) -> Result<Bytes> {
     let active = inner.versions.active(RecordId::of_member::<S, R>());
+    check_moved_fields(record, active, stored)?;
+
     // A store switches when it opens, unless any of its types fails the check.
     let violations = inner.versions.preparation().map_or(&[][..], |preparation| &preparation.violations);
     let failure = violations.iter().find(|it| it.name == R::__NAME).or(violations.first());

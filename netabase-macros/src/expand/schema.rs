@@ -67,8 +67,9 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
         })
         .collect();
     let members = schema.variants.iter().enumerate().map(|(index, variant)| {
+        // Only migration steps can use a retired type, and only with `moved_by`: a start without them must not erase it.
+        let is_usable = !variant.is_retired || variant.moved_by.is_some();
         let (is_retired, variant, ty) = (variant.is_retired, &variant.ident, &variant.ty);
-        // Only migration steps can use a retired type.
         let (membership, constant) = if is_retired {
             (quote!(DeclaredIn), quote!(const __STORED_NAME: &'static #private::str = __NAMES[#index];))
         } else {
@@ -83,6 +84,7 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
                 #constant
             }
         };
+        let record_of = is_usable.then_some(record_of);
         let others = if schema.variants.len() > 1 || schema.has_others {
             quote!(__other => #private::Err(__other),)
         } else {

@@ -5,7 +5,7 @@ use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 
 use super::{key, place, value};
-use crate::model::{Consistency, Key, Previous, Record};
+use crate::model::{Consistency, Key, Previous, Record, RetiredField};
 
 /// Returns the body of `__decode`.
 pub(super) fn decode(record: &Record) -> TokenStream {
@@ -107,8 +107,13 @@ pub(super) fn with_field_names(record: &Record, vtable: TokenStream) -> TokenStr
     let vtable = quote!(#private::with_field_names(#vtable, &[#(#names),*]));
 
     let just_retired = lineage.retired.iter().filter(|field| field.last_version + 1 == record.version.number);
-    let steps = Vec::from_iter(just_retired.filter_map(|field| field.moved_by.as_ref()));
-    let vtable = if steps.is_empty() { vtable } else { quote!(#private::with_moved_fields(#vtable, &[#(#steps),*])) };
+    let marked =
+        Vec::from_iter(just_retired.filter_map(|RetiredField { name, moved_by, is_discarded, .. }| match moved_by {
+            Some(step) => Some(quote!(#private::MarkedField { name: #name, moved_by: #private::Some(#step) })),
+            None => is_discarded.then(|| quote!(#private::MarkedField { name: #name, moved_by: #private::None })),
+        }));
+    let vtable =
+        if marked.is_empty() { vtable } else { quote!(#private::with_marked_fields(#vtable, &[#(#marked),*])) };
 
     let retyped = lineage.retyped_in(record.version.number);
     if retyped.is_empty() { vtable } else { quote!(#private::with_retyped_fields(#vtable, &[#(#retyped),*])) }

@@ -46,11 +46,13 @@ impl VersionedField<'_> {
 
     pub(super) fn as_retired(&self) -> Option<RetiredField> {
         let is_function = |word: &str| ["with", "serialize_with", "deserialize_with"].contains(&word);
+        let last_version = self.attributes.retired.as_ref()?.value - 1;
         Some(RetiredField {
-            last_version: self.attributes.retired.as_ref()?.value - 1,
+            last_version,
             moved_by: self.attributes.moved_by.clone(),
+            is_discarded: self.attributes.discarded.is_some(),
             ident: self.field.ident.clone()?,
-            name: self.name(),
+            name: self.ident_in(last_version)?.unraw().to_string(),
             ty: self.field.ty.clone(),
             serde_functions: attr::filtered(&self.field.attrs, keyword::SERDE, |word, _| is_function(word)),
         })

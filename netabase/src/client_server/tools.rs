@@ -235,7 +235,7 @@ impl Tools {
 
     async fn history_start(&self, client: &Client, record: RecordId) -> Result<Round, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        Ok(self.parts.reader_of(&client.access, vtable, 0).await?.into_unlimited()?.oldest_change()?)
+        Ok(self.parts.reader_of(&client.access, vtable, 0).await?.into_unlimited()?.oldest_change_of(record)?)
     }
 
     async fn verify(&self, client: &Client) -> Result<Option<String>, ServerError> {

@@ -17,7 +17,8 @@ pub(super) fn convert_writes(
 ) -> Result<Option<Action>> {
     let &Refusal::Outdated { record, active, .. } = refusal else { return Ok(None) };
     let vtable = catalog.record(record).filter(|vtable| catalog.has_types() && vtable.at(active).is_some());
-    let Some(name) = vtable.map(|vtable| vtable.name) else { return Ok(None) };
+    let Some(vtable) = vtable else { return Ok(None) };
+    let name = vtable.name;
     let write_rules = WriteRules::new(catalog);
     let convert = |write: &Write| {
         let mut write = write.clone();
@@ -25,6 +26,12 @@ pub(super) fn convert_writes(
             && *of == record
             && ValueVersion::of(value) < active
         {
+            vtable.check_overtaken(value, active).map_err(|reason| match action {
+                // Its closure runs again, and only fails if it sets the moved field.
+                Action::Transact(transaction) if !transaction.reads.is_empty() => Error::Conflict,
+                _ => Error::Codec { record: name.to_owned(), reason },
+            })?;
+
             let converted = write_rules.convert(record, active, value);
             *value = converted.map_err(|reason| Error::Codec { record: name.to_owned(), reason })?;
             if value.len() > record_bytes_max {

@@ -6,12 +6,11 @@ use super::origin::Origin;
 use crate::error::{Error, Result};
 use crate::machine::Versions;
 use crate::schema::evolution::{self, Choice, Phase, Upgrade};
-use crate::schema::{RecordId, RecordOf, RecordVtable, Schema, merge};
+use crate::schema::{RecordId, RecordOf, RecordVtable, Schema, check_moved_fields, merge};
 
 /// Returns the stored value of a record. Fails if it is too large.
 pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
-    let copy = merge::to_write(record);
-    encode_unmarked::<S, R>(origin, copy.as_ref().unwrap_or(record))
+    encode_update::<S, R>(origin, record, None)
 }
 
 /// Like `encode`, for a record that was read from `stored`.
@@ -20,17 +19,23 @@ pub(super) fn encode_update<S: Schema, R: RecordOf<S>>(
     record: &R,
     stored: Option<&[u8]>,
 ) -> Result<Bytes> {
-    let value = encode::<S, R>(origin, record)?;
+    let copy = merge::to_write(record);
+    let value = encode_checked::<S, R>(origin, copy.as_ref().unwrap_or(record), stored)?;
     let Some(stored) = stored else { return Ok(value) };
     within_limit(origin, &R::__VTABLE, evolution::complete_update(&R::__VTABLE, value, stored))
 }
 
 /// Like `encode`, without marking the texts of the record as written.
 pub(super) fn encode_unmarked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
+    encode_checked::<S, R>(origin, record, None)
+}
+
+fn encode_checked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R, stored: Option<&[u8]>) -> Result<Bytes> {
     let value = match R::__VTABLE.before {
         None => record.__encode()?.into(),
         Some(_) => {
             let active = origin.active(RecordId::of_member::<S, R>())?;
+            check_moved_fields(record, active, stored)?;
             in_phase(origin, &R::__VTABLE, R::__NAME, active, |upgrade| evolution::encode_for_writing(record, upgrade))?
         }
     };

@@ -7,7 +7,7 @@ use std::ops::RangeFull;
 
 use bytes::Bytes;
 
-use super::{Inner, Store, encode, within_limit};
+use super::{Inner, Store, encode, encode_update, within_limit};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::machine::take_number;
@@ -173,7 +173,8 @@ impl<S: Schema> StoreTx<'_, S> {
         let Some((_, stored)) = self.draft.borrow().record(id, &R::__VTABLE, &key)? else { return Ok(None) };
         let record = apply_change(R::__decode(&stored)?, change)?;
 
-        let value = evolution::complete_update(&R::__VTABLE, encode::<S, R>(self.inner, &record)?, &stored);
+        let value = encode_update::<S, R>(self.inner, &record, Some(&stored))?;
+        let value = evolution::complete_update(&R::__VTABLE, value, &stored);
         self.write(&Write::Put { record: id, value: within_limit(R::NAME, value)? })?;
         Ok(Some(record))
     }

@@ -31,7 +31,7 @@ struct Task {
     id: u64,
     #[netabase(references(User, clear))]
     helper: Option<u64>,
-    #[netabase(retired = 2)]
+    #[netabase(retired = 2, discarded)]
     #[serde(skip, with = "as_text")]
     hours: u64,
     #[netabase(since = 2, references(User))]

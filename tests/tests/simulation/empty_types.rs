@@ -106,18 +106,26 @@ async fn a_refusal_names_only_the_types_with_records() -> Result<()> {
 
 async fn a_retired_name_is_free_and_has_no_history() -> Result<()> {
     let mut cluster = Cluster::<First>::start(1).await?;
+    cluster.node(0).put_record(User { id: 1 }).await?;
     cluster.node(0).put_record(LOGIN).await?;
     run::<Retiring>(&mut cluster).await?;
 
     let db = run::<OtherKey>(&mut cluster).await?;
-    let old_changes = db.watch(NumberedLogin::all()).from_round(1).await.map(drop);
-    assert!(matches!(old_changes, Err(Error::Compacted { .. })), "{old_changes:?}");
     db.create_record(NumberedLogin { id: 0 }).await?;
     assert_eq!(db.query(NumberedLogin::all()).await?, [NumberedLogin { id: 1 }]);
 
     // The log had a put that this program would read with another key.
-    cluster.join(0, Role::Learner).await?;
+    let joined = cluster.join(0, Role::Learner).await?;
     cluster.converged().await?;
+
+    for db in [db, cluster.node_with(joined)] {
+        let old_changes = db.watch(NumberedLogin::all()).from_round(1).await.map(drop);
+        assert!(matches!(old_changes, Err(Error::Compacted { .. })), "{old_changes:?}");
+        assert_eq!(db.json()?.history("login", None, 9).await?.len(), 1);
+
+        let of_user = db.watch(User::all()).from_round(1).await?.next().await;
+        assert!(matches!(of_user, Some(Ok(Change::Put { record: User { id: 1 }, .. }))), "{of_user:?}");
+    }
     cluster.shutdown().await
 }
 

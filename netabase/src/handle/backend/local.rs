@@ -145,7 +145,7 @@ impl<L: LocalRecords> RecordSource for L {
     }
 
     fn history_start(&self, record: StoredType) -> Answer<Option<u64>> {
-        read(self, record.vtable, |view| view.oldest_change().map(Some))
+        read(self, record.vtable, |view| view.oldest_change_of(record.id).map(Some))
     }
 
     fn last_number(&self, record: StoredType) -> Answer<u64> {

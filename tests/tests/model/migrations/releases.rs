@@ -19,11 +19,11 @@ pub(super) trait Release: Schema {
 
 /// Declares the schema `App` of a release.
 macro_rules! release {
-    (types: [$($record:ident),*], retired: [$($retired:ident),*], steps: [$($step:ident),*]) => {
+    (types: [$($record:ident),*], retired: [$($retired:ident by $mover:tt),*], steps: [$($step:ident),*]) => {
         #[derive(NetabaseSchema)]
         pub(crate) enum App {
             $($record($record),)*
-            $(#[netabase(retired)] $retired($retired),)*
+            $(#[netabase(retired, moved_by = $mover)] $retired($retired),)*
         }
 
         impl Release for App {
@@ -125,7 +125,7 @@ pub(super) mod release_3 {
         #[netabase(key)]
         pub(crate) id: u64,
         pub(crate) visits: u64,
-        #[netabase(retired = 3)]
+        #[netabase(retired = 3, moved_by = "move_field")]
         #[serde(skip)]
         pub(crate) quota: u64,
         pub(crate) motto: Option<String>,
@@ -162,13 +162,13 @@ pub(super) mod release_4 {
         #[netabase(key)]
         pub(crate) id: u64,
         pub(crate) visits: u64,
-        #[netabase(retired = 3)]
+        #[netabase(retired = 3, moved_by = "move_field")]
         #[serde(skip)]
         pub(crate) quota: u64,
-        #[netabase(retired = 4)]
+        #[netabase(retired = 4, moved_by = "split")]
         #[serde(skip)]
         pub(crate) motto: Option<String>,
-        #[netabase(since = 2, retired = 4)]
+        #[netabase(since = 2, retired = 4, moved_by = "split")]
         #[serde(skip)]
         pub(crate) words: u64,
     }
@@ -207,7 +207,7 @@ pub(super) mod release_5 {
 
     release! {
         types: [User, Note, Account, Profile, UserDevice],
-        retired: [Device],
+        retired: [Device by "change_key"],
         steps: [backfill, move_field, split, change_key]
     }
 }
@@ -234,7 +234,7 @@ pub(super) mod release_6 {
 
     release! {
         types: [User, Note, Account, UserDevice],
-        retired: [Device, Profile],
+        retired: [Device by "change_key", Profile by "merge"],
         steps: [backfill, move_field, split, change_key, merge]
     }
 }

@@ -35,7 +35,7 @@ impl Writes {
 
         let key = 1 + random.below(COMMON_KEYS);
         let login = format!("UPDATE user_device SET logins = logins + 1 WHERE id = {key};");
-        match random.below(4) {
+        match random.below(5) {
             0 => self.start(format!("UPDATE user SET visits = visits + 1 WHERE id = {key};"), async move {
                 db.update_record::<User>(key, |user| user.visits += 1).await
             }),
@@ -43,6 +43,10 @@ impl Writes {
                 db.update_record::<Account>(key, |account| account.credit += 1).await
             }),
             2 => self.start(login, async move { db.update_record::<Device>(key, |device| device.logins += 1).await }),
+            // A write to a moved field must reach its step, or be refused.
+            3 => self.start(format!("UPDATE user_device SET quota = quota + 1 WHERE user = {key};"), async move {
+                db.update_record::<User>(key, |user| user.quota += 1).await
+            }),
             _ => {
                 // With its write to a retired type, it can commit only before the switch. So the steps must carry all of it along.
                 let sql = format!(

@@ -233,7 +233,7 @@ fn a_step_sets_a_new_required_reference_from_a_deleted_field() -> Result<()> {
         post!({ #[netabase(references(Post))] thread: u64 });
         assert_refused(file.open::<Post>(), &[&format!("or set it in {STEP}"), &format!("copy them in {STEP}")]);
     }
-    post!({ #[netabase(retired = 2)] #[serde(skip)] topic: u8, #[netabase(since = 2, references(Post))] thread: u64 });
+    post!({ #[netabase(retired = 2, moved_by = "threads")] #[serde(skip)] topic: u8, #[netabase(since = 2, references(Post))] thread: u64 });
     let steps = Migrations::<Post>::new()
         .for_each("threads", |tx, post: Post| tx.put_record(Post { thread: post.topic.into(), ..post }));
 
@@ -248,7 +248,7 @@ fn a_step_copies_the_records_to_a_new_key() -> Result<()> {
     records! { struct Page { #[netabase(key)] slug: String } }
     #[derive(NetabaseSchema)]
     enum Site {
-        #[netabase(retired)]
+        #[netabase(retired, moved_by = "pages")]
         Post(Post),
         Page(Page),
     }

@@ -17,7 +17,7 @@ struct OldNote {
 struct Note {
     #[netabase(key)]
     id: u64,
-    #[netabase(retired = 2)]
+    #[netabase(retired = 2, moved_by = "stars")]
     #[serde(skip)]
     is_starred: bool,
 }

@@ -101,6 +101,9 @@ pub struct ForTools {
     /// serde's names of the fields to which `retyped` has given another type in this version.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) retyped_fields: Vec<String>,
+    /// serde's names of the fields that this version has retired with `moved_by`, each with its step.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) moved_fields: BTreeMap<String, String>,
 }
 
 impl ForTools {

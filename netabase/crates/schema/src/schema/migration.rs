@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{self, Encoding};
 use super::ids::{RecordId, id};
+use super::outline::Outline;
 use super::record::{Record, RecordVtable, unknown_version};
 use super::schema_type::{RecordOf, Schema};
 use super::value::codec_error;
@@ -37,50 +38,12 @@ impl StepDeclaration {
     }
 }
 
-/// Adds the steps that move fields, for the generated `__VTABLE`.
-#[doc(hidden)]
-#[must_use]
-pub const fn with_moved_fields(vtable: RecordVtable, steps: &'static [&'static str]) -> RecordVtable {
-    RecordVtable { fields_moved_by: steps, ..vtable }
-}
-
-/// Adds the step that moves the records of a retired type.
-#[doc(hidden)]
-#[must_use]
-pub const fn with_moved_records(vtable: RecordVtable, step: &'static str) -> RecordVtable {
-    RecordVtable { records_moved_by: Some(step), ..vtable }
-}
-
-impl RecordVtable {
-    /// Fails if `moved_by` names a step that the program lacks. That holds for a new database, too: it would not count the
-    /// step as done, and so would later run it on defaults.
-    pub(super) fn check_moves(&self, steps: &[StepDeclaration]) -> Result<(), String> {
-        let record = self.name;
-        let of_fields = self.versions().flat_map(|version| version.fields_moved_by.iter().copied());
-        for name in of_fields.chain(self.records_moved_by) {
-            if self.eventual {
-                return Err(format!(
-                    "`{record}` has `moved_by`, but steps take only agreed types: remove it, and copy the values in your \
-                     program before you retire them"
-                ));
-            }
-            if steps.iter().all(|step| step.name != name) {
-                return Err(format!(
-                    "`{record}` has `moved_by = {name:?}`, but this program lacks that step: pass it to `Start::migrations` \
-                     or `Store::open_with_migrations`. No record was changed"
-                ));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A record type of the schema `S`, even a retired one. Migration steps can read and write it.
+/// A record type of the schema `S`, even a retired one with `moved_by`. Migration steps can read and write it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a record of the schema `{S}`",
     label = "not in `{S}`",
     note = "pass the record by value, and add its type to the schema. If only migration steps use it, write \
-            `#[netabase(retired)]` on its variant"
+            `#[netabase(retired, moved_by = \"name of the step\")]` on its variant"
 )]
 pub trait DeclaredIn<S: Schema>: Record {
     #[doc(hidden)]
@@ -105,6 +68,7 @@ pub struct RetiredFields<'v> {
 enum Direction<'v> {
     Save(&'v mut Vec<u8>),
     Restore(&'v [u8]),
+    Inspect { field: &'v str, outline: &'v mut Option<Outline> },
 }
 
 impl RetiredFields<'_> {
@@ -132,6 +96,11 @@ impl RetiredFields<'_> {
                 saved.extend(field_id(used).to_be_bytes());
                 saved.extend((bytes.len() as u64).to_be_bytes());
                 saved.extend(bytes);
+            }
+            Direction::Inspect { field, outline } => {
+                if *field == name {
+                    **outline = Some(Outline::of(&*value, encoding == Encoding::Json)?);
+                }
             }
             Direction::Restore(saved) => {
                 let saved: &[u8] = saved;
@@ -189,6 +158,13 @@ pub fn with_retired_values<R: Record>(record: R, kept: &[u8]) -> Result<R> {
         [RETIRED_VALUES, saved @ ..] => visit_all(record, Direction::Restore(saved)),
         old_value => with_retired_values(record, &save(R::__decode(old_value)?)?),
     }
+}
+
+/// Returns the value of a retired field. `None` if only a struct that was kept for `from` has it.
+pub(super) fn retired_outline<R: Record>(record: R, field: &str) -> Result<Option<Outline>> {
+    let mut outline = None;
+    visit_all(record, Direction::Inspect { field, outline: &mut outline })?;
+    Ok(outline)
 }
 
 fn save<R: Record>(record: R) -> Result<Vec<u8>> {

@@ -119,7 +119,7 @@ impl Outline {
         self
     }
 
-    fn sort(&mut self, with_sequences: bool) {
+    pub(super) fn sort(&mut self, with_sequences: bool) {
         let sort = |part: &mut Outline| part.sort(with_sequences);
         match self {
             Outline::Option(Some(inner)) | Outline::Newtype(inner) => sort(inner),

@@ -204,8 +204,8 @@ pub struct RecordVtable {
     pub retired: bool,
     /// The migration step in `moved_by` on that variant.
     pub records_moved_by: Option<&'static str>,
-    /// The migration steps in `moved_by` on the fields that this version has retired.
-    pub fields_moved_by: &'static [&'static str],
+    /// The fields that this version has retired with `moved_by` or `discarded`.
+    pub marked_fields: &'static [super::MarkedField],
     /// Creates the fields with `merge`. `None` if there are none.
     pub merged: Option<NewMergedFields>,
     /// The plain fields, if the record type is declared `merge_fields`.
@@ -244,7 +244,7 @@ impl RecordVtable {
             published: false,
             retired: false,
             records_moved_by: None,
-            fields_moved_by: &[],
+            marked_fields: &[],
             merged: None,
             separate: None,
             scope: None,

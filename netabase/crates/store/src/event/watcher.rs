@@ -79,7 +79,7 @@ impl Watcher {
             Start::Now | Start::Current => ChangePosition::after_round(view.applied()),
             Start::Rest { base, .. } => ChangePosition::after_round(*base),
         };
-        let oldest = view.oldest_change()?;
+        let oldest = view.oldest_change_of(plan.record)?;
         // `Start::Rest` is exempt: reading the current records reports [`Error::Lagged`] in this case.
         if from.round < oldest && !matches!(start, Start::Rest { .. }) {
             return Err(Error::Compacted { oldest });

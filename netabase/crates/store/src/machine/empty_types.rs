@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - No type is dropped if the program is refused for the definition of another one.
-//! - A definition is dropped together with the history that was written in it, so no value is read with another one.
+//! - Dropping a definition hides the history that was written in it, so no value is read with another one.
 
 use super::identity::{Consistencies, has_records, stored_consistencies};
 use super::machine::Machine;
@@ -15,7 +15,7 @@ use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::Entry;
 use crate::schema::{Catalog, Descriptor, RecordDescriptor, RecordId};
-use crate::storage::{Store, WriteSet, layout};
+use crate::storage::{Store, TypeFloors, WriteSet, layout};
 
 const LOG_TARGET: &str = "netabase::machine::empty_types";
 
@@ -96,13 +96,14 @@ impl EmptyTypes {
     /// Drops the types in the next round, atomically and durably.
     pub fn drop_from(self, store: &mut Store, catalog: &Catalog) -> Result<(), Error> {
         let view = store.view();
+        let mut rows = WriteSet::default();
+        let mut floors = TypeFloors::load(&view)?;
         for record in self.ids().filter(|record| catalog.record(*record).is_some()) {
             if let Some((last_change, _)) = view.history(record, None, None, 1)?.first() {
-                store.trim_history(0, last_change.round + 1)?;
+                floors.raise(record, last_change.round + 1, &mut rows);
             }
         }
 
-        let mut rows = WriteSet::default();
         rows.put(layout::meta_key(layout::META_DESCRIPTOR), encoded(&self.descriptor)?.into());
         rows.put(layout::meta_key(layout::META_CONSISTENCY), encoded(&self.consistencies)?.into());
 

@@ -128,6 +128,11 @@ impl OpenTransaction {
         let versions = &*self.versions()?;
         // The writer may not have learned of a switch yet.
         let updated = write_rules.updated(versions, write);
+        if updated.is_some()
+            && let Some(refusal) = write_rules.refusal_of_overtaken(versions, write)
+        {
+            return Ok(Err(RefusedWrite { refusal, blocked_by_expired: false }));
+        }
         let write = updated.as_ref().unwrap_or(write);
         while let Some(swept) = doomed_in_the_way(write_rules, versions, &self.branch, write, round)? {
             self.branch.write(swept);

@@ -338,7 +338,13 @@ impl Versions {
         let has_begun = || stored.pass.as_ref().is_none_or(|pass| *pass != ConversionPass::default());
         // Nor would that row have claims.
         let has_claims = stored.claimed.as_ref().is_some_and(|claimed| !claimed.is_empty());
-        if !self.converts_locally() && (has_claims || has_begun()) { stored.active } else { stored.floor }
+        // Nor would a step see its moved fields.
+        let has_run_steps = !self.migration_progress().done.is_empty();
+        if !self.converts_locally() && (has_claims || has_run_steps || has_begun()) {
+            stored.active
+        } else {
+            stored.floor
+        }
     }
 
     fn records(&self) -> impl Iterator<Item = (RecordId, &StoredVersions)> + Clone {

@@ -313,6 +313,13 @@ impl WriteRules {
         })
     }
 
+    /// Refuses a write if [`updated`](Self::updated) would drop a moved field of it.
+    pub(super) fn refusal_of_overtaken(&self, versions: &Versions, write: &Write) -> Option<Refusal> {
+        let record = write.record();
+        let reason = self.vtable(record)?.check_overtaken(write.value()?, versions.active(record)?).err()?;
+        Some(Refusal::undecodable(record, reason))
+    }
+
     /// Runs the user's conversion of a stored value to this version.
     pub fn convert(&self, record: RecordId, version: u8, value: &[u8]) -> Result<Bytes, String> {
         self.records.get(&record).ok_or(NOT_IN_SCHEMA)?.convert(version, value)

@@ -18,6 +18,7 @@ use super::inline_key::InlineKey;
 use super::layout;
 use super::pruning::{Demand, PruningRule, SharedRoom};
 use super::scan::Scan;
+use super::type_floors::TypeFloors;
 use super::view::{Layers, Pending, Rows, View};
 use crate::schema::RecordId;
 use crate::{Error, clock};
@@ -325,6 +326,11 @@ impl View {
         Ok(Floor::read(self.get(&layout::change_floor_key())?).map_err(StoreError::into_error)?.round)
     }
 
+    /// Returns the oldest round with all changes of this record type.
+    pub fn oldest_change_of(&self, record: RecordId) -> Result<u64, Error> {
+        Ok(self.oldest_change()?.max(TypeFloors::load(self)?.of(record)))
+    }
+
     /// Returns the changes from a position on: at least one row, and more rows until they have `bytes_max` bytes.
     pub fn changes(&self, from: ChangePosition, bytes_max: usize) -> Result<Changes, Error> {
         let oldest = self.oldest_change()?;
@@ -354,6 +360,9 @@ impl View {
                 decode_row(&key, row).map_err(StoreError::into_error)?.into_iter().filter(|(place, _)| *place >= from),
             );
         }
+
+        let floors = TypeFloors::load(self)?;
+        changes.retain(|(place, change)| place.round >= floors.of(change.record));
         Ok(Changes::Page { changes, next })
     }
 
@@ -368,11 +377,12 @@ impl View {
     ) -> Result<Vec<(ChangePosition, Change)>, Error> {
         let (lower, upper) = layout::change_bounds();
         let upper = before.map_or(upper, layout::change_key);
+        let floor = TypeFloors::load(self)?.of(record);
         let (mut found, mut bytes) = (Vec::new(), 0);
         for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)? {
             let (row_key, row) = row?;
             for (place, change) in decode_row(&row_key, row).map_err(StoreError::into_error)?.into_iter().rev() {
-                if found.len() >= limit || bytes >= super::PAGE_BYTES / 2 {
+                if place.round < floor || found.len() >= limit || bytes >= super::PAGE_BYTES / 2 {
                     return Ok(found);
                 }
                 if change.record == record

@@ -5,6 +5,7 @@
 //! index    [0x02][RecordId BE4][IndexId BE4][index key][key]    -> [length of the index key BE4]
 //! session  [0x03][round BE8][position BE4]                      -> codec(Session)
 //! request  [0x04][request id 16]                                -> codec(position, outcome[, returned value])
+//! floors   [0x05][0]                                            -> see the module `type_floors`
 //! change   [0x05][round BE8][position of the first BE4]         -> [bytes written so far BE8][change]…
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
 //! roster   [0x06]                                               -> codec(Roster)
@@ -219,6 +220,11 @@ pub(super) fn split_change_key(row_key: &[u8]) -> Option<ChangePosition> {
 /// The key of the change table's floor. It sorts before all rows of the table.
 pub(super) fn change_floor_key() -> Bytes {
     Bytes::from_static(&[SPACE_CHANGE])
+}
+
+/// The key of the floors of single record types. It also sorts before all rows of the table.
+pub(super) fn type_floors_key() -> Bytes {
+    Bytes::from_static(&[SPACE_CHANGE, 0])
 }
 
 /// The bounds of the change table's rows: the first possible key, and a key after the last.

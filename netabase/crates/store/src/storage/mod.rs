@@ -65,6 +65,7 @@ mod store;
 mod store_directory;
 mod sum;
 mod transaction_view;
+mod type_floors;
 mod version_gap;
 mod view;
 
@@ -113,6 +114,7 @@ pub use self::sled::SledEngine;
 pub use self::spill::{SpillFile, SpillingEngine};
 pub use self::store::Store;
 pub use self::sum::Sum;
+pub(crate) use self::type_floors::TypeFloors;
 pub use self::version_gap::{version_gap, version_gap_name};
 pub use self::view::{Rows, View, Views};
 

@@ -60,6 +60,20 @@ pub(super) fn in_newest_version(
     Ok(record)
 }
 
+fn check_moved_fields(record_type: RecordType<'_>, version: &VersionDescriptor, record: &Value) -> Result<()> {
+    for (field, _) in record_type.descriptor.former_fields(version) {
+        if record.get(field).is_some()
+            && let Some(step) = record_type.descriptor.moving_step(version, field)
+        {
+            return Err(record_type.codec_error(format!(
+                "the step `{step}` has moved its field `{field}`, so this value would be lost: write it to its new place, and \
+                 leave `{field}` out"
+            )));
+        }
+    }
+    Ok(())
+}
+
 impl JsonRecords {
     /// An app may be ahead of its members, and name a field that the written version lacks.
     pub(super) fn names_later_field(
@@ -81,11 +95,16 @@ impl JsonRecords {
         record_type.vtable.versions().any(|later| later.version > written.version && !later.retyped_fields.is_empty())
     }
 
-    /// The JSON of an eventually consistent type has the new version before the switch. It would drop a field that is still stored.
+    /// Refuses a retired field whose value still matters, and would be dropped.
     pub(super) fn check_retired_fields(&self, record_type: RecordType<'_>, record: &Value) -> Result<()> {
-        if !record_type.vtable.eventual || record_type.descriptor.versions.len() == 1 {
+        if record_type.descriptor.versions.len() == 1 {
             return Ok(());
         }
+        if !record_type.vtable.eventual {
+            return check_moved_fields(record_type, self.written_version(record_type)?, record);
+        }
+
+        // The JSON of an eventually consistent type has the new version before the switch, while the field is still stored.
         let active = self.backend.active(record_type.id)?;
         let stored = record_type.descriptor.versions.iter().find(|known| Some(known.version) == active);
         let is_stored = |name: &str| stored.is_some_and(|stored| stored.field_names().iter().any(|it| it == name));

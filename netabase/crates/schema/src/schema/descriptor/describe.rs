@@ -39,6 +39,14 @@ pub fn describe(
     version.for_tools.former_fields = versions.last().and_then(|previous| former_fields(vtable, previous, &version));
     let retyped = vtable.retyped_fields.iter().map(|name| version.serde_name(name).unwrap_or(name).to_owned());
     version.for_tools.retyped_fields = retyped.collect();
+    if let Some(previous) = versions.last() {
+        for (field, step) in vtable.moved_after(previous.version) {
+            version
+                .for_tools
+                .moved_fields
+                .insert(previous.serde_name(field).unwrap_or(field).to_owned(), step.to_owned());
+        }
+    }
     versions.push(version);
     Ok(RecordDescriptor { name: vtable.name.to_owned(), versions })
 }

@@ -155,6 +155,18 @@ impl RecordDescriptor {
         former
     }
 
+    /// Returns the step that has moved a former field. It may have been renamed before that.
+    #[cfg(feature = "json")]
+    pub fn moving_step<'d>(&'d self, version: &VersionDescriptor, mut field: &'d str) -> Option<&'d str> {
+        for pair in self.steps_to(version.version) {
+            if let Some(step) = pair[1].for_tools.moved_fields.get(field) {
+                return Some(step);
+            }
+            field = pair[1].later_name(field, &pair[0])?;
+        }
+        None
+    }
+
     /// Returns serde's names of the fields that `since` has added up to this version.
     #[cfg(feature = "json")]
     pub fn added_fields<'v>(&'v self, version: &'v VersionDescriptor) -> Vec<&'v str> {

@@ -26,14 +26,9 @@ impl RecordVtable {
     pub fn converts_for(&self, client: u8, active: u8) -> bool {
         let is_earlier = client < active && self.at(client).is_some();
         is_earlier
-            && self
-                .at(active)
-                .is_some_and(|active| active.follows_by_attributes(client) && !active.moves_fields_of(client))
-    }
-
-    /// Returns whether a field is moved after `version`. No step would see what a client with that version writes to it.
-    fn moves_fields_of(&self, version: u8) -> bool {
-        self.versions().any(|later| later.version > version && !later.fields_moved_by.is_empty())
+            && self.at(active).is_some_and(|active| {
+                active.follows_by_attributes(client) && active.moved_after(client).next().is_none()
+            })
     }
 
     /// Returns a stored value with other plain fields.
