@@ -58,8 +58,31 @@ use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclarati
 /// # }
 /// ```
 ///
-/// A node takes them with `Start::migrations`. Pass the same steps in every program that opens the data: one that has the new
-/// schema without them erases the retired values.
+/// A node takes them with `Start::migrations`.
+///
+/// # Retired fields and types
+/// Steps can use a retired type only if it has `moved_by`. In a program with steps, each retired field of an agreed type needs
+/// `moved_by` or `discarded`. Otherwise the start fails with [`Error::Configuration`](crate::Error::Configuration), and changes no record.
+///
+/// | | `moved_by = "step"` | `discarded` |
+/// | --- | --- | --- |
+/// | a start without the step | fails | erases the values |
+/// | an old client after the switch | ends | continues |
+/// | a value for the field after the switch | is refused with [`Error::Codec`](crate::Error::Codec) | is dropped |
+///
+/// After the switch, a struct must have the default in a moved field, and JSON must leave it out. Reads fill the field until its
+/// record is converted. `update_record` may keep that value, but reset it before you pass the record to `put_record`. If the default
+/// differs each time, the struct is not checked.
+///
+/// A put that the switch overtakes is refused whatever its value, since the default may be meant. An update or a transaction runs again.
+///
+/// # Constraints and indexes
+/// To fill a new required reference (a foreign key) or a new unique field, let the step visit the type that has this field. Declare the
+/// unique one with `since = 2, unique(since = 2)`. If a record still violates a new constraint after the last step, that step fails before anything
+/// is erased. Correct the record in a new step.
+///
+/// A step sees each record in its newest version, also after skipped releases. So `retyped` converts a value before any step can
+/// correct it. A retired index has no `by_…` function: let the step visit the records of its type instead.
 ///
 /// # Skipped releases
 /// Keep each step, and the retired fields and types that it uses, while a database or a backup from before it may still appear.
@@ -81,7 +104,7 @@ impl<S: Schema> Migrations<S> {
         Migrations { steps: Vec::new(), schema: PhantomData }
     }
 
-    /// Appends a step that calls `step` for each record of the type `R`, in the order of their keys. `R` may be retired.
+    /// Appends a step that calls `step` for each record of the type `R`, in the order of their keys. `R` may be retired with `moved_by`.
     ///
     /// The name identifies the step, so a renamed step runs again. It must have 1 to 200 bytes, and differ from the other names.
     /// Otherwise the start fails with [`Error::Configuration`](crate::Error::Configuration).

@@ -362,12 +362,25 @@ impl Run {
         };
         let deadline = time::now() + LEASE_TIMEOUT;
         loop {
-            let answer = self.shared.ask(unsent.member, &request, self.shared.timeout).await;
+            let answer: Answered<T> = self.shared.ask(unsent.member, &request, self.shared.timeout).await;
+            if let Ok(StepResult { refusals, .. }) = &answer {
+                self.follow_switch(refusals).await;
+            }
             let is_full = matches!(answer, Err(RequestFailure::ServerError(ServerError::Overloaded { .. })));
             if !is_full || time::now() >= deadline {
                 return answer;
             }
             time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// A member refuses the old version of a record with a moved field. The next run must write the new one.
+    async fn follow_switch(&self, refusals: &[Option<Refusal>]) {
+        if refusals.iter().any(|refusal| matches!(refusal, Some(Refusal::Undecodable { .. })))
+            && self.shared.awaits_upgrade()
+            && let Ok(welcome) = self.shared.greet().await
+        {
+            self.shared.on_welcome(&welcome);
         }
     }
 

@@ -26,11 +26,10 @@ pub(super) fn convert_writes(
             && *of == record
             && ValueVersion::of(value) < active
         {
-            vtable.check_overtaken(value, active).map_err(|reason| match action {
-                // Its closure runs again, and only fails if it sets the moved field.
-                Action::Transact(transaction) if !transaction.reads.is_empty() => Error::Conflict,
-                _ => Error::Codec { record: name.to_owned(), reason },
-            })?;
+            // A closure then runs again with the new version. A put is repeated in a transaction, which refuses it with the reason.
+            if vtable.check_overtaken(value, active).is_err() {
+                return Err(Error::Conflict);
+            }
 
             let converted = write_rules.convert(record, active, value);
             *value = converted.map_err(|reason| Error::Codec { record: name.to_owned(), reason })?;

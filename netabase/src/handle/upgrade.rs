@@ -21,6 +21,13 @@ impl<S: Schema> Netabase<S> {
     /// Checks that every record fits the schema of this program, and changes none. It also names a stuck record of an earlier upgrade.
     /// See [Try it first](crate::docs::migrations#try-it-first).
     ///
+    /// Instead of correcting a record, you can roll out a corrected program under the same version number,
+    /// for example without the unique index, one node at a time.
+    /// Correct a `From` only in a trial, and finish that after the last node: the nodes cannot tell the two programs apart.
+    ///
+    /// After the switch, a corrected `From` must give the same results for all other records: some are converted already, and the unique values of
+    /// the rest are reserved. To change those results, add another version.
+    ///
     /// # Errors
     /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.
     /// - [`Error::MigrationFailed`] names a migration step that has begun and failed.
