@@ -12,6 +12,7 @@ mod fuzz_corpus;
 mod groups;
 mod locks;
 mod machines;
+mod moved_fields;
 mod old_copies;
 mod operators;
 mod own_conversions;
