@@ -1,8 +1,11 @@
-//! Follows the guide's two ways to change a field that a rule reads. Hidden records must stay hidden at each stage.
+//! Changes a field that a rule reads. Hidden records must stay hidden at each stage.
+
+use std::time::Duration;
 
 use netabase::prelude::*;
-use netabase::testing::{Cluster, Simulation};
-use netabase::{ClientRules, Migrations, RecordOf, Result, Schema, Tuning};
+use netabase::testing::{Cluster, Device, Simulation};
+use netabase::{ClientRules, Migrations, RecordOf, Result, Schema, ScopeAccess, Tuning};
+use netabase_tests::boards::{self, Boards, Grant, Note};
 use netabase_tests::record;
 
 const PUBLIC: u8 = 0;
@@ -18,11 +21,11 @@ record!(Retyped(name = "note") {
 });
 
 record!(Filled(name = "note") {
-    #[netabase(retired = 2)]
-    #[serde(skip)]
     level: u8,
     #[netabase(since = 2)]
     is_public: bool,
+    #[netabase(since = 2)]
+    is_private: bool,
 });
 
 #[test]
@@ -34,12 +37,125 @@ fn a_retyped_field_keeps_records_hidden() {
 }
 
 #[test]
-fn a_default_that_denies_keeps_records_hidden_until_a_step_fills_it() {
+fn a_type_can_stay_available_during_a_migration() {
     Simulation::seeds(1).run(async |_| {
         let steps = Migrations::<Filled>::new()
             .for_each("publish", |tx, note: Filled| tx.put_record(Filled { is_public: note.level == PUBLIC, ..note }));
         let rules = open_writes::<Filled>().allow_reads(|(), note: &Filled| note.is_public);
-        upgrade(steps, rules, Filled { id: LAST_KEY, level: PUBLIC, is_public: true }).await
+        upgrade(
+            steps,
+            rules.serve_during_migrations::<Filled>(),
+            Filled { id: LAST_KEY, level: PUBLIC, is_public: true, is_private: false },
+        )
+        .await
+    });
+}
+
+/// The rule once saw `is_private: false` in each record that the step had not reached, and in all of the history.
+#[test]
+fn no_rule_sees_a_default_that_a_step_replaces() {
+    let steps = |failing_key| {
+        Migrations::<Filled>::new().for_each("hide", move |tx, note: Filled| {
+            if Some(note.id) == failing_key {
+                return Err(Error::abort("a bug"));
+            }
+            tx.put_record(Filled { is_private: note.level == PRIVATE, ..note })
+        })
+    };
+    Simulation::seeds(1).run(async |_| {
+        let rules = open_writes::<Old>().allow_reads(|(), note: &Old| note.level == PUBLIC);
+        let mut cluster = Cluster::start(3).client_rules(rules).tuning(Tuning::default().upgrade_trial(true)).await?;
+        let public = |id| Old { id, level: PUBLIC };
+        cluster.node(0).put_records([public(1), Old { id: 2, level: PRIVATE }, Old { id: 4, level: PRIVATE }]).await?;
+        cluster.converged().await?;
+        let user = cluster.user_with::<Old>("ada").await?;
+        let mut changes = user.watch(Old::all()).await?;
+        let mut live = user.live(Old::all()).await?;
+        assert_eq!(live.next().await.transpose()?, Some(vec![public(1)]));
+
+        cluster.change_client_rules(open_writes::<Filled>().allow_reads(|(), note: &Filled| !note.is_private));
+        roll_out(&mut cluster, steps(Some(4))).await?;
+        assert_withheld(&user).await;
+        assert_eq!(cluster.node_with::<Filled>(0).count(Filled::all()).await?, 3);
+
+        let failed = cluster.node_with::<Filled>(0).finish_upgrade().await;
+        assert!(matches!(failed, Err(Error::MigrationFailed { .. })), "{failed:?}");
+        assert_withheld(&user).await;
+        let either = async {
+            tokio::select! { biased; _ = changes.next() => {}, _ = live.next() => {} }
+        };
+        assert!(tokio::time::timeout(Duration::from_secs(2), either).await.is_err());
+
+        roll_out(&mut cluster, steps(None)).await?;
+        cluster.node_with::<Filled>(0).wait_for_migrations().await?;
+        assert!(matches!(changes.next().await, Some(Err(Error::Lagged { .. }))));
+        user.put_record(public(3)).await?;
+        assert!(matches!(changes.next().await, Some(Ok(Change::Put { record: Old { id: 3, .. }, .. }))));
+        assert_eq!(live.next().await.transpose()?, Some(vec![public(1), public(3)]));
+
+        // The history stays closed after a release has deleted the step.
+        roll_out(&mut cluster, Migrations::new()).await?;
+        assert!(matches!(user.watch(Old::all()).from_round(1).await, Err(Error::Compacted { .. })));
+        cluster.node_with::<Filled>(0).watch(Filled::all()).from_round(1).await?;
+        cluster.shutdown().await
+    });
+}
+
+async fn roll_out(cluster: &mut Cluster<Old>, steps: Migrations<Filled>) -> Result<()> {
+    cluster.change_migrations(steps)?;
+    for host in 0..3 {
+        cluster.stop(host).await?;
+        cluster.restart(host).await?;
+    }
+    Ok(())
+}
+
+async fn assert_withheld(user: &Netabase<Old>) {
+    let errors = [
+        user.get_record::<Old>(4).await.err(),
+        user.query(Old::all()).await.err(),
+        user.count(Old::all()).await.err(),
+        user.watch(Old::all()).with_current().await.err(),
+        user.live(Old::all()).await.err(),
+        user.transaction(|tx| async move { tx.get_record::<Old>(4).await }).await.err(),
+        user.transaction(|tx| async move { tx.query(Old::all()).await }).await.err(),
+    ];
+    assert!(errors.iter().all(|error| matches!(error, Some(Error::MigrationPending { .. }))), "{errors:?}");
+
+    let written = user.put_record(Old { id: 4, level: PUBLIC }).await;
+    assert!(matches!(written, Err(Error::UpgradePending { .. })), "{written:?}");
+}
+
+#[test]
+fn a_device_keeps_its_write_until_a_step_has_given_the_right() {
+    let by_write_rule = || {
+        boards::rules().allow_scopes(|_, _: &String, _| Ok(ScopeAccess::Write)).allow_writes_with::<Note>(
+            |_, _, _, records| Ok(records.query(Grant::all())?.iter().any(|grant| grant.may_write)),
+        )
+    };
+    Simulation::seeds(1).run(async |_| {
+        for rules in [boards::rules(), by_write_rule()] {
+            let mut cluster =
+                Cluster::start(1).client_rules(rules).tuning(Tuning::default().upgrade_trial(true)).await?;
+            cluster.node(0).put_record(Grant::of("ada", "team", false)).await?;
+            let steps = Migrations::<Boards>::new()
+                .for_each("promote", |tx, grant: Grant| tx.put_record(Grant { may_write: true, ..grant }));
+            cluster.change_migrations(steps)?;
+            cluster.stop(0).await?;
+            cluster.restart(0).await?;
+
+            let device = cluster.start_device(&Device::default(), "user ada").await?;
+            device.subscribe("team".to_owned()).await?;
+            let mut arrivals = cluster.node(0).watch(Note::all()).await?;
+            device.put_record(Note::of("team", 1, "kept")).await?;
+            assert!(tokio::time::timeout(Duration::from_secs(5), arrivals.next()).await.is_err());
+
+            cluster.node(0).finish_upgrade().await?;
+            assert!(matches!(tokio::time::timeout(Duration::from_secs(60), arrivals.next()).await, Ok(Some(Ok(_)))));
+            device.shutdown().await?;
+            cluster.shutdown().await?;
+        }
+        Ok::<_, Error>(())
     });
 }
 

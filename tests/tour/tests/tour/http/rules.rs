@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use netabase::http::Api;
 use netabase::testing::Cluster;
-use netabase::{ClientRules, Result};
+use netabase::{ClientRules, Migrations, Record as _, Result, Tuning};
 use netabase_tests::boards::{self, Boards, Grant};
 use netabase_tests::test_in_simulation;
 use netabase_tests::tracker::{Issue, Project, User};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::user::HttpUser;
 use super::{Note, Records, issue, new_issue};
 
-test_in_simulation!(a_user_reaches_only_own_scopes);
+test_in_simulation!(a_user_reaches_only_own_scopes, a_user_waits_for_the_migration_steps_of_a_type);
 
 /// Returns the user with all rights, and a switch that ends all logins. The issues 1 and 3 belong to project 1, and 2 to project 2.
 async fn started() -> Result<(Cluster<Records>, HttpUser, Arc<AtomicBool>)> {
@@ -160,4 +160,35 @@ fn a_watch_ends_when_its_user_gains_or_loses_a_scope() {
         assert_eq!(events.expect("problem").await["code"], "missed_changes");
         cluster.shutdown().await
     });
+}
+
+async fn a_user_waits_for_the_migration_steps_of_a_type() -> Result<()> {
+    let rules = ClientRules::<Records, ()>::new(|_| Some(()))
+        .allow_reads(|(), _: &Project| true)
+        .allow_reads(|(), issue: &Issue| issue.title != "secret");
+    let mut cluster = Cluster::start(1).client_rules(rules).tuning(Tuning::default().upgrade_trial(true)).await?;
+    cluster.node(0).put_record(Project { id: 1 }).await?;
+    let cursor = cluster.node(0).watch(Issue::all()).await?.cursor().expect("it has no current records");
+    cluster.node(0).put_record(Issue { id: 1, project: 1, ..Issue::default() }).await?;
+    let steps = Migrations::<Records>::new()
+        .for_each("hide", |tx, issue: Issue| tx.put_record(Issue { title: "secret".into(), ..issue }));
+    cluster.change_migrations(steps)?;
+    cluster.stop(0).await?;
+    cluster.restart(0).await?;
+
+    let user = HttpUser::of_api(Api::new(cluster.node(0).json()?).with_client_rules()?)?.with_token("ada");
+    for path in ["records/issue/1", "records/issue", "count/issue", "watch/issue?current=true"] {
+        assert_eq!(user.get(path).await.problem(), (503, "unavailable"), "{path}");
+    }
+    let check = json!({"operations": [{"op": "check", "type": "issue", "key": 1, "if_match": "*"}]});
+    assert_eq!(user.send("POST", "transaction", check).await.problem(), (503, "unavailable"));
+    assert_eq!(user.get("count/project").await.ok()["count"], 1);
+
+    cluster.node(0).finish_upgrade().await?;
+    assert_eq!(user.get("count/issue").await.ok()["count"], 0);
+    let resumed = user.with("last-event-id", cursor.to_string());
+    assert_eq!(resumed.get("watch/issue").await.problem(), (410, "missed_changes"));
+    resumed.watch("project").await;
+    user.watch("issue?current=true").await.expect("ready").await;
+    cluster.shutdown().await
 }
