@@ -64,7 +64,7 @@ fn a_store_refuses_an_unmarked_field_and_a_late_value() -> Result<()> {
 }
 
 async fn a_late_value_is_refused() -> Result<()> {
-    let mut cluster = in_trial().await?;
+    let cluster = in_trial().await?;
     let node = cluster.node_with::<Task>(0);
     node.put_record(Task { id: 1, hours: 2, minutes: 0 }).await?;
     node.finish_upgrade().await?;
@@ -86,7 +86,7 @@ async fn a_late_value_is_refused() -> Result<()> {
 }
 
 async fn a_write_across_the_switch_is_moved_or_refused() -> Result<()> {
-    let mut cluster = in_trial().await?;
+    let cluster = in_trial().await?;
     let handles = [cluster.node_with::<Task>(0), cluster.client_with::<Task>().await?];
     let writers = (0..6).map(|id| write_until_refused(&handles[id as usize % 2], id));
     let (last_hours, _) = futures::try_join!(try_join_all(writers), handles[0].finish_upgrade())?;
