@@ -74,3 +74,119 @@ fn kept_editors_add_whole_lines_in_json() {
         check_lines(world).await
     });
 }
+
+async fn list_of(world: &World, app: usize) -> Checked<Card> {
+    Ok(world.apps[app].db.get_record::<Card>((TEAM, 0)).await?.ok_or("the list is missing")?)
+}
+
+/// Regression: the node placed each key by the letters that both texts had in common. That split words, and missed a backspace.
+#[test]
+fn an_editor_without_a_stamp_types_whole_words_into_the_new_record_of_its_key() {
+    Simulation::seeds(1).run(async |_| {
+        let world = Box::pin(World::start(&[Kind::Node(0)], Duration::ZERO)).await?;
+        let db = &world.apps[0].db;
+        let card = |typed: &str| Card { body: format!("mild tea {typed}mint\n").into(), ..Card::new(0) };
+        db.put_record(card("")).await?;
+        db.remove_record::<Card>((TEAM, 0)).await?;
+        db.put_record(Card { body: "millet\n".into(), ..Card::new(0) }).await?;
+
+        for typed in ["", "m", "ml", "m", "mi", "mil", "milk", "milk\n"].windows(2) {
+            db.json()?.save_changes("card", &json!(card(typed[0])), &json!(card(typed[1]))).await?;
+        }
+        let body = list_of(&world, 0).await?.body;
+        assert!(body == "millet\nmilk\n" || body == "milk\nmillet\n", "{body:?}");
+        Checked::Ok(())
+    });
+}
+
+/// Regression: the node had got the removal back, but not its undo. So it accepted "ilk", and later refused the rest.
+#[test]
+fn a_restored_node_takes_no_part_of_a_word_whose_first_key_has_undone_a_removal() {
+    Simulation::seeds(1).time_limit(Duration::from_secs(3_600)).run(async |_| {
+        let mut world = Box::pin(World::start(&[Kind::Node(0), Kind::Device, Kind::Device], Duration::ZERO)).await?;
+        let backup = world.restart_node(None).await?;
+        world.apps[0].db.put_record(Card { body: "Shopping:".into(), ..Card::new(0) }).await?;
+        world.settle().await?;
+
+        let typist = world.apps[1].db.clone();
+        let mut card = list_of(&world, 1).await?;
+        let mut press = async |keys| {
+            card.body.push_str(keys);
+            typist.put_record(card.clone()).await
+        };
+        press(" ").await?;
+        world.settle().await?;
+        world.apps[2].db.remove_record::<Card>((TEAM, 0)).await?;
+        world.settle().await?;
+        press("m").await?;
+        press("il").await?;
+        world.settle().await?;
+
+        world.disconnect(1);
+        world.restart_node(Some(backup)).await?;
+        sleep(Duration::from_secs(30)).await;
+        press("k").await?;
+        let cards = world.settle().await?;
+        assert!(cards.iter().all(|card| card.body.is_empty()), "{cards:?}");
+
+        for write in typist.refused_writes::<Card>().await? {
+            typist.retry_refused_write(write.id).await?;
+        }
+        assert_eq!(world.settle().await?[0].body, "Shopping: milk");
+        Checked::Ok(())
+    });
+}
+
+/// Regression: the push of the title arrived before the undo, so the node showed the card without its text.
+#[test]
+fn a_write_does_not_overtake_the_undo_on_which_it_builds() {
+    Simulation::seeds(1).run(async |_| {
+        let mut world = Box::pin(World::start(&[Kind::Node(0), Kind::Node(1), Kind::Copy], Duration::ZERO)).await?;
+        let [reader, remover, renamer] = [0, 1, 2].map(|app| world.apps[app].db.clone());
+        renamer.put_record(Card { body: "Shopping:".into(), ..Card::new(0) }).await?;
+        world.settle().await?;
+        let removed = remover.take_record::<Card>((TEAM, 0)).await?.ok_or("the list is missing")?;
+        world.settle().await?;
+
+        world.disconnect(0);
+        remover.restore_record(&removed).await?;
+        while renamer.update_record::<Card>((TEAM, 0), |card| card.title = 1).await?.is_none() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        while reader.get_record::<Card>((TEAM, 0)).await?.is_none() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(list_of(&world, 0).await?.body, "Shopping:");
+        Checked::Ok(())
+    });
+}
+
+/// Regression: the mover had the hidden text on its disk, so it did not count that text as missed.
+#[test]
+fn a_move_of_a_record_that_waits_for_its_undo_loses_no_text() {
+    Simulation::seeds(1).run(async |_| {
+        let mut world = Box::pin(World::start(&[Kind::Node(0), Kind::Copy, Kind::Device], Duration::ZERO)).await?;
+        let [mover, typist, remover] = [0, 1, 2].map(|app| world.apps[app].db.clone());
+        typist.put_record(Card { body: "Shopping:".into(), ..Card::new(0) }).await?;
+        world.settle().await?;
+
+        world.disconnect(2);
+        remover.remove_record::<Card>((TEAM, 0)).await?;
+        sleep(Duration::from_secs(1)).await;
+        let mut card = list_of(&world, 1).await?;
+        card.body.push_str(" milk");
+        typist.put_record(card).await?;
+        sleep(Duration::from_secs(2)).await;
+
+        // The typist would undo the removal, but does not receive it yet.
+        world.heal();
+        world.disconnect(1);
+        sleep(Duration::from_secs(15)).await;
+        mover.insert_record(Card { id: 1, ..list_of(&world, 0).await? }).await?;
+        mover.remove_record::<Card>((TEAM, 0)).await?;
+
+        let cards = world.settle().await?;
+        assert!(cards.iter().any(|card| card.body == "Shopping: milk"), "{cards:?}");
+        Checked::Ok(())
+    });
+}

@@ -8,6 +8,8 @@
 //! - Nothing is removed before all pages have arrived. `local_copy/finish.rs` then removes the records and adopts the vector.
 //! - This node drops no tombstones during a session: an earlier write to the same key might follow.
 
+use super::contributions::Contributions;
+use super::draft::CopyDraft;
 use super::finish::Finish;
 use super::late_saves::undo_earlier_removals;
 use super::parts::Parts;
@@ -16,7 +18,7 @@ use super::spans::{Span, find_unnamed};
 use super::writes::Writes;
 use crate::error::Result;
 use crate::eventual::message::{Page, SessionStart, Then, WriteRange};
-use crate::eventual::row::{Row, Vector, WritePosition};
+use crate::eventual::row::{Content, Row, Vector, WritePosition};
 use crate::storage::Rows;
 
 /// The result of storing a page.
@@ -32,8 +34,8 @@ pub(in crate::eventual) struct Received {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::eventual) enum PushOutcome {
     Stored,
-    /// The sender must be asked for a page: writes are missing before a row, its record may have been removed, or the
-    /// last session is not finished.
+    /// The sender must be asked for a page: writes are missing before a row, its record may have been removed or would return
+    /// incomplete, or the last session is not finished.
     NeedsFetch,
     Refused(RefusedRow),
 }
@@ -123,6 +125,9 @@ impl Fetching {
             if !is_next || self.is_finishing() || parts.writes.may_be_removed(&parts.draft, row)? {
                 return Ok(PushOutcome::NeedsFetch);
             }
+            if returns_incomplete(&parts.draft, row)? {
+                return Ok(PushOutcome::NeedsFetch);
+            }
 
             match (merge_row(parts, row)?, &mut self.state) {
                 (RowOutcome::Refused(refused), _) => return Ok(PushOutcome::Refused(refused)),
@@ -133,6 +138,20 @@ impl Fetching {
         }
         Ok(PushOutcome::Stored)
     }
+}
+
+/// Returns whether a row would bring a removed record back without its merged fields. A push has only the writes of its sender, so it
+/// can overtake the undo of a third node. A fetch brings both.
+fn returns_incomplete(draft: &CopyDraft<'_>, row: &Row) -> Result<bool> {
+    let Content::PlainFields { generation, .. } = row.content else { return Ok(false) };
+    let current = draft.current(row.record, &row.key)?;
+    if !current.is_some_and(|write| write.generation.is_none() && write.timestamp < row.timestamp) {
+        return Ok(false);
+    }
+
+    let stored = Contributions::load(draft.rows(), row.record, &row.key)?;
+    let is_empty = stored.counting(generation).next().is_none();
+    Ok(stored.fate().verdict().ended_sources().any(|(time, _)| is_empty || time == generation.time))
 }
 
 /// A session whose pages are arriving.

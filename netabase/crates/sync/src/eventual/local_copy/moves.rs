@@ -36,13 +36,13 @@ pub(super) struct Moved {
     removed_at: HybridTime,
     generation: Generation,
     plain: Bytes,
-    /// Of all contributions that the copy had.
+    /// Of the contributions that the copy has shown. The undo of another removal can add hidden ones.
     sequences: BTreeMap<WriterId, u64>,
 }
 
 impl Moved {
     pub(super) fn new(stored: &Contributions, generation: Generation, plain: Bytes, tombstone: HybridTime) -> Self {
-        let sequences = stored.iter().map(|(author, sequence, _)| (author, sequence)).collect();
+        let sequences = stored.counting(generation).map(|(author, sequence, _)| (author, sequence)).collect();
         Moved { removed_at: stored.fate().next_time(tombstone), generation, plain, sequences }
     }
 }

@@ -157,6 +157,8 @@ pub(super) struct Stored<'s> {
     pub(super) key: &'s Bytes,
     pub(super) write: Option<&'s CurrentWrite>,
     pub(super) value: Option<&'s Bytes>,
+    /// Whether this member lacks writes that the device has.
+    pub(super) is_behind: bool,
 }
 
 impl Stored<'_> {
@@ -224,7 +226,7 @@ pub(super) fn preview_with_waiting(
 
 fn preview(parts: &mut Parts<'_>, accepted: &Accepted, stored: &Stored<'_>) -> Result<Preview, NotStored> {
     let join = accepted.take_join(parts, stored)?;
-    let Stored { record, key, write: stored, value: before } = *stored;
+    let Stored { record, key, write: stored, value: before, is_behind } = *stored;
     let draft = &parts.draft;
     let content = match (&accepted.write, stored) {
         (Some(row), _) => row.content.clone(),
@@ -245,7 +247,7 @@ fn preview(parts: &mut Parts<'_>, accepted: &Accepted, stored: &Stored<'_>) -> R
             return Err(invalid("its changes to the merged fields cannot be read").into());
         }
     }
-    let ahead = referring_ahead(draft.rows(), &mut join, &accepted.contributions)?;
+    let ahead = referring_ahead(draft.rows(), &mut join, &accepted.contributions, is_behind)?;
     if !ahead.is_empty() {
         return Err(NotStored::Ahead(ahead));
     }
@@ -256,7 +258,12 @@ fn preview(parts: &mut Parts<'_>, accepted: &Accepted, stored: &Stored<'_>) -> R
 }
 
 /// Returns the writers of those new contributions to a join that would change what another user writes later.
-fn referring_ahead(rows: &dyn Rows, join: &mut Join, contributions: &[Row]) -> Result<BTreeSet<WriterId>> {
+fn referring_ahead(
+    rows: &dyn Rows,
+    join: &mut Join,
+    contributions: &[Row],
+    is_behind: bool,
+) -> Result<BTreeSet<WriterId>> {
     let Some(Row { record, key, .. }) = contributions.first() else { return Ok(BTreeSet::new()) };
     if join.is_folded() {
         join.unfold(&contributions_to(rows, *record, key)?);
@@ -266,6 +273,8 @@ fn referring_ahead(rows: &dyn Rows, join: &mut Join, contributions: &[Row]) -> R
     let stored = |writer| Some(stored_contribution(rows, *record, key, writer).ok()??.0);
     let ended: BTreeSet<WriterId> = join.verdict.ended_authors().collect();
     let last = |writer| match WriterId(writer) {
+        // The missing writes may undo that removal. Without them, the record would show the end of a word without its start.
+        writer if is_behind && ended.contains(&writer) => 0,
         writer if ended.contains(&writer) => u64::MAX,
         writer => new.get(&writer).copied().or_else(|| stored(writer)).unwrap_or(0).max(join.verdict.stand_in(writer)),
     };

@@ -110,7 +110,7 @@ fn decide_upload(
         let before = stored_value(parts.draft.rows(), record, key)?;
         *work_bytes += before.as_ref().map_or(0, Bytes::len);
         let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
-        let refusal = match accept(parts, user, rows, before, &upload.scope, rules) {
+        let refusal = match accept(parts, user, rows, before, &upload.scope, rules, is_behind) {
             Ok(()) => None,
             Err(NotStored::Refused(refusal)) => Some(refusal),
             Err(NotStored::Ahead(_)) => {
@@ -170,6 +170,7 @@ fn accept(
     before: Option<Bytes>,
     scope: &[u8],
     rules: &UploadRules,
+    is_behind: bool,
 ) -> Result<(), NotStored> {
     let Row { record, ref key, .. } = rows[0];
     let program = parts.draft.program();
@@ -186,7 +187,7 @@ fn accept(
 
     let older_version = writer_version(rows, rules.older_versions.get(&record).copied(), stored.as_ref());
     let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref(), older_version)?;
-    let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref() };
+    let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref(), is_behind };
     accepted.sort_out_hidden(parts, user, rows, &current)?;
     if accepted.rows().next().is_none() {
         return Ok(());

@@ -150,6 +150,38 @@ pub(super) fn for_stored(before: &str, edits: &[Edit], stored: &str, may_repeat:
     Compared { unseen, edits: rebase(&edits, &remaining, may_repeat) }
 }
 
+/// The words that only one of two texts has.
+#[derive(Default)]
+pub(super) struct Unshared {
+    /// The ranges of those in the stored text.
+    pub(super) unseen: Vec<Range<usize>>,
+    /// Removes those in the text of the writer.
+    pub(super) removals: Vec<Edit>,
+}
+
+/// Compares texts that may be unrelated. Their common letters would put an edit inside a word that its writer has never seen.
+pub(super) fn unshared_words(before: &str, stored: &str) -> Unshared {
+    let mut unshared = Unshared::default();
+    for (mut removed, mut unseen) in differences(&words(before), &words(stored)) {
+        let old = &before[removed.clone()];
+        let new = &stored[unseen.clone()];
+        // A copy may have been made while a word was being typed.
+        if (old.starts_with(new) || words(old).len() == 1)
+            && let Some(Edit { range, text }) = typed(removed.start, old, new)
+        {
+            let start = unseen.start + (range.start - removed.start);
+            unseen = start..start + text.len();
+            removed = range;
+        }
+
+        unshared.unseen.push(unseen);
+        if !removed.is_empty() {
+            unshared.removals.push(Edit { range: removed, text: String::new() });
+        }
+    }
+    unshared
+}
+
 /// Returns small edits that turn one text into the other.
 ///
 /// Words are compared first. A comparison by characters alone would find single letters in common.

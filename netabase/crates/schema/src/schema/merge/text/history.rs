@@ -10,6 +10,7 @@ use std::ops::Range;
 use siphasher::sip::SipHasher13;
 
 use super::contribution::Author;
+use super::edit::Edit;
 use super::order::Order;
 use super::toggles::Toggles;
 
@@ -50,8 +51,14 @@ struct Save {
 pub(super) struct Shown {
     /// The difference to the stored text.
     pub(super) toggles: Toggles,
-    /// False if a comparison has found no characters for a part of the text.
-    pub(super) is_exact: bool,
+    /// Removes the parts of the text that have no characters. `None` if only another comparison can find them.
+    pub(super) missing: Option<Vec<Edit>>,
+}
+
+impl Shown {
+    fn bounds(&self) -> usize {
+        self.toggles.bounds() + 2 * self.missing.as_ref().map_or(0, Vec::len)
+    }
 }
 
 impl History {
@@ -102,9 +109,9 @@ impl History {
         let version = self.first + self.versions.len().saturating_sub(1) as u64;
         self.saves.push_back(Save { hash: hash(text), version, shown });
 
-        let mut bounds: usize = self.saves.iter().map(|save| save.shown.toggles.bounds()).sum();
+        let mut bounds: usize = self.saves.iter().map(|save| save.shown.bounds()).sum();
         while self.saves.len() > SAVES_MAX || (bounds > BOUNDS_MAX && self.saves.len() > 2) {
-            bounds -= self.saves.pop_front().map_or(0, |oldest| oldest.shown.toggles.bounds());
+            bounds -= self.saves.pop_front().map_or(0, |oldest| oldest.shown.bounds());
         }
     }
 
@@ -121,7 +128,7 @@ impl History {
     pub(super) fn version(&self, text: &str) -> Option<Shown> {
         let hash = hash(text);
         let index = self.versions.iter().rposition(|version| version.hash == hash)?;
-        Some(Shown { toggles: self.toggles_since(index), is_exact: true })
+        Some(Shown { toggles: self.toggles_since(index), missing: Some(Vec::new()) })
     }
 
     fn toggles_since(&self, index: usize) -> Toggles {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::ancestors::Ancestors;
 use super::characters::count;
 use super::contribution::{Author, Place, TextContribution};
-use super::edit::{self, Compared, Edit};
+use super::edit::{self, Compared, Edit, Unshared};
 use super::history::{History, Shown};
 use super::keystrokes::Keystrokes;
 use super::order::Order;
@@ -29,6 +29,14 @@ pub struct JoinedText {
     is_outdated: bool,
     unread: usize,
     history: History,
+}
+
+/// The characters that a writer has seen, and its edits of those.
+struct Placed<'o> {
+    view: View<'o>,
+    edits: Vec<Edit>,
+    /// As in [`Shown`], for the edited text.
+    missing: Option<Vec<Edit>>,
 }
 
 impl JoinedText {
@@ -83,30 +91,39 @@ impl JoinedText {
             Attempt::Unknown | Attempt::AfterSave => history.take_save(before).or_else(|| history.version(before)),
             Attempt::Later => None,
         };
-        let (view, edits) = self.view_of(written, before, shown);
+        let Placed { view, edits, missing } = match shown {
+            Some(Shown { toggles, missing: Some(missing) }) => self.place_known(written, before, toggles, missing),
+            shown => self.place_by_comparison(written, before, shown),
+        };
         let toggles = view.edit(contribution, write, &edits, Ancestors::new(&self.contributions));
-        let is_exact = view.text() == before;
-        self.history.record_save(written, Shown { toggles, is_exact });
+        self.history.record_save(written, Shown { toggles, missing });
     }
 
-    /// Returns the characters of the text `before`, and the edits of those.
-    fn view_of(&self, written: &Text, before: &str, shown: Option<Shown>) -> (View<'_>, Vec<Edit>) {
+    fn place_known(&self, written: &Text, before: &str, toggles: Toggles, mut missing: Vec<Edit>) -> Placed<'_> {
+        let known = edit::apply(before, &missing).and_then(|rest| View::of_text(&self.order, toggles, &rest));
+        // Otherwise a removal has ended these characters. The key now has a copy of the text, or an unrelated one.
+        let view = known.unwrap_or_else(|| {
+            let Unshared { unseen, removals } = edit::unshared_words(before, self.order.text());
+            missing = removals;
+            View::without(&self.order, Toggles::default()).hide(&unseen)
+        });
+
+        let edits = edit::rebase(&written.edits, &missing, false);
+        Placed { view, edits, missing: Some(edit::rebase(&missing, &written.edits, false)) }
+    }
+
+    fn place_by_comparison(&self, written: &Text, before: &str, shown: Option<Shown>) -> Placed<'_> {
         let may_repeat = shown.is_none() && matches!(written.attempt, Attempt::Unknown | Attempt::Later);
-        let known_unseen = match shown {
-            Some(Shown { toggles, is_exact: true }) => match View::of_text(&self.order, toggles, before) {
-                Some(view) => return (view, written.edits.clone()),
-                None => Toggles::default(),
-            },
-            Some(Shown { toggles, is_exact: false }) => toggles,
-            None => Toggles::default(),
-        };
+        let known_unseen = shown.map(|shown| shown.toggles).unwrap_or_default();
 
         // Among equal characters, a comparison finds a repeated keystroke at another position than `set` does.
         let is_repeated_key = may_repeat && edit::of_keystroke(before, written).is_some();
         let edits = if is_repeated_key { &edit::between(before, written) } else { &written.edits };
         let candidates = View::without(&self.order, known_unseen);
         let Compared { unseen, edits } = edit::for_stored(before, edits, candidates.text(), may_repeat);
-        (candidates.hide(&unseen), edits)
+        let view = candidates.hide(&unseen);
+        let missing = (view.text() == before).then(Vec::new);
+        Placed { view, edits, missing }
     }
 }
 
