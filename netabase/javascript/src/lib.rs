@@ -222,19 +222,28 @@ impl Connection {
         Ok(updated.map_err(coded)?.is_some())
     }
 
-    /// Returns a field with a text, or `null` if there is no record.
+    /// Returns a field with a text, or `null` if there is no record. A tab of 0.1.4 does not ask for the stamp.
     #[wasm_bindgen(js_name = getText)]
-    pub async fn get_text(&self, record_type: String, key: JsValue, field: String) -> Result<JsValue, JsError> {
-        match self.records.get_record(&record_type, &json(&key)?).await.map_err(coded)? {
-            Some(record) if !record[&field].is_string() => {
+    pub async fn get_text(
+        &self,
+        record_type: String,
+        key: JsValue,
+        field: String,
+        with_stamp: JsValue,
+    ) -> Result<JsValue, JsError> {
+        match self.records.get_with_stamp(&record_type, &json(&key)?).await.map_err(coded)? {
+            None => Ok(JsValue::NULL),
+            Some((record, _)) if !record[&field].is_string() => {
                 Err(invalid(format!("`{record_type}` has no text `{field}`")))
             }
-            record => to_js(&record.unwrap_or_default()[&field]),
+            Some((record, stamp)) if with_stamp.is_truthy() => to_js(&(&record[&field], stamp)),
+            Some((record, _)) => to_js(&record[&field]),
         }
     }
 
     /// Makes the edits that lead from the first text to the second one in a field, if the record exists.
     #[wasm_bindgen(js_name = editText)]
+    #[allow(clippy::too_many_arguments, reason = "tabs of earlier releases send the others in this form")]
     pub async fn edit_text(
         &self,
         operation: JsValue,
@@ -243,6 +252,7 @@ impl Connection {
         field: String,
         texts: JsValue,
         edits: JsValue,
+        stamp: Option<String>,
     ) -> Result<(), JsError> {
         let records = self.once(&operation)?;
         let key = json(&key)?;
@@ -251,7 +261,7 @@ impl Connection {
             && records.is_merged(&record_type, &field).map_err(coded)?
         {
             return records
-                .edit_text(&record_type, &key, &field, &before, &in_bytes(&before, edits))
+                .edit_text(&record_type, &key, &field, &before, &in_bytes(&before, edits), stamp.as_deref())
                 .await
                 .map_err(coded);
         }

@@ -34,6 +34,7 @@ mod manage;
 mod member_selector;
 pub(crate) mod nesting;
 mod older_member;
+mod own_marks;
 mod read;
 mod removal;
 mod rest;

@@ -14,6 +14,7 @@ use super::copy::KnownCluster;
 use super::failure::ReadFailure;
 use super::link::Link;
 use super::older_member::OlderMembers;
+use super::own_marks::OwnMarks;
 use super::token::Token;
 use super::write_slots::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
@@ -91,6 +92,7 @@ pub(crate) struct Shared {
     pub(super) read_snapshots: Semaphore,
     pub(super) watches: Arc<Semaphore>,
     pub(super) write_slots: WriteSlots,
+    pub(super) own_marks: Mutex<OwnMarks>,
 }
 
 impl Shared {
@@ -132,6 +134,7 @@ impl Shared {
             read_snapshots: Semaphore::new(READ_SNAPSHOTS_MAX),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             write_slots: WriteSlots::new(),
+            own_marks: Mutex::default(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use libp2p::PeerId;
 
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
@@ -18,7 +19,9 @@ use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
 use crate::level::Level;
-use crate::schema::{Plan, merge};
+use crate::schema::Plan;
+use crate::schema::merge::{self, Stamp, StampChange, StampSource};
+use crate::sync::lock;
 use crate::tasks::time;
 
 /// How much longer a larger write may take, per byte: that is 1 Mbit/s.
@@ -54,19 +57,40 @@ impl Shared {
             Some(request) => Request::WriteOnce { id, request, replaces, write: self.for_member(&write) },
             None => Request::Write { id, replaces, write: self.for_member(&write) },
         };
-        self.send_write(Level::FIRST, bytes, message).await
+        let outcome = self.send_write(Level::FIRST, bytes, message).await?;
+
+        if let Some(Ok(applied)) = &outcome
+            && let Some((change, member)) = applied.number.zip(self.used_member())
+        {
+            lock(&self.own_marks).add(StampChange::from(change).mark, member);
+        }
+        Ok(outcome)
     }
 
-    /// A member below protocol level 5 would take a stamp for a merged field.
+    /// Adjusts the stamp of a write to the current member.
     fn for_member(&self, write: &Write) -> Write {
         let mut write = write.clone();
         if let Write::Put { record, value } | Write::Insert { record, value } = &mut write
             && self.catalog.record(*record).is_some_and(|vtable| vtable.merged.is_some())
-            && !self.member_supports(Level::FIFTH)
         {
-            *value = merge::without_stamp(value);
+            let stamp = Stamp::of(value);
+            if !self.member_supports(Level::FIFTH) {
+                // It would take the stamp for a merged field.
+                *value = merge::without_stamp(value);
+            } else if *stamp.source() == StampSource::Marks
+                && self.used_member().is_some_and(|member| lock(&self.own_marks).has_other_member(&stamp, member))
+            {
+                *value = stamp.with_source(StampSource::ThisDatabase).attach(value);
+            }
         }
         write
+    }
+
+    fn used_member(&self) -> Option<PeerId> {
+        match *self.connection.borrow() {
+            ConnectionState::At(member) => Some(member.peer),
+            _ => None,
+        }
     }
 
     /// Fails if the rules refuse the removal of a record that the plan selects. A member below protocol level 3 cannot tell.
@@ -120,8 +144,7 @@ impl Shared {
                 () = time::sleep_until(deadline) => return Err(Error::Timeout),
             };
             if let Err(failure) = &answer
-                && let Some(error) =
-                    crate::sync::lock(&self.full_members).on_failure(member.peer, member.connection_number, failure)
+                && let Some(error) = lock(&self.full_members).on_failure(member.peer, member.connection_number, failure)
             {
                 return Err(error());
             }

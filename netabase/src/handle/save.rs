@@ -9,7 +9,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::READ_EARLIER;
 use crate::read::StoredType;
-use crate::schema::merge::{Save, check_assigned};
+use crate::schema::merge::{Save, Stamp, check_assigned};
 use crate::schema::{Key, RecordOf, Schema};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -22,7 +22,7 @@ pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_
     Answer::pending(async move {
         let stored_type = StoredType::of::<S, R>();
         let save = Save::begin(&mut record).await?;
-        let value = save.stamp().attach(&encode::<S, R>(&origin, &record)?);
+        let mut value = save.stamp().attach(&encode::<S, R>(&origin, &record)?);
         let insert = Write::Insert { record: stored_type.id, value: value.clone() };
         if if_exists == IfExists::Fail {
             return send(&origin, &save, insert).await;
@@ -40,6 +40,9 @@ pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_
             }
             if let Some(stored) = stored {
                 check_assigned(&mut record, &stored)?;
+                if *save.stamp() == Stamp::default() {
+                    value = Stamp::of_plain(&value).attach(&value);
+                }
             }
         }
         send(&origin, &save, Write::Put { record: stored_type.id, value }).await

@@ -7,7 +7,7 @@ use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
-use crate::schema::merge::{Changes, Stamp};
+use crate::schema::merge::{Changes, Stamp, StampSource};
 use crate::schema::{Key, RecordOf, RecordVtable, Schema};
 
 impl<S: Schema> Netabase<S> {
@@ -25,7 +25,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the record type is an agreed one, if the keys differ, or if a merged field of `before` is a later
-    /// clone of that in `after`. Otherwise as for [`put_record`](Self::put_record). If the call was dropped or may have happened,
+    /// clone of that in `after`. Also if the node [lacks changes](crate::docs::merged_fields#after-a-failover-or-a-restore) that you have read.
+    /// Otherwise as for [`put_record`](Self::put_record). If the call was dropped or may have happened,
     /// read the record again before you change it further.
     pub fn save_changes<R: RecordOf<S>>(&self, before: &R, after: &R) -> Answer<Receipt> {
         if const { !R::__VTABLE.eventual } {
@@ -47,7 +48,7 @@ async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, 
     // Only once, since a second encoding would mark the texts as a repetition.
     let mut value = encode::<S, R>(&origin, &after)?;
     if R::__VTABLE.merged.is_some() {
-        value = save.stamp().attach(&value);
+        value = save.stamp().clone().with_source(StampSource::ThisDatabase).attach(&value);
     }
 
     let lacks_stamp = R::__VTABLE.merged.is_some() && save.stamp().last().is_none();

@@ -30,6 +30,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("JsonRecords", "set_token set_invite sync_progress sync_status synced set_sync_paused record_bytes_max"),
     // They exist only in web pages. The test `browser` checks them.
     ("JsonRecords", "detects_repetitions is_merged edit_text skip_saved_changes field_needing_before restore_encoded"),
+    ("JsonRecords", "get_with_stamp get_with_token"),
     // They use the DHT, which needs real sockets.
     ("Netabase", "publisher_id published_by start_providing stop_providing providers"),
     // Locks and sequences are built on updates and transactions. The simulation `locks` checks them.

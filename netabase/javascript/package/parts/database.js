@@ -125,8 +125,13 @@ export function database(calls, persistent) {
             const { signal } = binding;
             /** @type {import("./text_binding.js").TextField} */
             const source = {
-                read: () => make("getText", ...place),
-                write: (before, after, edits) => make("editText", operation(), ...place, encode([before, after], field), edits),
+                async read() {
+                    // The worker of a tab of 0.1.4 returns only the text.
+                    const read = await make("getText", ...place, true);
+                    return Array.isArray(read) ? { stored: read[0], stamp: read[1] } : { stored: read, stamp: null };
+                },
+                write: (before, after, edits, stamp) =>
+                    make("editText", operation(), ...place, encode([before, after], field), edits, stamp),
                 delayCalls: (written) => turns.delay(type, written),
                 changes: live(type, { equals: key }, { signal }),
             };

@@ -12,9 +12,15 @@ import { TextEditor } from "./text_editor.js";
 import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
 
 /**
+ * @typedef {object} Read
+ * @property {string | null} stored `null` if there is no record.
+ * @property {string | null} stamp Identifies the record, since its key may get another one.
+ */
+
+/**
  * @typedef {object} TextField
- * @property {() => Promise<string | null>} read `null` if there is no record.
- * @property {(before: string, after: string, edits: import("./text_edits.js").Edit[]) => Promise<unknown>} write
+ * @property {() => Promise<Read>} read
+ * @property {(before: string, after: string, edits: import("./text_edits.js").Edit[], stamp: string | null) => Promise<unknown>} write
  * @property {(written: Promise<void>) => void} delayCalls Lets the later calls of the page wait for an edit.
  * @property {AsyncIterable<unknown>} changes Has a value at the start and after each change. It ends with the signal.
  */
@@ -28,7 +34,9 @@ export class TextBinding {
     #wasReadOnly;
     /** @type {{draft: TextDraft, editor: TextEditor, stored: string, end: AbortController} | undefined} While there is a record. */
     #editing;
-    /** @type {string | undefined} The result of the last read, if it waits for the end of a composition. */
+    /** @type {string | null} That of the record into which the user has typed the unsent edits. */
+    #stamp = null;
+    /** @type {Read | undefined} The result of the last read, if it waits for the end of a composition. */
     #deferred;
     #lastExchange = Promise.resolve();
     #isExchangeQueued = false;
@@ -97,27 +105,31 @@ export class TextBinding {
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
         const edited = applyEdits(stored, edits);
         try {
-            await this.#field.write(stored, edited, edits);
+            await this.#field.write(stored, edited, edits, this.#stamp);
         } catch (/** @type {any} */ error) {
             if (isPassing(error) && error.code !== "OutcomeUnknown") throw error;
             // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
             this.#onError(Object.assign(error, { text: draft.shown }));
+            // The key may have another record, which must get neither the later keys nor an undo.
+            if (error.code === "InvalidCall") return this.#dropDraft();
         }
         draft.finishWrite();
         editing.stored = edited;
     }
 
-    /** @param {string | null} stored */
-    #receive(stored) {
+    /** @param {Read} read */
+    #receive(read) {
+        const { stored, stamp } = read;
         this.#deferred = undefined;
         if (stored === null) return this.#endEditing();
         const editing = this.#editing ?? this.#beginEditing();
         if (!editing) return;
         if (editing.editor.isComposing) {
-            if (stored !== editing.stored) this.#deferred = stored;
+            if (stored !== editing.stored) this.#deferred = read;
             return;
         }
 
+        if (!editing.draft.hasUnsentEdits) this.#stamp = stamp;
         editing.stored = stored;
         const edits = editing.draft.receive(withLineBreaks(stored, this.#lineBreak));
         if (!this.#signal.aborted) editing.editor.show(edits);
@@ -135,9 +147,14 @@ export class TextBinding {
         return (this.#editing = { draft, editor, stored, end });
     }
 
-    #endEditing() {
+    #dropDraft() {
         this.#editing?.end.abort();
         this.#editing = undefined;
-        if (!this.#signal.aborted) Object.assign(this.#element, { value: "", readOnly: true });
+        if (!this.#signal.aborted) this.#element.readOnly = true;
+    }
+
+    #endEditing() {
+        this.#dropDraft();
+        if (!this.#signal.aborted) this.#element.value = "";
     }
 }

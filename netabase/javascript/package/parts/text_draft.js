@@ -44,6 +44,10 @@ export class TextDraft {
         return this.#text(SHOWN);
     }
 
+    get hasUnsentEdits() {
+        return this.#pieces.some((piece) => STORED(piece) !== SHOWN(piece));
+    }
+
     /**
      * Makes edits of this user in the shown text.
      *

@@ -1,5 +1,7 @@
 //! Writes of records in JSON.
 
+#[cfg(any(target_family = "wasm", feature = "testing"))]
+mod bound_text;
 mod check;
 mod earlier_fields;
 mod edits;
@@ -144,7 +146,7 @@ impl JsonRecords {
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record). Under a read rule, [`Error::InvalidCall`] if the key
-    /// [may have another record](crate::docs::merged_fields#removals) by now.
+    /// [has another record](crate::docs::merged_fields#removals) by now.
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;

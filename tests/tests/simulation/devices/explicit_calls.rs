@@ -1,5 +1,7 @@
 //! `save_changes`, `take_record`, `restore_record` and `import_records`.
 
+mod other_reads;
+
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};

@@ -45,8 +45,8 @@ use self::provenance::Provenance;
 pub use self::save::{Save, check_assigned, mark_stored, mark_unstored, mark_updated, stamp_of_copy};
 pub use self::separate::separate;
 pub use self::set::Set;
-pub use self::shown::{as_changes, has_read_part, read_part};
-pub use self::stamp::{Mark, Stamp, StampChange, record_hash, without_stamp};
+pub use self::shown::{as_changes, edits_missing_part, has_missing_text, has_read_part, read_part};
+pub use self::stamp::{Mark, Stamp, StampChange, StampSource, record_hash, without_stamp};
 pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
@@ -95,6 +95,12 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     #[doc(hidden)]
     fn __missing_in(&self, _other: &Self) -> usize {
         0
+    }
+
+    /// Returns whether a change refers to a part of the read that the stored value lacks.
+    #[doc(hidden)]
+    fn __edits_missing_part(&self, _stored: &Self) -> bool {
+        false
     }
 
     /// Returns whether the changes of this value turn the stored one into this one.

@@ -103,6 +103,8 @@ pub enum Refusal {
     OtherCall,
     /// The write would have to wait for a step that has failed. Its key and reason are not for clients. From protocol level 5 on.
     MigrationFailed { step: String },
+    /// The write builds on changes to merged fields that the copy lacks. Only a stamp causes this, so from protocol level 5 on.
+    UnknownRead { record: RecordId },
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -193,6 +195,14 @@ impl Refusal {
                 key: None,
                 reason: "this write must follow it, and so was refused. `netabase doctor` or `status().migrations` of a node \
                          names the cause".to_owned(),
+            },
+            Refusal::UnknownRead { record } => Error::InvalidCall {
+                call: "write",
+                reason: format!(
+                    "the node lacks changes that this `{}` already had, so nothing was written: after a failover, keep your \
+                     version and retry later. If a restore has lost them, read the record again, or store yours under a new key",
+                    name(record)
+                ),
             },
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {

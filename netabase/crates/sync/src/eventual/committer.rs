@@ -6,6 +6,7 @@ mod thread;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -21,7 +22,7 @@ use super::row::{Row, Vector};
 use super::scopes::EarlierForms;
 use super::scopes::{Served, Waiters};
 use super::upgrades::Upgrades;
-use crate::command::{Applied, Outcome, RequestId, Write};
+use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::machine::ArchiveSource;
@@ -29,13 +30,16 @@ use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Engine, Rows, View, Views};
-use crate::tasks::{self, Thread};
+use crate::tasks::{self, Thread, time};
 use crate::timing::Histogram;
 
 const LOG_TARGET: &str = "netabase::eventual::committer";
 
 /// The maximum number of own batches that wait for the exchange. If there are more, the other nodes fetch them.
 const UNSENT_MAX: usize = 256;
+/// How long a write waits for the changes on which it builds. A client repeats its request after two seconds.
+const READ_WAIT: Duration = Duration::from_millis(1_500);
+const READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The copy, for the handle and the exchange. Cheap to clone.
 #[derive(Clone)]
@@ -129,7 +133,16 @@ impl EventualRecords {
         replaced: Option<Bytes>,
         write: Write,
     ) -> Result<Option<Outcome>> {
-        self.write_after(author, request, replaced, write, |_, write| Ok(write)).await
+        let deadline = time::now() + READ_WAIT;
+        loop {
+            let outcome = self
+                .write_after(author.clone(), request, replaced.clone(), write.clone(), |_, write| Ok(write))
+                .await?;
+            if !matches!(outcome, Some(Err(Refusal::UnknownRead { .. }))) || time::now() >= deadline {
+                return Ok(outcome);
+            }
+            time::sleep(READ_RETRY_DELAY).await;
+        }
     }
 
     /// Lets `prepare` change the copy and the write first, in the same batch.

@@ -36,6 +36,11 @@ impl FieldTimes {
         self.changed.get(&field).map_or(self.rest, |time| self.rest.max(*time))
     }
 
+    /// Returns whether a field was changed after the last write that has set all of them.
+    pub(super) fn is_changed(&self, field: FieldId) -> bool {
+        self.of(field) > self.rest
+    }
+
     pub(super) fn set(&mut self, field: FieldId, time: HybridTime) {
         self.changed.insert(field, time);
     }

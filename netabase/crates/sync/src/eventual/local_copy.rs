@@ -58,6 +58,7 @@ mod pending_versions;
 mod preview;
 mod program;
 mod range_sums;
+mod read_check;
 mod received;
 mod recent_joins;
 mod removal;

@@ -1,7 +1,7 @@
 //! The calls with which an app states what a write means: an edit, an undo or an import.
 
 use bytes::Bytes;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 #[cfg(doc)]
 use crate::Netabase;
@@ -111,21 +111,42 @@ impl JsonRecords {
         insert_missing(&origin, record, sized.into_iter(), insert).await
     }
 
-    /// JSON has no stamp. So the put tells the copy if neither of the `versions` has the stored plain fields, which decide who may read.
-    pub(super) async fn guarded_put(
+    /// Lets the copy refuse the put if its key has had several records, and the read may be that of any of them.
+    async fn guarded_put(
         &self,
         record_type: RecordType<'_>,
-        value: Bytes,
+        mut value: Bytes,
         versions: [&Value; 2],
         stored: Option<&Bytes>,
     ) -> Result<Write> {
-        let record = record_type.id;
+        if self.needs_guard(record_type, versions, stored).await? {
+            value = Stamp::unidentified().attach(&value);
+        }
+        Ok(Write::Put { record: record_type.id, value })
+    }
+
+    /// Returns a stamp with the plain fields of `before`. Those that it leaves out count as equal to the stored ones.
+    pub(super) async fn stamp_of(&self, record_type: RecordType<'_>, before: &Value, stored: Option<&Bytes>) -> Stamp {
+        // The rules may hide a record.
+        let Some(stored) = stored else { return Stamp::unidentified() };
+        let read = with_changes(record_type.to_json(stored), &Value::Object(Map::new()), before);
+        let checked = self.checked(record_type, &read, Some(&read)).await;
+        checked.map(|(_, value)| Stamp::of_plain(&value)).unwrap_or_default()
+    }
+
+    /// JSON has no stamp. So a put tells the copy if neither of the `versions` has the stored plain fields, which decide who may read.
+    pub(super) async fn needs_guard(
+        &self,
+        record_type: RecordType<'_>,
+        versions: [&Value; 2],
+        stored: Option<&Bytes>,
+    ) -> Result<bool> {
         let newest = record_type.newest()?;
         // The vtable of a tool shows no merged fields, so its client would not remove the stamp for an older member.
         let can_send_stamp =
             record_type.vtable.merged.is_some() || stored.is_some_and(|stored| Stamp::of(stored).last().is_some());
         if !newest.has_merged_fields() || !can_send_stamp {
-            return Ok(Write::Put { record, value });
+            return Ok(false);
         }
 
         if let Some(Value::Object(mut plain)) = stored.map(|stored| record_type.to_json(stored)) {
@@ -139,11 +160,11 @@ impl JsonRecords {
                         .await
                         .is_ok_and(|(_, checked)| has_plain(&record_type.to_json(&checked)));
                 if is_known {
-                    return Ok(Write::Put { record, value });
+                    return Ok(false);
                 }
             }
         }
-        Ok(Write::Put { record, value: Stamp::unidentified().attach(&value) })
+        Ok(true)
     }
 
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {

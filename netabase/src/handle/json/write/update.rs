@@ -177,8 +177,11 @@ impl JsonRecords {
                 }
             }
 
-            let (_, value) = self.checked(record_type, &record, Some(before)).await?;
-            let write = self.guarded_put(record_type, value, versions, stored.as_ref()).await?;
+            let (_, mut value) = self.checked(record_type, &record, Some(before)).await?;
+            if self.needs_guard(record_type, versions, stored.as_ref()).await? {
+                value = self.stamp_of(record_type, before, stored.as_ref()).await.attach(&value);
+            }
+            let write = Write::Put { record: record_type.id, value };
             if let Some(applied) = origin.write_eventual(self.request, stored, write).await.map_err(explain_replaced)? {
                 return Ok(Receipt::local(applied));
             }

@@ -1,7 +1,5 @@
 //! What the writes of the npm package need beyond the public calls.
 
-use std::ops::Range;
-
 use data_encoding::BASE64;
 use serde_json::Value;
 
@@ -14,7 +12,6 @@ use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::run_all;
 use crate::handle::undo::{Token, read_with_token};
 use crate::handle::{Receipt, RemovedRecord};
-use crate::schema::merge::{Merge, Text};
 use crate::schema::{RecordId, codec};
 
 impl JsonRecords {
@@ -66,43 +63,6 @@ impl JsonRecords {
     /// Returns whether a field has `merge`.
     pub fn is_merged(&self, record_type: &str, field: &str) -> Result<bool> {
         Ok(self.written_version(self.record_type(record_type)?)?.merged_names().any(|name| name == field))
-    }
-
-    /// Makes ascending edits in a `Text` that was read as `before`, if the record exists. Unlike `put_changed_record`, it replaces
-    /// no whole words, and never takes the equal edit of another user for a repetition.
-    pub async fn edit_text(
-        &self,
-        record_type: &str,
-        key: &Value,
-        field: &str,
-        before: &str,
-        edits: &[(Range<usize>, String)],
-    ) -> Result<()> {
-        let record_type = self.record_type(record_type)?;
-        let key = record_type.key(key)?;
-
-        let mut text = Text::from(before);
-        text.__forget_changes();
-        for (range, inserted) in edits.iter().rev() {
-            text.get(range.clone()).ok_or_else(|| invalid("the edits do not fit the text".to_owned()))?;
-            text.remove(range.clone());
-            text.insert(range.start, inserted);
-        }
-        text.__begin_write();
-
-        let origin = self.origin()?;
-        while let Some(stored) = self.stored(record_type, key.clone()).await? {
-            let record = record_type.to_json(&stored);
-            let (_, unchanged) = self.checked(record_type, &record, Some(&record)).await?;
-            let value = self.written_version(record_type)?.with_text(&unchanged, field, &text);
-            let value = value.map_err(|reason| record_type.codec_error(reason))?;
-
-            let write = Write::Put { record: record_type.id, value: value.into() };
-            if origin.write_eventual(self.request, Some(stored), write).await?.is_some() {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Prepares `before` for a `put_changed_record` of `record`, after one of `saved`. The merged fields then change only by the

@@ -92,6 +92,10 @@ pub trait JoinedField: Any + Send {
 
     fn read_part(&self, written: &[u8]) -> Result<Bytes, String>;
 
+    fn edits_missing_part(&self, written: &[u8], stored: &[u8]) -> Result<bool, String>;
+
+    fn has_missing_text(&self, read: &[u8], stored: &[u8]) -> Result<bool, String>;
+
     /// Returns the stored value, or the default one, with the changes that make it equal to `shown`.
     fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String>;
 
@@ -133,6 +137,14 @@ impl<F: Merge> JoinedField for Encoded<F> {
 
     fn read_part(&self, written: &[u8]) -> Result<Bytes, String> {
         encode(&decode_field::<F>(written)?.__read_part())
+    }
+
+    fn edits_missing_part(&self, written: &[u8], stored: &[u8]) -> Result<bool, String> {
+        Ok(decode_field::<F>(written)?.__edits_missing_part(&decode_field(stored)?))
+    }
+
+    fn has_missing_text(&self, read: &[u8], stored: &[u8]) -> Result<bool, String> {
+        Ok(decode_field::<F>(read)?.__missing_in(&decode_field(stored)?) > 0)
     }
 
     fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String> {

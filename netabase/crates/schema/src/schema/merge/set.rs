@@ -187,6 +187,10 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
         )
     }
 
+    fn __edits_missing_part(&self, stored: &Self) -> bool {
+        self.removed().any(|element| !stored.elements.contains(element))
+    }
+
     fn __follows_from(&self, stored: &Self) -> bool {
         self.elements.symmetric_difference(&stored.elements).all(|element| self.changes.contains_key(element))
     }

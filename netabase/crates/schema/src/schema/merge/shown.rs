@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use super::joined::JoinedField;
 use super::parts::{joined, merged_parts, split};
 use super::{JoinedFields, NewMergedFields, catch_panic};
 
@@ -33,5 +34,33 @@ pub fn as_changes(fields: NewMergedFields, shown: &[u8], stored: Option<&[u8]>) 
 
         let (plain, _) = split(shown).unwrap_or_default();
         joined(plain, &changed).map(Bytes::from)
+    })
+}
+
+/// Returns whether a write removes something that the stored value lacks, or types next to it.
+pub fn edits_missing_part(fields: NewMergedFields, written: &[u8], stored: &[u8]) -> Result<bool, String> {
+    any_field(fields, written, stored, |field, written, stored| field.edits_missing_part(written, stored))
+}
+
+/// Returns whether a text of the read has characters that the stored one lacks.
+pub fn has_missing_text(fields: NewMergedFields, read: &[u8], stored: &[u8]) -> Result<bool, String> {
+    any_field(fields, read, stored, |field, read, stored| field.has_missing_text(read, stored))
+}
+
+fn any_field(
+    fields: NewMergedFields,
+    value: &[u8],
+    stored: &[u8],
+    compare: impl Fn(&dyn JoinedField, &[u8], &[u8]) -> Result<bool, String>,
+) -> Result<bool, String> {
+    catch_panic(|| {
+        let fields = fields();
+        let pairs = merged_parts(value, fields.len())?.into_iter().zip(merged_parts(stored, fields.len())?);
+        for (field, (value, stored)) in fields.iter().zip(pairs) {
+            if compare(field.as_ref(), &value, &stored)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     })
 }

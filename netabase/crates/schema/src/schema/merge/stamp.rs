@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
-use super::parts::{decode, encode, joined, split};
+use super::parts::{decode, encode, joined, plain, split};
 use crate::schema::codec;
 
 /// Each merged field begins with a number, and no number in bincode begins with this byte.
@@ -43,6 +43,11 @@ impl Mark {
         Mark::new(generation, 0, 0)
     }
 
+    /// Returns whether both have the same generation and author.
+    pub fn has_source_of(self, other: Mark) -> bool {
+        self.source == other.source
+    }
+
     /// Returns whether this is the same contribution, or a later version of it.
     pub fn covers(self, other: Mark) -> bool {
         self.source == other.source && self.sequence >= other.sequence
@@ -58,18 +63,25 @@ impl Mark {
 pub struct Stamp {
     /// The one that was added last is at the end.
     marks: Vec<Mark>,
-    source: Source,
+    source: StampSource,
 }
 
 /// From which record the merged fields come. A stored value always has the default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum Source {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StampSource {
+    /// The record with the marks, in this database or in another one.
     #[default]
     Marks,
     /// The [`record_hash`] of another key.
     OtherKey(u64),
     /// Any record that this key has had.
     Unidentified,
+    /// The record with the marks, which another copy of this database may have. The write must not store it a second time.
+    ThisDatabase,
+    /// The record with the marks. The write only edits the stored record, and brings nothing back.
+    Binding,
+    /// A record that had these plain fields.
+    Plain(Bytes),
 }
 
 impl Stamp {
@@ -81,12 +93,26 @@ impl Stamp {
     }
 
     pub(super) fn of_copy(copied_from: Option<u64>) -> Stamp {
-        Stamp { marks: Vec::new(), source: copied_from.map_or(Source::Marks, Source::OtherKey) }
+        Stamp { marks: Vec::new(), source: copied_from.map_or(StampSource::Marks, StampSource::OtherKey) }
     }
 
     /// For the save of a read without a stamp, if its writer does not know the stored plain fields.
     pub fn unidentified() -> Stamp {
-        Stamp { marks: Vec::new(), source: Source::Unidentified }
+        Stamp { marks: Vec::new(), source: StampSource::Unidentified }
+    }
+
+    /// For a write that knows only the plain fields of its read, which are those of this value.
+    pub fn of_plain(value: &Bytes) -> Stamp {
+        Stamp::default().with_source(plain(value).map_or(StampSource::Marks, StampSource::Plain))
+    }
+
+    #[must_use]
+    pub fn with_source(self, source: StampSource) -> Stamp {
+        Stamp { source, ..self }
+    }
+
+    pub fn source(&self) -> &StampSource {
+        &self.source
     }
 
     /// Returns a value with this stamp in the place of its own. A damaged value stays as it is.
@@ -110,8 +136,8 @@ impl Stamp {
 
     pub fn copied_from(&self) -> Option<u64> {
         match self.source {
-            Source::OtherKey(hash) => Some(hash),
-            Source::Marks | Source::Unidentified => None,
+            StampSource::OtherKey(hash) => Some(hash),
+            _ => None,
         }
     }
 
@@ -125,7 +151,7 @@ impl Stamp {
 
     /// Returns whether this stamp has a mark with the same generation and author.
     pub fn names(&self, mark: Mark) -> bool {
-        self.marks.iter().any(|own| own.source == mark.source)
+        self.marks.iter().any(|own| own.has_source_of(mark))
     }
 
     /// Returns whether this stamp has all marks of the other one, or later versions of them.
@@ -147,7 +173,7 @@ impl Stamp {
 
     /// Returns the stamp of a record after a write whose outcome has this [`StampChange`].
     pub(super) fn after_write(&self, change: Option<u64>) -> Stamp {
-        let mut stamp = Stamp { marks: self.marks.clone(), source: Source::Marks };
+        let mut stamp = Stamp { marks: self.marks.clone(), source: StampSource::Marks };
         if let Some(StampChange { mark, replaces }) = change.map(StampChange::from) {
             if replaces {
                 stamp.marks.clear();

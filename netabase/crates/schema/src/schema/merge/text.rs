@@ -200,6 +200,15 @@ impl Merge for Text {
         edit::of_words(self, other).iter().map(|edit| edit.range.len()).sum()
     }
 
+    fn __edits_missing_part(&self, stored: &Self) -> bool {
+        let Some(before) = &self.before else { return false };
+        let is_touched = |missing: &Range<usize>| {
+            let next = self.edits.partition_point(|edit| edit.range.end < missing.start);
+            self.edits.get(next).is_some_and(|edit| edit.range.start <= missing.end)
+        };
+        edit::of_words(before, stored).iter().any(|other| !other.range.is_empty() && is_touched(&other.range))
+    }
+
     fn __change_to(&mut self, shown: &Self) {
         if let Some(journal) = &shown.journal
             && let Some(edits) = journal.edits_since(self, shown)

@@ -62,16 +62,6 @@ pub(super) struct Beginning {
     pub(super) before_move: Option<Bytes>,
 }
 
-/// What a put does if its key has a record.
-pub(super) enum Resumption {
-    /// It stores only its changes.
-    Edit,
-    /// It first brings back what it has read.
-    Refill(Box<Beginning>),
-    /// It has read a removed record, and the new one may have other readers.
-    Refuse,
-}
-
 impl Creation<'_> {
     /// For a key without a record.
     pub(super) fn begin(&self, parts: &Parts<'_>, copied_from: Option<u64>) -> Result<Beginning> {
@@ -108,14 +98,6 @@ impl Creation<'_> {
         Some(Beginning { lacks_read_part: true, before_move: Some(before_move), ..undo })
     }
 
-    /// Returns whether this put would give the readers of a removed record merged fields that its writer has not read.
-    fn restores_readers(&self, fate: &Fate, stored: &Bytes) -> bool {
-        let plain = Some(plain_hash(self.plain));
-        merge::plain(stored).as_ref() != Some(self.plain)
-            && fate.standing_removals().any(|(_, removal)| removal.plain == plain)
-            && !self.has_read(stored)
-    }
-
     fn has_read(&self, stored: &Bytes) -> bool {
         merge::read_part(self.fields, stored).is_ok_and(|shown| shown == self.read)
     }
@@ -129,39 +111,31 @@ impl Creation<'_> {
     }
 
     /// For a key whose record has the value `stored`. A concurrent write, or an app that creates missing records, may have brought it
-    /// back after a removal.
-    pub(super) fn resume(&self, parts: &Parts<'_>, stored: &Bytes, is_update: bool) -> Result<Resumption> {
+    /// back after a removal. Returns `None` if the put stores only its changes.
+    pub(super) fn resume(&self, parts: &Parts<'_>, stored: &Bytes) -> Result<Option<Beginning>> {
         let current = self.empty(parts)?;
         let counting = Vec::from_iter(current.contributions.counting_marks(current.generation));
         let Some(stamp) = self.stamp else {
-            if self.restores_readers(current.contributions.fate(), stored) {
-                return Ok(Resumption::Refuse);
-            }
             if !counting.is_empty() || merge::has_read_part(self.fields, &self.read) != Ok(true) {
-                return Ok(Resumption::Edit);
+                return Ok(None);
             }
             // Nobody has written into this record, so the read is that of a removed one.
             let refill = self.unstamped_undo(parts, &current).map_or_else(|| self.copy_into(parts, current), Ok)?;
-            return Ok(Resumption::Refill(Box::new(refill)));
+            return Ok(Some(refill));
         };
 
         let is_same_record = stamp.names(Mark::of_empty_record(current.generation.time.0))
             || counting.iter().any(|mark| stamp.names(*mark));
-        // An update has taken its plain fields from the new record.
-        let has_same_readers = !is_update && merge::plain(stored).as_ref() == Some(self.plain);
-        if !is_same_record && !has_same_readers && parts.draft.program().has_read_rule(self.record) {
-            return Ok(Resumption::Refuse);
-        }
 
         // An equal record is a copy of the removed one, so an undo would double it.
         let was_removed = current.contributions.fate().verdict().ended_sources().any(|source| was_read(stamp, source));
         if !was_removed || self.has_read(stored) {
-            return Ok(Resumption::Edit);
+            return Ok(None);
         }
         Ok(match self.stamped_undo(parts, &current) {
-            Some(undo) => Resumption::Refill(Box::new(undo)),
-            None if is_same_record => Resumption::Edit,
-            None => Resumption::Refill(Box::new(self.copy_into(parts, current)?)),
+            Some(undo) => Some(undo),
+            None if is_same_record => None,
+            None => Some(self.copy_into(parts, current)?),
         })
     }
 

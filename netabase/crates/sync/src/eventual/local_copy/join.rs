@@ -127,6 +127,10 @@ impl Join {
         self.is_folded() && (self.folded.binary_search(&writer.0).is_ok() || self.fields.must_unfold())
     }
 
+    pub(super) fn is_key_reused(&self) -> bool {
+        self.verdict.ended_authors().next().is_some() || self.generation != Generation::default()
+    }
+
     pub(super) fn is_folded(&self) -> bool {
         !self.folded.is_empty()
     }

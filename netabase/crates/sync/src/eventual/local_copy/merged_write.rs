@@ -1,7 +1,7 @@
 //! Stores a record with merged fields as writes of this node: a contribution, and the plain fields.
 
 use super::authors::{next_author, store_contribution};
-use super::beginning::{Beginning, Creation, Resumption};
+use super::beginning::{Beginning, Creation};
 use super::device::erased::restore_erased;
 use super::effect::Effect;
 use super::fate::was_read;
@@ -13,15 +13,17 @@ use super::moves::Route;
 use super::old_edits::name_program;
 use super::own_writers::next_time;
 use super::parts::Parts;
+use super::read_check::ReadCheck;
 use super::rights::User;
+use super::scope_writers::CopyRole;
 use super::stored::{damaged, stored_value};
 use super::stuck::stuck_mark;
 use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, Row};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
 use crate::schema::ValueVersion;
-use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange};
+use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange, StampSource};
 
 /// On what the changes in a write build.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,8 +46,9 @@ pub(super) fn write_merged(
 ) -> Result<Outcome> {
     let sent_stamp = Stamp::of(write.payload());
     let is_update = basis == Basis::StoredValue;
+    let may_bring_back = basis != Basis::Unknown && *sent_stamp.source() != StampSource::Binding;
     // An update has a stamp only if its merged fields come from an earlier read.
-    let stamp = (basis != Basis::Unknown && sent_stamp.last().is_some()).then_some(&sent_stamp);
+    let stamp = (may_bring_back && sent_stamp.last().is_some()).then_some(&sent_stamp);
     let was_read_here = basis == Basis::EarlierRead || stamp.is_some();
     if (was_read_here || !is_update) && matches!(write, Write::Put { .. }) {
         restore_erased(parts, fields, write, stamp)?;
@@ -94,31 +97,35 @@ pub(super) fn write_merged(
         }
     };
 
-    // Each refusal below drops the join, since it then has a contribution that is not stored.
     let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
     let join = parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?;
-    // An update has taken its plain fields from the stored record, so only its writer could compare them.
-    let may_have_other_readers = sent_stamp == Stamp::unidentified()
-        && draft.program().has_read_rule(record)
-        && is_key_reused(&join)
-        && before.as_ref().is_some_and(|stored| is_update || merge::plain(stored).as_ref() != Some(&plain));
-    let refuse_late_save = || -> Result<Outcome> {
-        let may_write = user.may_write(draft, write)?;
-        Ok(Err(if may_write { Refusal::AlreadyExists { record } } else { Refusal::NotAllowed { record } }))
-    };
-    if may_have_other_readers {
-        return refuse_late_save();
+    // A device has no read rules, and stores the contributions again that it has lost.
+    if parts.writes.scopes().role() != CopyRole::Device && matches!(write, Write::Put { .. }) {
+        let check = ReadCheck {
+            draft,
+            user,
+            fields,
+            record,
+            key: &key,
+            replaced: replaced.as_ref(),
+            join: &join,
+            written: write.payload(),
+            stamp: &sent_stamp,
+            basis,
+        };
+        if let Some(refusal) = check.refusal(before.as_ref())? {
+            if before.is_some() {
+                // Other editors need its history.
+                parts.merges.put_join(record, &key, join);
+            }
+            return Ok(Err(if user.may_write(draft, write)? { refusal } else { Refusal::NotAllowed { record } }));
+        }
     }
 
+    // Each refusal below drops the join, since it then has a contribution that is not stored.
     let beginning = match &before {
         None => Some(creation().begin(parts, sent_stamp.copied_from())?),
-        Some(stored) if was_read_here && may_be_other_record(&join, stamp) => {
-            match creation().resume(parts, stored, is_update)? {
-                Resumption::Edit => None,
-                Resumption::Refill(beginning) => Some(*beginning),
-                Resumption::Refuse => return refuse_late_save(),
-            }
-        }
+        Some(stored) if was_read_here && may_be_other_record(&join, stamp) => creation().resume(parts, stored)?,
         Some(_) => None,
     };
     let whole = beginning
@@ -216,14 +223,10 @@ pub(super) fn write_merged(
 /// Spares most puts a look at all contributions.
 fn may_be_other_record(join: &Join, stamp: Option<&Stamp>) -> bool {
     let Some(stamp) = stamp else { return join.verdict.ended_authors().next().is_some() };
-    if !is_key_reused(join) {
+    if !join.is_key_reused() {
         return false;
     }
     has_ended_mark(join, stamp) || !join.stamp().contributions().any(|mark| stamp.names(mark))
-}
-
-fn is_key_reused(join: &Join) -> bool {
-    join.verdict.ended_authors().next().is_some() || join.generation != Generation::default()
 }
 
 fn has_ended_mark(join: &Join, stamp: &Stamp) -> bool {

@@ -1,0 +1,77 @@
+//! The read and the write behind `bindText` of the npm package.
+
+use std::ops::Range;
+
+use data_encoding::BASE64;
+use serde_json::Value;
+
+use crate::command::Write;
+use crate::error::Result;
+use crate::handle::json::{JsonRecords, invalid};
+use crate::handle::save::explain_replaced;
+use crate::schema::codec;
+use crate::schema::merge::{Merge, Stamp, StampSource, Text};
+
+/// Only `netabase-javascript` calls these.
+#[doc(hidden)]
+impl JsonRecords {
+    /// Returns a record, and its stamp for `edit_text`.
+    pub async fn get_with_stamp(&self, record_type: &str, key: &Value) -> Result<Option<(Value, String)>> {
+        let record_type = self.record_type(record_type)?;
+        let Some(stored) = self.stored(record_type, record_type.key(key)?).await? else { return Ok(None) };
+        let stamp = codec::encode(&Stamp::of(&stored)).map_err(|error| record_type.codec_error(error.to_string()))?;
+        Ok(Some((record_type.to_json(&stored), BASE64.encode(&stamp))))
+    }
+
+    /// Makes ascending edits in a `Text` that was read as `before`, if the record exists. Unlike `put_changed_record`, it replaces
+    /// no whole words, and never takes the equal edit of another user for a repetition. A tab of 0.1.4 sends no `stamp`.
+    pub async fn edit_text(
+        &self,
+        record_type: &str,
+        key: &Value,
+        field: &str,
+        before: &str,
+        edits: &[(Range<usize>, String)],
+        stamp: Option<&str>,
+    ) -> Result<()> {
+        let record_type = self.record_type(record_type)?;
+        let key = record_type.key(key)?;
+        let read = stamp.map(decode_stamp).transpose()?;
+
+        let mut text = Text::from(before);
+        text.__forget_changes();
+        for (range, inserted) in edits.iter().rev() {
+            text.get(range.clone()).ok_or_else(|| invalid("the edits do not fit the text".to_owned()))?;
+            text.remove(range.clone());
+            text.insert(range.start, inserted);
+        }
+        text.__begin_write();
+
+        let origin = self.origin()?;
+        while let Some(stored) = self.stored(record_type, key.clone()).await? {
+            let record = record_type.to_json(&stored);
+            let (_, unchanged) = self.checked(record_type, &record, Some(&record)).await?;
+            let value = self.written_version(record_type)?.with_text(&unchanged, field, &text);
+            let value = value.map_err(|reason| record_type.codec_error(reason))?;
+
+            let stamp = match &read {
+                // The member may be too old for a stamp.
+                _ if Stamp::of(&stored).last().is_none() => Stamp::default(),
+                Some(read) if read.last().is_some() => read.clone().with_source(StampSource::Binding),
+                // 0.1.4 had written the record that was read.
+                Some(_) if record[field].as_str() != Some(before) => Stamp::unidentified(),
+                Some(_) | None => Stamp::default(),
+            };
+            let write = Write::Put { record: record_type.id, value: stamp.attach(&value.into()) };
+            if origin.write_eventual(self.request, Some(stored), write).await.map_err(explain_replaced)?.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn decode_stamp(encoded: &str) -> Result<Stamp> {
+    let stamp = BASE64.decode(encoded.as_bytes()).ok().and_then(|bytes| codec::decode(&bytes).ok());
+    stamp.ok_or_else(|| invalid("the stamp is damaged: read the text again".to_owned()))
+}
