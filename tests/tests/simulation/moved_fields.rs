@@ -68,6 +68,7 @@ async fn a_late_value_is_refused() -> Result<()> {
     let node = cluster.node_with::<Task>(0);
     node.put_record(Task { id: 1, hours: 2, minutes: 0 }).await?;
     node.finish_upgrade().await?;
+    assert_refused(cluster.tool().await?.update_record("task", &json!(1), &json!({"hours": 3})).await);
 
     for db in [node, cluster.client_with::<Task>().await?] {
         assert_refused(db.put_record(Task { id: 1, hours: 3, minutes: 0 }).await);
@@ -106,7 +107,7 @@ async fn write_until_refused(db: &Netabase<Task>, id: u64) -> Result<u64> {
         let set_hours = async {
             match id % 3 {
                 0 => db.put_record(task).await.map(drop),
-                1 => db.put_records([task]).await.map(drop).map_err(Error::from),
+                1 => db.put_records([task]).await.map(drop),
                 _ => db.update_record::<Task>(id, move |task| task.hours = hours).await.map(drop),
             }
         };
