@@ -6,28 +6,33 @@
 //! 12:00  that change reaches her copy           which undoes her removal, so both records exist
 //! ```
 //! The stamp of the put names the old key. The put and the removal may come in either order, but in the same start of the copy.
+//! If the put is the first, the tombstone names the new key. So each copy recognises a move back.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::comeback::former_times;
 use super::contributions::Contributions;
 use super::draft::CopyDraft;
 use super::own_fates::store_fate;
 use super::parts::Parts;
 use super::received::store_as_own;
-use super::stored::damaged;
+use super::stored::{damaged, stored_times};
 use super::tombstones::is_recent;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Generation, HybridTime, Row, Timestamp, WriterId};
-use crate::schema::{RecordId, codec, merge};
+use crate::schema::{RecordId, codec};
 
 /// How many copies wait for the removal of their source, and how many removals for a copy.
 const WAITING_MAX: usize = 4_096;
 /// The size of those removals. The last one may exceed it.
 const REMOVED_BYTES_MAX: usize = 1 << 20;
+/// After how many moves a return to the first key is still recognised.
+const HOPS_MAX: usize = 8;
 
 /// A record at the time of its removal.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +55,7 @@ impl Moved {
 /// Pairs the two writes of each move, by the `record_hash` of its old key.
 #[derive(Default)]
 pub(super) struct Moves {
-    copied: VecDeque<Route>,
+    copied: VecDeque<Copied>,
     removed: VecDeque<Removed>,
     removed_bytes: usize,
     /// The keys that may have got a contribution after their move. Empty between two batches.
@@ -62,6 +67,14 @@ pub(super) struct Moves {
 pub(super) struct Route {
     pub(super) from: u64,
     pub(super) to: u64,
+}
+
+/// A put that waits for the removal of its source.
+#[derive(Clone, Copy)]
+pub(super) struct Copied {
+    pub(super) route: Route,
+    /// The record version of its client, if that lacks fields.
+    pub(super) older_version: Option<u8>,
 }
 
 struct Removed {
@@ -85,8 +98,23 @@ impl Moves {
         if self.copied.len() == WAITING_MAX {
             self.copied.pop_front();
         }
-        self.copied.push_back(route);
+        self.copied.push_back(Copied { route, older_version: None });
         Ok(())
+    }
+
+    pub(super) fn last_copy(&self, source: u64) -> Option<Copied> {
+        self.copied.iter().copied().rfind(|copy| copy.route.from == source)
+    }
+
+    /// Must follow the put of that client.
+    pub(super) fn name_old_client(&mut self, source: u64, version: u8) {
+        if let Some(copy) = self.copied.back_mut().filter(|copy| copy.route.from == source) {
+            copy.older_version = Some(version);
+        }
+    }
+
+    pub(super) fn forget_copies(&mut self, source: u64) {
+        self.copied.retain(|copy| copy.route.from != source);
     }
 
     pub(super) fn on_removal(
@@ -96,11 +124,10 @@ impl Moves {
         key: &[u8],
         moved: &Moved,
     ) -> Result<()> {
-        let Some(vtable) = draft.program().catalog().record(record) else { return Ok(()) };
-        let hash = merge::record_hash(vtable.name, key);
+        let Some(hash) = draft.program().record_hash(record, key) else { return Ok(()) };
         let row = Bytes::from(codec::encode(moved).map_err(|_| damaged())?);
-        if let Some(route) = self.copied.iter().copied().rfind(|route| route.from == hash) {
-            self.copied.retain(|route| route.from != hash);
+        if let Some(Copied { route, .. }) = self.last_copy(hash) {
+            self.forget_copies(hash);
             store_move(draft, record, key, route, &row);
             return Ok(());
         }
@@ -130,10 +157,30 @@ fn decode_move(row: &[u8]) -> Option<(u64, Moved)> {
     Some((u64::from_be_bytes(*to), codec::decode(moved).ok()?))
 }
 
-/// Returns the time of the removal, if this copy has moved the record under a key to the one with this hash.
-pub(super) fn moved_at(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], to: u64) -> Result<Option<HybridTime>> {
-    let moved = draft.rows().get(&layout::moved_key(record, key))?.and_then(|row| decode_move(&row));
-    Ok(moved.filter(|(stored, _)| *stored == to).map(|(_, moved)| moved.removed_at))
+/// Returns whether moves have taken the last record under a key to the one with this hash.
+pub(super) fn has_moved_to(parts: &Parts<'_>, record: RecordId, key: &Bytes, to: u64) -> Result<bool> {
+    let mut key = key.clone();
+    for _ in 0..HOPS_MAX {
+        let Some(hashes) = destination(&parts.draft, record, &key)? else { break };
+        if hashes.contains(&to) {
+            return Ok(true);
+        }
+        let Some(next) = parts.writes.remains().key_among(hashes) else { break };
+        key = next;
+    }
+    Ok(false)
+}
+
+/// Returns the hashes that the new key of a moved record may have.
+fn destination(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Option<RangeInclusive<u64>>> {
+    let Some(tombstone) = draft.current(record, key)?.filter(|write| write.generation.is_none()) else {
+        return Ok(None);
+    };
+    let own = draft.rows().get(&layout::moved_key(record, key))?.and_then(|row| decode_move(&row));
+    if let Some((to, _)) = own.filter(|(_, moved)| moved.removed_at >= tombstone.timestamp.time) {
+        return Ok(Some(to..=to));
+    }
+    Ok(stored_times(draft.rows(), tombstone.position())?.and_then(|times| times.destination()))
 }
 
 /// Brings back each moved record that has got a change in this batch.
@@ -172,9 +219,10 @@ fn undo_if_changed(parts: &mut Parts<'_>, record: RecordId, key: Bytes, moved: M
     }
 
     store_fate(parts, record, &key, undo)?;
+    let field_times = former_times(parts, record, &key, &plain)?;
     let content = Content::PlainFields { generation, value: plain };
     let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
-    store_as_own(parts, row, Some(&tombstone)).map(drop)
+    store_as_own(parts, Row { field_times, ..row }, Some(&tombstone)).map(drop)
 }
 
 /// The disk must not keep the plain fields for longer than the contributions.

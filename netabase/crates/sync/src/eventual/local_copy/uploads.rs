@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::blank::{BLANK, BLANK_SEQUENCE};
+use super::comeback::{continued_remains, with_remains};
 use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::erasure::builds_on_erased;
@@ -24,6 +25,7 @@ use super::fate::is_fate;
 use super::fields::combination;
 use super::late_saves::{LastWrites, undo_earlier_removals};
 use super::merged::check_size;
+use super::old_moves::{INCOMPLETE_MOVE, has_later_values};
 use super::own_writers::next_time;
 use super::pages::{read_content, written_row};
 use super::parts::Parts;
@@ -39,9 +41,10 @@ use super::writes::Writes;
 use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
+use crate::eventual::field_times::FieldTimes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
-use crate::schema::evolution::Writer;
+use crate::schema::evolution::{self, Writer};
 use crate::schema::{Catalog, RecordId, ValueVersion, merge};
 use crate::storage::Rows;
 
@@ -197,7 +200,7 @@ fn accept(
     }
 
     if let Some((row, version)) = accepted.write.as_mut().zip(older_version) {
-        keep_unseen_fields(&parts.draft, row, version)?;
+        keep_unseen_fields(&parts.draft, parts.writes, row, version)?;
     }
 
     let (after, others) = preview_with_waiting(parts, &mut accepted, &current)?;
@@ -213,6 +216,13 @@ fn accept(
         }
     } else if !is_allowed() {
         return Err(WriteRefusal::NotAllowed.into());
+    }
+
+    if accepted.write.as_ref().is_some_and(|row| row.content == Content::Removal && row.field_times.is_some())
+        && let Some(version) = rules.older_versions.get(&record)
+        && has_later_values(&parts.draft, record, key, *version)?
+    {
+        return Err(invalid(INCOMPLETE_MOVE).into());
     }
 
     if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some() || !accepted.hidden.is_empty()) {
@@ -278,7 +288,8 @@ fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&Current
 }
 
 /// Adds the fields of the stored record that the app on the device lacks.
-fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, version: u8) -> Result<(), NotStored> {
+fn keep_unseen_fields(draft: &CopyDraft<'_>, writes: &Writes, row: &mut Row, version: u8) -> Result<(), NotStored> {
+    let remains = continued_remains(draft, writes, row)?;
     let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut row.content else { return Ok(()) };
     let program = draft.program();
     let Some((vtable, value)) = program.catalog().record(row.record).zip(program.with_merged_fields(row.record, plain))
@@ -286,7 +297,12 @@ fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, version: u8) -> Resu
         return Ok(());
     };
 
-    let completed = complete(draft, Writer::OlderCopy(version), row.record, &row.key, &value)?.map_err(invalid)?;
+    let writer = Writer::OlderCopy(version);
+    let completed = match remains.and_then(|remains| program.with_merged_fields(row.record, &remains.written)) {
+        // The app could not resolve a conflict with a removed record.
+        Some(last) => evolution::complete(vtable, &value, &last, writer, program.record_bytes_max()).unwrap_or(value),
+        None => complete(draft, writer, row.record, &row.key, &value)?.map_err(invalid)?,
+    };
     *plain = completed.slice_ref(vtable.plain(&completed));
     Ok(())
 }
@@ -373,7 +389,7 @@ fn winning_write(
     // At the same time, the stored write wins.
     row.timestamp.writer = WriterId(0);
     let fields = draft.program().separate_fields(row.record).filter(|_| row.content != Content::Removal);
-    row.field_times = row.field_times.zip(fields).map(|(times, fields)| times.within(fields.names, row.timestamp.time));
+    row.field_times = accepted_times(draft, &row);
 
     let Some(stored) = stored else { return Ok(Some(row)) };
     // The combination may get a variant that the app lacks, and can then no longer be completed.
@@ -381,11 +397,27 @@ fn winning_write(
         && fields.is_some()
         && is_invisible(draft, row.record, &row.key, version)?
     {
-        keep_unseen_fields(draft, &mut row, version)?;
+        keep_unseen_fields(draft, writes, &mut row, version)?;
     }
 
+    if let Some(continued) = with_remains(draft, writes, &row, stored)? {
+        return Ok(Some(continued));
+    }
     let is_later = row.timestamp.time > stored.timestamp.time;
     Ok(combination(draft, writes.scopes().role(), writes.dropped(), &row, stored)?.or(is_later.then_some(row)))
+}
+
+/// Returns the field times of an uploaded write, without the entries that its record type has no use for.
+fn accepted_times(draft: &CopyDraft<'_>, row: &Row) -> Option<FieldTimes> {
+    let times = row.field_times.as_ref()?;
+    let vtable = draft.program().catalog().record(row.record)?;
+    match (&row.content, vtable.separate) {
+        (Content::Removal, _) => {
+            vtable.merged.and(times.destination()).map(|hashes| FieldTimes::of_move(*hashes.start()))
+        }
+        (_, Some(fields)) => Some(times.within(fields.names, row.timestamp.time)),
+        (_, None) => vtable.merged.map(|_| FieldTimes::all(times.last().min(row.timestamp.time))),
+    }
 }
 
 /// Returns what this member has in the place of an uploaded row.
