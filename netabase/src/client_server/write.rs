@@ -26,6 +26,7 @@ use crate::error::Error;
 use crate::eventual::{READ_EARLIER, REMOVAL_KEYS_MAX};
 use crate::level::Level;
 use crate::rights::ValueForm;
+use crate::schema::merge::EditedFields;
 use crate::schema::{Plan, ValueVersion, merge};
 use crate::tasks::time::Instant;
 
@@ -130,6 +131,7 @@ impl EventualWrites {
         let replaced = match replaces {
             None => None,
             Some(seen) if seen == hash(&READ_EARLIER) => Some(READ_EARLIER),
+            Some(seen) if EditedFields::of_mark(&seen).is_some() => Some(Bytes::copy_from_slice(&seen)),
             // The answer must not confirm a guess of a value that the client may not read.
             Some(seen) => match self.value_behind(client, &write, seen, older_version)? {
                 Some(value) => Some(value),

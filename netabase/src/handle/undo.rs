@@ -12,8 +12,8 @@ use super::write::submit;
 use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::eventual::READ_EARLIER;
 use crate::read::StoredType;
+use crate::schema::merge::EditedFields;
 use crate::schema::{IntoKey, Key, RecordOf, Schema};
 
 /// A record that [`Netabase::take_record`] has removed, with all that [`Netabase::restore_record`] needs to undo that.
@@ -65,12 +65,12 @@ impl<S: Schema> Netabase<S> {
 
     /// Undoes the removal of [`take_record`](Self::take_record). The rules for clients judge this like a put.
     ///
-    /// The plain fields get the values that `take_record` has read, including those that only a newer program has. The merged fields
-    /// also get what others have changed meanwhile. If two users undo the same removal, each value counts once.
+    /// The record returns with the fields that only a newer program has. If its type has merged fields or `merge_fields`, it also keeps
+    /// what others have changed meanwhile. If two users undo the same removal, each value counts once.
     ///
     /// - After 30 days, or after `forget_history`, the nodes have dropped the merged fields. The call then stores a copy of those in
-    ///   the token.
-    /// - The fields of a newer program can get their defaults if this copy has edited the record and not synced before the removal,
+    ///   the token, and its plain fields.
+    /// - In any other type, the fields of a newer program can get their defaults if this copy has edited the record and not synced before the removal,
     ///   or edits it before it has sent the undo. So do they on a client without a copy whose node runs 0.1.4 or earlier.
     ///
     /// # Errors
@@ -129,8 +129,9 @@ pub(super) fn restore(
             return Err(Error::AlreadyExists { record: vtable.name.to_owned() });
         }
 
+        let has_remains = has_merged_fields || vtable.separate.is_some();
+        let mark = has_remains.then(|| EditedFields::none(vtable.version).to_mark());
         // An insert would store a copy of the merged fields.
-        let mark = has_merged_fields.then_some(READ_EARLIER);
         let write_of =
             |value| if has_merged_fields { Write::Put { record, value } } else { Write::Insert { record, value } };
         let has_copy = origin.records(vtable).local().is_some();

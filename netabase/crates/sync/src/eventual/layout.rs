@@ -33,6 +33,7 @@
 //! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/late_saves.rs`
 //! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
 //! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/moves.rs`
+//! remains      [0x25][hash BE8]                      -> [codec(Remains)]            see `local_copy/remains.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -72,6 +73,7 @@ const SPACE_KEPT: u8 = 0x21;
 const SPACE_SAVED: u8 = 0x22;
 const SPACE_ERASED: u8 = 0x23;
 const SPACE_MOVED: u8 = 0x24;
+const SPACE_REMAINS: u8 = 0x25;
 
 /// The meta row that an old full copy stores once it has met a peer that completes its edits.
 pub(super) const META_EDITS_COMPLETED: &str = "edits completed";
@@ -407,6 +409,14 @@ pub(super) fn moved_key(record: RecordId, key: &[u8]) -> Bytes {
 
 pub(super) fn moved_prefix() -> [u8; 1] {
     [SPACE_MOVED]
+}
+
+pub(super) fn remains_key(hash: u64) -> Bytes {
+    [&[SPACE_REMAINS][..], &hash.to_be_bytes()].concat().into()
+}
+
+pub(super) fn remains_prefix() -> [u8; 1] {
+    [SPACE_REMAINS]
 }
 
 pub(super) fn kept_key(id: u64) -> Bytes {

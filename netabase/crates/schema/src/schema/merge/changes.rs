@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::edited_fields::EditedFields;
 use super::save::Save;
 use crate::error::{Error, Result};
 use crate::schema::Key as _;
@@ -64,6 +65,14 @@ impl Changes {
             }
         }
         Ok(false)
+    }
+
+    pub fn edited_fields(&self, version: u8) -> EditedFields {
+        match &self.plain {
+            PlainChanges::None => EditedFields::none(version),
+            PlainChanges::Separate(positions) => EditedFields::at(version, positions),
+            PlainChanges::All => EditedFields::all(version),
+        }
     }
 
     pub fn is_empty(&self) -> bool {

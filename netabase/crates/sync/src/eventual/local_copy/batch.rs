@@ -19,7 +19,8 @@ use super::erasure::erase_next;
 use super::fetch::{Fetching, PushOutcome, Received};
 use super::generations::drop_revivals;
 use super::moves::undo_incomplete_moves;
-use super::own_writes;
+use super::old_moves::refuse_move;
+use super::own_writes::{self, READ_EARLIER};
 use super::parts::Parts;
 use super::received::RefusedRow;
 use super::removal::remove_selected;
@@ -34,10 +35,11 @@ use crate::error::{Error, Result};
 use crate::eventual::layout;
 use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
-use crate::eventual::row::{Row, Vector, WritePosition};
+use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
 use crate::network::ClusterId;
 use crate::schema::evolution::Writer;
+use crate::schema::merge::{EditedFields, Stamp};
 use crate::schema::{Plan, RecordVtable};
 
 /// Changes that become visible and durable together.
@@ -124,13 +126,34 @@ impl<'c> Batch<'c> {
         let Parts { draft, writes, merges, .. } = &mut self.parts;
         merges.join_replaced(draft, writes, write)?;
         match complete_write(draft, writer, write)? {
-            Ok(write) => self.write_or_replace(before, &write),
+            Ok(write) => match writer {
+                Writer::OlderProgram(version) => self.write_for_old_client(version, before, &write),
+                _ => self.write_or_replace(before, &write),
+            },
             // The reason must not tell a user about a record that the rules protect.
             Err(_) if !self.user.may_write(draft, write)? => {
                 Ok(Some(Err(Refusal::NotAllowed { record: write.record() })))
             }
             Err(refusal) => Ok(Some(Err(refusal))),
         }
+    }
+
+    fn write_for_old_client(&mut self, version: u8, before: Option<&Bytes>, write: &Write) -> Result<Option<Outcome>> {
+        if write.value().is_none()
+            && self.user.may_write(&self.parts.draft, write)?
+            && let Some(refusal) = refuse_move(&mut self.parts, write, Some(version))?
+        {
+            return Ok(Some(Err(refusal)));
+        }
+
+        let mark = before.is_some_and(|before| *before == READ_EARLIER).then(|| EditedFields::all(version).to_mark());
+        let outcome = self.write_or_replace(mark.as_ref().or(before), write)?;
+        if matches!(outcome, Some(Ok(_)))
+            && let Some(source) = Stamp::of(write.payload()).copied_from()
+        {
+            self.parts.merges.moves.name_old_client(source, version);
+        }
+        Ok(outcome)
     }
 
     pub(in crate::eventual) fn add_later_fields(&mut self, write: &Write, written: Bytes) -> Result<()> {
@@ -313,6 +336,10 @@ impl<'c> Batch<'c> {
         retention: Duration,
     ) -> Result<Option<Bytes>> {
         drop_tombstones(&mut self.parts, start, retention)
+    }
+
+    pub(in crate::eventual) fn drop_remains(&mut self) {
+        self.parts.writes.remains_mut().drop_until(&mut self.parts.draft, HybridTime::MAX);
     }
 
     pub(in crate::eventual) fn erase_next(&mut self, after: Option<&Bytes>) -> Result<Option<Bytes>> {

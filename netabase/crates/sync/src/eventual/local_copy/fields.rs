@@ -8,6 +8,7 @@
 //! - It is only just later than the later write, so it does not beat a removal by a node that had read that write.
 //! - A program that cannot read the later write repeats the earlier one instead, and a newer program combines them.
 //! - A write without field times has set all fields.
+//! - Without `merge_fields`, all plain fields share one time. It is earlier than the write only in an undo (`comeback.rs`).
 
 use bytes::Bytes;
 
@@ -95,15 +96,32 @@ pub(super) fn combination(
     let program = draft.program();
     let record = row.record;
     let is_comparable = row.content.value().is_some() && row.content.generation() == stored.generation;
-    if !is_comparable || program.separate_fields(record).is_none() {
+    if !is_comparable || (program.separate_fields(record).is_none() && program.merged_fields(record).is_none()) {
         return Ok(None);
     }
 
     let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
     let form = if is_later && role == CopyRole::Device { shown_instead(draft, row, stored)? } else { None };
-    let stored_times =
-        if form.is_some() { known_times(draft, record, stored) } else { times_of(draft, record, stored) };
-    let Some(stored_times) = stored_times? else { return Ok(None) };
+    if form.is_some()
+        && let Some(times) = known_times(draft, record, stored)?
+    {
+        return combination_with(draft, dropped, row, &CurrentWrite { original: form, ..stored.clone() }, times);
+    }
+    let times = stored_times(draft.rows(), stored.position())?.unwrap_or(FieldTimes::all(stored.timestamp.time));
+    combination_with(draft, dropped, row, stored, times)
+}
+
+/// Does the same for a write to the same generation whose field times are known.
+pub(super) fn combination_with(
+    draft: &CopyDraft<'_>,
+    dropped: &DroppedTombstones,
+    row: &Row,
+    stored: &CurrentWrite,
+    stored_times: FieldTimes,
+) -> Result<Option<Row>> {
+    let program = draft.program();
+    let record = row.record;
+    let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
     let times = valid_times(row).cloned().unwrap_or(FieldTimes::all(row.timestamp.time));
     let (later_times, earlier_times) = if is_later { (times, stored_times) } else { (stored_times, times) };
 
@@ -116,11 +134,16 @@ pub(super) fn combination(
     }
 
     let stored = read_content(draft.rows(), record, &row.key, stored)?;
-    let Some((stored, received)) = form.as_ref().or(stored.value()).zip(row.content.value()) else { return Ok(None) };
+    let Some((stored, received)) = stored.value().zip(row.content.value()) else { return Ok(None) };
     let (later, earlier) = if is_later { (received, stored) } else { (stored, received) };
 
     let is_readable = |value: &Bytes| !program.needs_other_program(record, Some(value));
     let written = match (is_readable(later), is_readable(earlier)) {
+        (_, true) if program.separate_fields(record).is_none() => {
+            let value =
+                completed_value(program, record, earlier, &earlier_times, later).unwrap_or_else(|| earlier.clone());
+            (earlier_times.last() > later_times.last()).then_some((value, earlier_times))
+        }
         (true, true) => {
             // Either write may be the edit of an old copy. If this program is old, too, a newer one completes the combination.
             let values = [
@@ -150,7 +173,7 @@ pub(super) fn combination(
 }
 
 /// Returns the first value with some fields of the second one. `None` if there are no such fields.
-fn combine(
+pub(super) fn combine(
     program: &Program,
     record: RecordId,
     values: [&Bytes; 2],

@@ -16,6 +16,7 @@ use super::stored::{contribution_at, contribution_rows, damaged, stored_times};
 use super::stuck::stuck_mark;
 use super::writes::Writes;
 use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, Timestamp, WritePosition, WriterId};
 use crate::eventual::scopes::{ScopeId, WriterSecret};
@@ -129,6 +130,21 @@ impl OwnWriters {
         }
         self.new_rows.push(row);
         Ok(())
+    }
+
+    /// Gives field times to the write that was just stored. `times` gets its time.
+    pub(super) fn set_last_times(
+        &mut self,
+        draft: &mut CopyDraft<'_>,
+        writes: &mut Writes,
+        times: impl FnOnce(HybridTime) -> FieldTimes,
+    ) {
+        let Some(row) = self.new_rows.last_mut() else { return };
+        row.field_times = Some(times(row.timestamp.time));
+
+        let mut changes = WriteSet::default();
+        writes.add_field_times(row, None, &mut changes);
+        draft.write(changes);
     }
 
     /// Stores a contribution of another author as the next write of this member. The join of its record must have it.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::comeback::Comeback;
 use super::contributions::Contributions;
 use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
@@ -11,6 +12,7 @@ use super::fields::times_after;
 use super::merged_write::{Basis, write_merged};
 use super::moves::Moved;
 use super::old_edits::name_program;
+use super::old_moves::refuse_move;
 use super::own_fates::store_fate;
 use super::own_writers::next_time;
 use super::parts::Parts;
@@ -21,8 +23,10 @@ use super::stuck::stuck_mark;
 use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Row};
+use crate::schema::merge::EditedFields;
 use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
 
@@ -41,6 +45,11 @@ pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result
     if !user.may_write(&parts.draft, write)? {
         return Ok(Err(Refusal::NotAllowed { record: write.record() }));
     }
+    if parts.writes.scopes().role() == CopyRole::Peer
+        && let Some(refusal) = refuse_move(parts, write, None)?
+    {
+        return Ok(Err(refusal));
+    }
     write_unmerged(parts, write)
 }
 
@@ -48,20 +57,42 @@ pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result
 pub(super) fn replace(parts: &mut Parts<'_>, user: &User, before: &Bytes, update: &Write) -> Result<Option<Outcome>> {
     parts.merges.join_replaced(&mut parts.draft, parts.writes, update)?;
 
-    // Without a key, the write is refused below.
     let program = parts.draft.program();
-    let basis = if *before == READ_EARLIER { Basis::EarlierRead } else { Basis::StoredValue };
-    if let Some(key) = program.key_of(update).filter(|_| basis == Basis::StoredValue)
+    if *before == READ_EARLIER {
+        let version = program.catalog().record(update.record()).map_or(0, |vtable| vtable.version);
+        return write_after_read(parts, user, update, EditedFields::all(version)).map(Some);
+    }
+    if let Some(edited) = EditedFields::of_mark(before) {
+        return write_after_read(parts, user, update, edited).map(Some);
+    }
+
+    // Without a key, the write is refused below.
+    if let Some(key) = program.key_of(update)
         && !has_value(&parts.draft, update.record(), &key, before)?
     {
         return Ok(None);
     }
+    write_on(parts, user, update, Basis::StoredValue).map(Some)
+}
 
-    let outcome = match program.merged_fields(update.record()) {
-        Some(fields) => write_merged(parts, user, fields, update, basis)?,
-        None => write(parts, user, update)?,
+/// Applies a write whose record was read under its key, and may have been removed since.
+fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: EditedFields) -> Result<Outcome> {
+    let Some(comeback) = Comeback::of(parts, user, write, edited)? else {
+        return write_on(parts, user, write, Basis::EarlierRead);
     };
-    Ok(Some(outcome))
+
+    let outcome = write_on(parts, user, &comeback.write, Basis::EarlierRead)?;
+    if outcome.is_ok() {
+        parts.own.set_last_times(&mut parts.draft, parts.writes, |time| comeback.times(time));
+    }
+    Ok(outcome)
+}
+
+fn write_on(parts: &mut Parts<'_>, user: &User, update: &Write, basis: Basis) -> Result<Outcome> {
+    match parts.draft.program().merged_fields(update.record()) {
+        Some(fields) => write_merged(parts, user, fields, update, basis),
+        None => write(parts, user, update),
+    }
 }
 
 /// Returns whether a record has this value, in the version of the copy or as it was written.
@@ -75,7 +106,7 @@ fn has_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], value: &Bytes)
 
 /// Applies an allowed write that removes a record, or stores one without merged fields.
 pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Outcome> {
-    let Parts { draft, writes, own, .. } = parts;
+    let Parts { draft, writes, own, merges } = parts;
     let record = write.record();
     let mut replaced = None;
     if let Some(key) = draft.program().key_of(write) {
@@ -105,8 +136,12 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
 
     let content = value.cloned().map_or(Content::Removal, Content::Record);
     let time = next_time(draft, writes, record, replaced.as_ref());
-    let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?;
     let removed = replaced.as_ref().and_then(|write| write.generation).filter(|_| value.is_none());
+    let copy = removed.and_then(|_| merges.moves.last_copy(draft.program().record_hash(record, &key)?));
+    let field_times = match copy {
+        Some(copy) => Some(FieldTimes::of_move(copy.route.to)),
+        None => times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?,
+    };
     let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
     let plain = removed.and(before).and_then(|(_, value)| merge::plain(value));
     let written = replaced.as_ref().and_then(|write| write.original.clone());

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::eventual::row::CurrentWrite;
 use crate::eventual::scopes::ScopeId;
 use crate::machine::{Versions, WriteRules};
-use crate::schema::merge::{JoinedFields, NewMergedFields, SeparateFields};
+use crate::schema::merge::{JoinedFields, NewMergedFields, SeparateFields, record_hash};
 use crate::schema::{Catalog, RecordId, ValueVersion};
 use crate::storage::{Rows, WriteSet};
 
@@ -72,6 +72,11 @@ impl Program {
     /// Returns a value that can be decoded: these plain fields, and empty merged ones if the record type has any.
     pub(super) fn with_merged_fields(&self, record: RecordId, plain: &Bytes) -> Option<Bytes> {
         self.merged_fields(record).map_or(Some(plain.clone()), |fields| JoinedFields::new(fields).value(plain).ok())
+    }
+
+    /// Returns `None` for an unknown record type.
+    pub(super) fn record_hash(&self, record: RecordId, key: &[u8]) -> Option<u64> {
+        Some(record_hash(self.catalog.record(record)?.name, key))
     }
 
     /// Returns the scope of a record. `None` if its type has no scopes in this program.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::comeback::with_remains;
 use super::device::subscription::is_unsent;
 use super::device::uploaded::is_marked;
 use super::draft::CopyDraft;
@@ -60,6 +61,9 @@ pub(super) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
             && may_combine(draft, writes, row, stored)?
         {
             return store_as_own(parts, combination, Some(stored));
+        }
+        if let Some(continued) = with_remains(draft, writes, row, stored)? {
+            return store_as_own(parts, continued, Some(stored));
         }
         if let Some(completion) = completion(draft, writes, row, stored)? {
             return store_as_own(parts, completion, Some(stored));

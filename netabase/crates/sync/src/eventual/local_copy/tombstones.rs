@@ -50,6 +50,7 @@ pub(super) fn drop_tombstones(
     let Parts { draft, writes, merges, own } = parts;
     let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
     let before = HybridTime::of_clock(draft.now_ms().saturating_sub(retention_ms));
+    writes.remains_mut().drop_until(draft, before);
 
     let (rows, next) = next_rows(draft.rows(), &layout::timestamp_prefix(), start.as_ref())?;
     for (row_key, row) in rows {

@@ -18,6 +18,7 @@ use super::folds::Folds;
 use super::gap::Gap;
 use super::pages::{load_dropped, load_vector};
 use super::program::Program;
+use super::remains::KeptRemains;
 use super::scope_writers::{CopyRole, Scopes};
 use super::stored::{contribution_by, damaged};
 use super::stuck::may_have_mark;
@@ -39,6 +40,7 @@ pub(super) struct Writes {
     has_field_times: bool,
     folds: Folds,
     scopes: Scopes,
+    remains: KeptRemains,
 }
 
 impl Writes {
@@ -53,6 +55,7 @@ impl Writes {
             has_field_times: view.scan_prefix(&layout::field_times_prefix())?.next().is_some(),
             folds: Folds::load(store, writer)?,
             scopes: Scopes::load(&view)?,
+            remains: KeptRemains::load(&view)?,
         })
     }
 
@@ -86,6 +89,14 @@ impl Writes {
 
     pub(super) fn scopes_mut(&mut self) -> &mut Scopes {
         &mut self.scopes
+    }
+
+    pub(super) fn remains(&self) -> &KeptRemains {
+        &self.remains
+    }
+
+    pub(super) fn remains_mut(&mut self) -> &mut KeptRemains {
+        &mut self.remains
     }
 
     /// Returns whether the vector covers a write.
@@ -137,6 +148,9 @@ impl Writes {
         mut effect: Effect,
     ) -> Result<()> {
         if let Some(write) = &replaced {
+            if row.content == Content::Removal {
+                self.remains.on_removal(draft, self.scopes.role(), row, write)?;
+            }
             effect.changes.remove(layout::checksum_key(write.position()));
             if self.scopes.role() == CopyRole::Device {
                 pass_mark_on(draft.rows(), write.position(), row, &mut effect.changes)?;
@@ -179,7 +193,7 @@ impl Writes {
 
     /// Adds the rows that replace the field times of one write by those of another one. A program without the attribute passes them
     /// on, too.
-    fn add_field_times(&mut self, row: &Row, replaced: Option<&CurrentWrite>, changes: &mut WriteSet) {
+    pub(super) fn add_field_times(&mut self, row: &Row, replaced: Option<&CurrentWrite>, changes: &mut WriteSet) {
         self.has_field_times |= row.field_times.is_some();
         if !self.has_field_times {
             return;

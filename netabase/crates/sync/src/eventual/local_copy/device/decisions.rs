@@ -117,6 +117,9 @@ pub(in crate::eventual::local_copy) fn settle(
                 mark_uploaded(&mut parts.draft, position, *secret)?;
             }
         }
+        if is_refused {
+            parts.writes.remains_mut().on_refusal(&mut parts.draft, record, key)?;
+        }
     }
 
     // This saves their download. The first write of a writer is its declaration, which a device does not need.

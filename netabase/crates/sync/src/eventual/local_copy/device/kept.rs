@@ -13,6 +13,7 @@ use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::blank::written_sequence;
+use crate::eventual::local_copy::comeback::former_times;
 use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::fate::{FATE, Fate, mark_of};
@@ -152,11 +153,9 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
     if current.as_ref().is_none_or(|write| write.generation.is_none()) {
         let generation = shown_generations(kept).map(|(generation, _)| generation).max().unwrap_or(next_generation);
         let content = Content::PlainFields { generation, value: plain.clone() };
-        store_as_own(
-            parts,
-            Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content),
-            current.as_ref(),
-        )?;
+        let field_times = former_times(parts, record, &key, &plain)?;
+        let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
+        store_as_own(parts, Row { field_times, ..row }, current.as_ref())?;
     }
     Ok(Write::Put { record, value: program.with_merged_fields(record, &plain).ok_or_else(damaged)? })
 }

@@ -25,7 +25,7 @@ use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::pages::read_content;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scope_writers::CopyRole;
-use crate::eventual::local_copy::stored::damaged;
+use crate::eventual::local_copy::stored::{damaged, stored_times};
 use crate::eventual::local_copy::unread::count_unread;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WritePosition};
 use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in};
@@ -109,6 +109,11 @@ pub(in crate::eventual::local_copy) fn add_later_fields(
     let program = draft.program();
     let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(()) };
     let Some(current) = draft.current(record, &key)? else { return Ok(()) };
+    // The record has returned with a change that `written` lacks. A newer program completes it.
+    let stored = read_content(draft.rows(), record, &key, &current)?;
+    if stored.value().is_some_and(|stored| stored[..] != *vtable.plain(write.payload())) {
+        return Ok(());
+    }
 
     let content = match current.generation {
         Some(generation) => Content::PlainFields { generation, value: written.clone() },
@@ -119,7 +124,8 @@ pub(in crate::eventual::local_copy) fn add_later_fields(
     store(draft, record, &key, Some(&later))?;
 
     let time = next_time(draft, writes, record, Some(&current));
-    let row = own.next_row(draft, writes, record, key, time, content)?;
+    let field_times = stored_times(draft.rows(), current.position())?;
+    let row = Row { field_times, ..own.next_row(draft, writes, record, key, time, content)? };
     count_unread(draft, record, current.original.as_ref(), Some(&written))?;
     own.store(draft, writes, row, Effect { original: Some(written), ..Effect::default() })
 }

@@ -1,0 +1,221 @@
+//! The *remains* of a removed record are its last plain fields and their times. `comeback.rs` uses them if the record returns.
+//!
+//! Invariants:
+//! - Copies do not exchange remains, and may drop them at any time. Whatever a copy takes from them becomes a write of its own.
+//! - Only a member has them on its disk, since `forget_history` reaches no other copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::device::subscription::is_unsent;
+use super::draft::CopyDraft;
+use super::pages::read_content;
+use super::scope_writers::CopyRole;
+use super::stored::{damaged, stored_times, stored_value};
+use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
+use crate::eventual::layout;
+use crate::eventual::row::{CurrentWrite, Generation, HybridTime, Row, Timestamp};
+use crate::schema::{RecordId, codec};
+use crate::storage::Rows;
+
+/// The size of all remains. Those of the earliest removals are dropped first.
+const KEPT_BYTES_MAX: usize = 8 << 20;
+/// What each entry takes in memory, next to its encoding.
+const ENTRY_BYTES: usize = 128;
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Remains {
+    record: RecordId,
+    key: Bytes,
+    removed_at: HybridTime,
+    pub(super) generation: Option<Generation>,
+    /// The plain fields as they were written.
+    pub(super) written: Bytes,
+    /// What an old app has shown in their place.
+    pub(super) form: Option<Bytes>,
+    pub(super) times: FieldTimes,
+    /// Whether the key is known to have had another record before.
+    pub(super) is_key_reused: bool,
+    /// Whether they are a write of this device that no member has stored or refused.
+    pub(super) is_unsent: bool,
+}
+
+impl Remains {
+    /// Returns whether this write belongs to the removed record, and not to a new one under its key.
+    pub(super) fn are_continued_by(&self, row: &Row) -> bool {
+        let has_same_creation = row.field_times.as_ref().is_some_and(|times| times.rest() == self.times.rest());
+        row.content.generation() == self.generation && (self.generation.is_some() || has_same_creation)
+    }
+
+    pub(super) fn as_write(&self) -> CurrentWrite {
+        CurrentWrite {
+            timestamp: Timestamp { time: self.times.last(), ..Timestamp::default() },
+            sequence: 0,
+            generation: self.generation,
+            original: Some(self.written.clone()),
+            author: None,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct KeptRemains {
+    /// By the `record_hash` of their keys.
+    entries: BTreeMap<u64, Entry>,
+    by_age: BTreeSet<(HybridTime, u64)>,
+    bytes: usize,
+}
+
+struct Entry {
+    removed_at: HybridTime,
+    encoded: Bytes,
+    is_on_disk: bool,
+}
+
+impl KeptRemains {
+    pub(super) fn load(rows: &dyn Rows) -> Result<Self> {
+        let mut kept = KeptRemains::default();
+        for row in rows.scan_prefix(&layout::remains_prefix())? {
+            let (row_key, encoded) = row?;
+            let Some(hash) = layout::split_number_value(&row_key[1..]) else { continue };
+            // A damaged row is dropped first.
+            let removed_at = codec::decode::<Remains>(&encoded).map(|it| it.removed_at).unwrap_or_default();
+            kept.insert(hash, Entry { removed_at, encoded, is_on_disk: true });
+        }
+        Ok(kept)
+    }
+
+    /// Returns `None` unless the key has a tombstone.
+    pub(super) fn get(&self, draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Option<Remains>> {
+        let Some(remains) = self.last_of(draft, record, key) else { return Ok(None) };
+        let Some(write) = draft.current(record, key)?.filter(|write| write.generation.is_none()) else {
+            return Ok(None);
+        };
+        Ok(read_content(draft.rows(), record, key, &write)?.value().is_none().then_some(remains))
+    }
+
+    /// Returns the key of a removed record with one of these hashes.
+    pub(super) fn key_among(&self, hashes: RangeInclusive<u64>) -> Option<Bytes> {
+        let (_, entry) = self.entries.range(hashes).next()?;
+        codec::decode::<Remains>(&entry.encoded).ok().map(|remains| remains.key)
+    }
+
+    /// Must be called before a tombstone replaces a write.
+    pub(super) fn on_removal(
+        &mut self,
+        draft: &mut CopyDraft<'_>,
+        role: CopyRole,
+        tombstone: &Row,
+        replaced: &CurrentWrite,
+    ) -> Result<()> {
+        let Row { record, ref key, .. } = *tombstone;
+        let program = draft.program();
+        let vtable = program.catalog().record(record).filter(|it| it.merged.is_some() || it.separate.is_some());
+        let Some(vtable) = vtable else { return Ok(()) };
+        let Some(written) = read_content(draft.rows(), record, key, replaced)?.value().cloned() else { return Ok(()) };
+
+        // A removal must also work on a damaged record.
+        let times = stored_times(draft.rows(), replaced.position()).ok().flatten();
+        let times = times.unwrap_or(FieldTimes::all(replaced.timestamp.time));
+        let shown = if program.is_too_new(record, replaced) { stored_value(draft.rows(), record, key)? } else { None };
+        let is_key_reused = match replaced.generation {
+            Some(generation) => generation != Generation::default(),
+            None => {
+                self.last_of(draft, record, key).is_some_and(|it| it.is_key_reused || it.times.rest() != times.rest())
+            }
+        };
+
+        let remains = Remains {
+            record,
+            key: key.clone(),
+            removed_at: tombstone.timestamp.time,
+            generation: replaced.generation,
+            written,
+            form: shown.map(|shown| shown.slice_ref(vtable.plain(&shown))),
+            times,
+            is_key_reused,
+            is_unsent: role == CopyRole::Device && is_unsent(draft, record, key, replaced)?,
+        };
+        self.keep(draft, role, &remains)
+    }
+
+    /// Only the app may repeat a write that its device has handed back.
+    pub(super) fn on_refusal(&mut self, draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<()> {
+        let Some(remains) = self.last_of(draft, record, key) else { return Ok(()) };
+        self.keep(draft, CopyRole::Device, &Remains { is_unsent: false, ..remains })
+    }
+
+    /// Drops the remains of the removals up to this time, and those above the limit.
+    pub(super) fn drop_until(&mut self, draft: &mut CopyDraft<'_>, time: HybridTime) {
+        while let Some(&(removed_at, hash)) = self.by_age.first()
+            && (removed_at <= time || self.bytes > KEPT_BYTES_MAX)
+        {
+            self.remove(draft, hash);
+        }
+    }
+
+    fn last_of(&self, draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Option<Remains> {
+        if self.entries.is_empty() {
+            return None;
+        }
+        let entry = self.entries.get(&draft.program().record_hash(record, key)?)?;
+        codec::decode::<Remains>(&entry.encoded).ok().filter(|remains| remains.record == record && remains.key == key)
+    }
+
+    fn keep(&mut self, draft: &mut CopyDraft<'_>, role: CopyRole, remains: &Remains) -> Result<()> {
+        let Some(hash) = draft.program().record_hash(remains.record, &remains.key) else { return Ok(()) };
+        let encoded = Bytes::from(codec::encode(remains).map_err(|_| damaged())?);
+        self.remove(draft, hash);
+
+        let is_on_disk = role == CopyRole::Member;
+        if is_on_disk {
+            draft.set_row(layout::remains_key(hash), Some(encoded.clone()));
+        }
+        self.insert(hash, Entry { removed_at: remains.removed_at, encoded, is_on_disk });
+        self.drop_until(draft, HybridTime::default());
+        Ok(())
+    }
+
+    fn insert(&mut self, hash: u64, entry: Entry) {
+        self.bytes += ENTRY_BYTES + entry.encoded.len();
+        self.by_age.insert((entry.removed_at, hash));
+        self.entries.insert(hash, entry);
+    }
+
+    fn remove(&mut self, draft: &mut CopyDraft<'_>, hash: u64) {
+        let Some(entry) = self.entries.remove(&hash) else { return };
+        self.bytes -= ENTRY_BYTES + entry.encoded.len();
+        self.by_age.remove(&(entry.removed_at, hash));
+        if entry.is_on_disk {
+            draft.set_row(layout::remains_key(hash), None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of these rows.
+    #[test]
+    fn stored_remains_stay_valid() {
+        assert_eq!(layout::remains_key(3)[..], [0x25, 0, 0, 0, 0, 0, 0, 0, 3]);
+
+        let expected = Remains {
+            record: RecordId(2),
+            key: vec![7].into(),
+            removed_at: HybridTime(9),
+            generation: Some(Generation::default()),
+            written: vec![42].into(),
+            form: None,
+            times: FieldTimes::all(HybridTime(5)),
+            is_key_reused: true,
+            is_unsent: false,
+        };
+        assert_eq!(codec::decode::<Remains>(&[2, 1, 7, 9, 1, 0, 0, 1, 42, 0, 5, 0, 1, 0]).ok(), Some(expected));
+    }
+}
