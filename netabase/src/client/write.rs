@@ -17,7 +17,7 @@ use crate::cluster::Round;
 use crate::cluster::client_message::{Read, Request, ServerError, WriteId};
 use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::MERGED_BYTES_MAX;
+use crate::eventual::{MERGED_BYTES_MAX, READ_EARLIER};
 use crate::level::Level;
 use crate::schema::Plan;
 use crate::schema::merge::{self, Stamp, StampChange, StampSource};
@@ -52,10 +52,10 @@ impl Shared {
             let record = known.map(|vtable| vtable.name.to_owned()).unwrap_or_default();
             return Err(Error::RecordTooLarge { record, bytes, bytes_max });
         }
-        let replaces = replaced.map(|value| *blake3::hash(&value).as_bytes());
+        let replaces = || replaced.as_ref().map(|value| self.hash_for_member(value));
         let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
-            Some(request) => Request::WriteOnce { id, request, replaces, write: self.for_member(&write) },
-            None => Request::Write { id, replaces, write: self.for_member(&write) },
+            Some(request) => Request::WriteOnce { id, request, replaces: replaces(), write: self.for_member(&write) },
+            None => Request::Write { id, replaces: replaces(), write: self.for_member(&write) },
         };
         let outcome = self.send_write(Level::FIRST, bytes, message).await?;
 
@@ -90,6 +90,15 @@ impl Shared {
         match *self.connection.borrow() {
             ConnectionState::At(member) => Some(member.peer),
             _ => None,
+        }
+    }
+
+    /// A mark of edited fields is sent as it is. A member below protocol level 5 stores all fields instead.
+    fn hash_for_member(&self, replaced: &[u8]) -> [u8; 32] {
+        match merge::EditedFields::of_mark(replaced).and(<[u8; 32]>::try_from(replaced).ok()) {
+            Some(mark) if self.member_supports(Level::FIFTH) => mark,
+            Some(_) => blake3::hash(&READ_EARLIER).into(),
+            None => blake3::hash(replaced).into(),
         }
     }
 

@@ -59,10 +59,19 @@ pub(super) fn explain_replaced(error: Error) -> Error {
     Error::InvalidCall { call: "write", reason }
 }
 
-pub(super) async fn send(origin: &Origin, save: &Save, write: Write) -> Result<Receipt> {
+async fn send(origin: &Origin, save: &Save, write: Write) -> Result<Receipt> {
     // An insert stores the values as they are, also if the removed record had newer ones.
     let replaced = (save.was_read_here() && matches!(write, Write::Put { .. })).then_some(READ_EARLIER);
+    send_marked(origin, save, replaced, write).await
+}
 
+/// `replaced` is no stored value, but a mark that says what the write has read.
+pub(super) async fn send_marked(
+    origin: &Origin,
+    save: &Save,
+    replaced: Option<Bytes>,
+    write: Write,
+) -> Result<Receipt> {
     match write_once(origin, save, replaced, write.clone()).await? {
         Some(receipt) => Ok(receipt),
         // A member of 0.1.3 has compared the mark with the record, and has changed nothing.

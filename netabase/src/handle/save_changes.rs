@@ -2,7 +2,7 @@
 
 use super::encode::{encode, encode_unmarked};
 use super::origin::Origin;
-use super::save::{send, write_once};
+use super::save::{send_marked, write_once};
 use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
@@ -19,7 +19,7 @@ impl<S: Schema> Netabase<S> {
     /// - Without `merge_fields`, a change to one plain field stores all of them.
     /// - In a merged field, a change that a clone of `after` has stored counts once. Both versions may also come from JSON, and
     ///   each call then counts.
-    /// - If the key has no record, the call puts `after`, which undoes a removal. If the key has a new record, the
+    /// - If the key has no record, the call undoes its removal, or puts `after`. If the key has a new record, the
     ///   merged fields of the removed one return next to its own. Under a read rule, the call fails instead.
     /// - If nothing has changed, nothing is written, and [`Receipt::existed`] is `false`.
     ///
@@ -66,7 +66,8 @@ async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, 
     if lacks_stamp {
         value = Stamp::unidentified().attach(&value);
     }
-    send(&origin, &save, put(value)).await
+    let mark = changes.edited_fields(R::__VTABLE.version).to_mark();
+    send_marked(&origin, &save, Some(mark), put(value)).await
 }
 
 pub(super) fn agreed_type(vtable: &RecordVtable) -> Error {

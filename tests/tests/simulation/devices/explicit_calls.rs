@@ -1,5 +1,6 @@
 //! `save_changes`, `take_record`, `restore_record` and `import_records`.
 
+mod comebacks;
 mod other_reads;
 
 use std::time::Duration;
@@ -38,10 +39,12 @@ struct Note {
     body: Text,
     #[netabase(since = 2)]
     due: Option<u32>,
+    #[netabase(merge, since = 2)]
+    memo: Text,
 }
 
 fn note(owner: &str, body: &str) -> Note {
-    Note { team: 1, id: 1, owner: owner.into(), body: body.into(), due: Some(7) }
+    Note { team: 1, id: 1, owner: owner.into(), body: body.into(), due: Some(7), memo: Text::default() }
 }
 
 fn through_json(note: &Note) -> Note {

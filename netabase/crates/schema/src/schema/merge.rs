@@ -13,6 +13,7 @@
 
 mod changes;
 mod counter;
+mod edited_fields;
 mod joined;
 mod parts;
 mod provenance;
@@ -35,6 +36,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::changes::Changes;
 pub use self::counter::Counter;
+pub use self::edited_fields::EditedFields;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
 pub use self::joined::{JoinedFields, OwnWrite};
@@ -45,7 +47,7 @@ use self::provenance::Provenance;
 pub use self::save::{Save, check_assigned, mark_stored, mark_unstored, mark_updated, stamp_of_copy};
 pub use self::separate::separate;
 pub use self::set::Set;
-pub use self::shown::{as_changes, edits_missing_part, has_missing_text, has_read_part, read_part};
+pub use self::shown::{as_changes, edits_missing_part, fills_later_fields, has_missing_text, has_read_part, read_part};
 pub use self::stamp::{Mark, Stamp, StampChange, StampSource, record_hash, without_stamp};
 pub use self::text::Text;
 #[cfg(feature = "testing")]

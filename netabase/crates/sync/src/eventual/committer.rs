@@ -28,6 +28,7 @@ use crate::event::Hub;
 use crate::machine::ArchiveSource;
 use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
+use crate::schema::merge::EditedFields;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Engine, Rows, View, Views};
 use crate::tasks::{self, Thread, time};
@@ -169,7 +170,7 @@ impl EventualRecords {
             if let Some(error) = batch.scope_error(&write)? {
                 return Ok(Err(error));
             }
-            if replaced == Some(READ_EARLIER)
+            if replaced.as_ref().is_some_and(|mark| *mark == READ_EARLIER || EditedFields::of_mark(mark).is_some())
                 && let Some(error) = batch.early_save_error(&write)?
             {
                 return Ok(Err(error));
@@ -224,9 +225,13 @@ impl EventualRecords {
         self.result(self.queue(RequestKind::Removal, |batch| batch.with_rights(rights, remove)).await?).await?
     }
 
-    /// Drops the history before this round, durably.
+    /// Drops the history before this round and the plain fields of removed records, durably.
     pub async fn forget_changes_before(&self, round: u64) -> Result<()> {
-        self.result(self.queue(RequestKind::ForgetChangesBefore(round), |_| Ok(())).await?).await
+        let drop_remains = |batch: &mut Batch<'_>| {
+            batch.drop_remains();
+            Ok(())
+        };
+        self.result(self.queue(RequestKind::ForgetChangesBefore(round), drop_remains).await?).await
     }
 
     /// Erases the merged fields of all removed records, durably. Other writes continue between its steps.

@@ -1,5 +1,7 @@
 //! When each plain field of a record with `merge_fields` was last changed, and which program has edited a record of a newer one.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 use super::row::HybridTime;
@@ -30,6 +32,23 @@ impl FieldTimes {
     /// Returns the times of a write that has set all fields.
     pub(super) fn all(time: HybridTime) -> Self {
         FieldTimes { rest: time, changed: SortedMap::new() }
+    }
+
+    /// For the tombstone of a move. Its only entry has the first bytes of the `record_hash` of the new key.
+    pub(super) fn of_move(destination: u64) -> Self {
+        let [a, b, c, d, ..] = destination.to_be_bytes();
+        FieldTimes { rest: HybridTime::default(), changed: [(FieldId([a, b, c, d]), HybridTime::default())].into() }
+    }
+
+    /// Returns the hashes that the new key may have, if these are the times of a tombstone.
+    pub(super) fn destination(&self) -> Option<RangeInclusive<u64>> {
+        let first = u64::from(u32::from_be_bytes(self.changed.keys().next()?.0)) << 32;
+        Some(first..=first | u64::from(u32::MAX))
+    }
+
+    /// Returns when all fields were last set together. With `merge_fields`, that is the creation of the record.
+    pub(super) fn rest(&self) -> HybridTime {
+        self.rest
     }
 
     pub(super) fn of(&self, field: FieldId) -> HybridTime {
@@ -85,6 +104,14 @@ impl FieldTimes {
 mod tests {
     use super::*;
     use crate::schema::codec;
+
+    /// The fixture of such a tombstone.
+    #[test]
+    fn stored_destinations_stay_valid() {
+        let times: FieldTimes = codec::decode(&[0, 1, 0, 0, 0, 7, 0]).expect("field times");
+        assert_eq!(times, FieldTimes::of_move(0x7_0000_0009));
+        assert_eq!(times.destination(), Some(0x7_0000_0000..=0x7_ffff_ffff));
+    }
 
     /// The fixture of this entry.
     #[test]

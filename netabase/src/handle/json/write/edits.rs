@@ -7,7 +7,6 @@ use serde_json::{Map, Value};
 use crate::Netabase;
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::READ_EARLIER;
 use crate::handle::import::insert_missing;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::save::explain_replaced;
@@ -15,7 +14,7 @@ use crate::handle::save_changes::agreed_type;
 use crate::handle::undo::{Token, restore, take};
 use crate::handle::write::submit;
 use crate::handle::{Receipt, RemovedRecord};
-use crate::schema::merge::{Merge as _, Stamp, Text};
+use crate::schema::merge::{EditedFields, Merge as _, Stamp, Text};
 
 impl JsonRecords {
     /// Stores what has changed from `before` to `after`, as [`Netabase::save_changes`] does. The other fields keep their stored
@@ -36,7 +35,8 @@ impl JsonRecords {
             return Err(agreed_type(record_type.vtable));
         }
         let (key, whole) = self.checked(record_type, after, Some(before)).await?;
-        if self.checked(record_type, before, Some(before)).await?.0 != key {
+        let (read_key, read) = self.checked(record_type, before, Some(before)).await?;
+        if read_key != key {
             let reason =
                 "the two versions have different keys: to move a record, put the new one and remove the old one";
             return Err(invalid(reason.to_owned()));
@@ -59,8 +59,9 @@ impl JsonRecords {
             }
         }
 
+        let mark = EditedFields::between(record_type.vtable, &read, &whole).to_mark();
         let undo = self.guarded_put(record_type, edited(whole)?, [before, after], None).await?;
-        match origin.write_eventual(self.request, Some(READ_EARLIER), undo.clone()).await.map_err(explain_replaced)? {
+        match origin.write_eventual(self.request, Some(mark), undo.clone()).await.map_err(explain_replaced)? {
             Some(applied) => Ok(Receipt::local(applied)),
             // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
             None => self.submit(record_type, undo).await,

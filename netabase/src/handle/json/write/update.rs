@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::save::explain_replaced;
+use crate::schema::merge::{Stamp, record_hash};
 use crate::schema::{evolution, unreadable_value};
 
 impl JsonRecords {
@@ -147,6 +148,14 @@ impl JsonRecords {
         Ok(Write::Put { record: record_type.id, value })
     }
 
+    /// Returns the hash of the key of `before`, if a put under `key` copies its merged fields. A removal of that key then ends a move.
+    async fn other_key(&self, record_type: RecordType<'_>, key: &[u8], before: &Value) -> Option<u64> {
+        record_type.vtable.merged?;
+        // `before` may be a template without a key.
+        let (source, _) = self.checked(record_type, before, Some(before)).await.ok()?;
+        (source != key).then(|| record_hash(record_type.vtable.name, &source))
+    }
+
     /// Stores a record as an update, so that a change to merged fields alone replaces no concurrent write to the others. With
     /// `merge_fields`, the plain fields that are as in `before` keep their stored values.
     pub(super) async fn put_changed_fields(
@@ -178,7 +187,11 @@ impl JsonRecords {
             }
 
             let (_, mut value) = self.checked(record_type, &record, Some(before)).await?;
-            if self.needs_guard(record_type, versions, stored.as_ref()).await? {
+            if stored.is_none()
+                && let Some(source) = self.other_key(record_type, key, before).await
+            {
+                value = Stamp::of_copy(Some(source)).attach(&value);
+            } else if self.needs_guard(record_type, versions, stored.as_ref()).await? {
                 value = self.stamp_of(record_type, before, stored.as_ref()).await.attach(&value);
             }
             let write = Write::Put { record: record_type.id, value };

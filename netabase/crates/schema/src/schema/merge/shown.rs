@@ -64,3 +64,12 @@ fn any_field(
         Ok(false)
     })
 }
+
+/// Returns whether a stored value has more than the default in a merged field that an `earlier` version lacks.
+pub fn fills_later_fields(fields: NewMergedFields, earlier: NewMergedFields, stored: &[u8]) -> Result<bool, String> {
+    let later_parts = |value: &[u8]| -> Result<Vec<Bytes>, String> {
+        let parts = merged_parts(&read_part(fields, value)?, fields().len())?;
+        Ok(parts.into_iter().skip(earlier().len()).collect())
+    };
+    Ok(later_parts(stored)? != later_parts(&JoinedFields::new(fields).value(&[])?)?)
+}

@@ -92,7 +92,7 @@ impl Stamp {
         stamp.filter(|stamp| stamp.marks.len() <= MARKS_MAX).unwrap_or_default()
     }
 
-    pub(super) fn of_copy(copied_from: Option<u64>) -> Stamp {
+    pub fn of_copy(copied_from: Option<u64>) -> Stamp {
         Stamp { marks: Vec::new(), source: copied_from.map_or(StampSource::Marks, StampSource::OtherKey) }
     }
 

@@ -15,7 +15,7 @@ use super::device::subscription::{Subscription, store_unsent};
 use super::fate::{Fate, Removal, plain_hash, was_read};
 use super::join::Join;
 use super::merged::check_size;
-use super::moves::moved_at;
+use super::moves::has_moved_to;
 use super::own_fates::store_fate;
 use super::parts::Parts;
 use super::program::Program;
@@ -66,12 +66,20 @@ impl Creation<'_> {
     /// For a key without a record.
     pub(super) fn begin(&self, parts: &Parts<'_>, copied_from: Option<u64>) -> Result<Beginning> {
         let mut beginning = self.empty(parts)?;
-        if let Some(undo) = self.stamped_undo(parts, &beginning).or_else(|| self.unstamped_undo(parts, &beginning)) {
+        if let Some(mut undo) = self.stamped_undo(parts, &beginning).or_else(|| self.unstamped_undo(parts, &beginning))
+        {
+            // No contribution names the generation of an empty record. In another one, it would not combine with concurrent writes.
+            if undo.contributions.iter().next().is_none()
+                && let Some(remains) = parts.writes.remains().get(&parts.draft, self.record, self.key)?
+                && !remains.is_key_reused
+            {
+                undo.generation = remains.generation.unwrap_or(undo.generation);
+            }
             return Ok(undo);
         }
         if let Some(source) = copied_from
-            && let Some(time) = moved_at(&parts.draft, self.record, self.key, source)?
-            && let Some(undo) = self.move_back(parts, &beginning, time)
+            && has_moved_to(parts, self.record, self.key, source)?
+            && let Some(undo) = self.move_back(parts, &beginning)
         {
             return Ok(undo);
         }
@@ -87,8 +95,8 @@ impl Creation<'_> {
     }
 
     /// Others may still be editing the record under this key, so it must return with its own contributions.
-    fn move_back(&self, parts: &Parts<'_>, empty: &Beginning, removed_at: HybridTime) -> Option<Beginning> {
-        let (_, removal) = empty.contributions.fate().standing_removals().find(|(time, _)| *time == removed_at)?;
+    fn move_back(&self, parts: &Parts<'_>, empty: &Beginning) -> Option<Beginning> {
+        let (removed_at, removal) = empty.contributions.fate().standing_removals().next_back()?;
         if !is_recent(&parts.draft, removed_at) || !self.keeps_readers(parts, removal) {
             return None;
         }
