@@ -127,12 +127,21 @@ impl JsonRecords {
     }
 
     /// Returns a stamp with the plain fields of `before`. Those that it leaves out count as equal to the stored ones.
-    pub(super) async fn stamp_of(&self, record_type: RecordType<'_>, before: &Value, stored: Option<&Bytes>) -> Stamp {
+    pub(super) async fn stamp_of(
+        &self,
+        record_type: RecordType<'_>,
+        key: &[u8],
+        before: &Value,
+        stored: Option<&Bytes>,
+    ) -> Stamp {
         // The rules may hide a record.
         let Some(stored) = stored else { return Stamp::unidentified() };
         let read = with_changes(record_type.to_json(stored), &Value::Object(Map::new()), before);
-        let checked = self.checked(record_type, &read, Some(&read)).await;
-        checked.map(|(_, value)| Stamp::of_plain(&value)).unwrap_or_default()
+        match self.checked(record_type, &read, Some(&read)).await {
+            Ok((read_key, value)) if read_key == key => Stamp::of_plain(&value),
+            // A template is no earlier record of this key.
+            _ => Stamp::default(),
+        }
     }
 
     /// JSON has no stamp. So a put tells the copy if neither of the `versions` has the stored plain fields, which decide who may read.

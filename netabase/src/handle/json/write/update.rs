@@ -192,7 +192,7 @@ impl JsonRecords {
             {
                 value = Stamp::of_copy(Some(source)).attach(&value);
             } else if self.needs_guard(record_type, versions, stored.as_ref()).await? {
-                value = self.stamp_of(record_type, before, stored.as_ref()).await.attach(&value);
+                value = self.stamp_of(record_type, key, before, stored.as_ref()).await.attach(&value);
             }
             let write = Write::Put { record: record_type.id, value };
             if let Some(applied) = origin.write_eventual(self.request, stored, write).await.map_err(explain_replaced)? {
