@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::failure::{ReadFailure, RequestFailure};
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::ErrorFactory;
-use crate::cluster::client_message::{INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
+use crate::cluster::client_message::{FIRST_SYNC_PENDING, INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;
@@ -186,22 +186,28 @@ impl Shared {
         let _turn = self.asks.acquire().await.map_err(|_| ReadFailure::Ended)?;
         let began = time::now();
         // An answer may take longer than the search for a member that gives one.
-        let (deadline, mut is_behind) = (began + self.timeout.min(timeout), false);
+        let deadline = began + self.timeout.min(timeout);
+        let mut no_member = ReadFailure::NoMember;
         loop {
-            let no_member = if is_behind { ReadFailure::OutdatedMembers } else { ReadFailure::NoMember };
             let Ok(member) = self.member_until(deadline).await else {
                 return Err(if self.has_ended() { ReadFailure::Ended } else { no_member });
             };
             let left = (began + timeout).saturating_duration_since(time::now());
-            is_behind = match self.ask(member, &request(), left).await {
+            no_member = match self.ask(member, &request(), left).await {
                 Ok(answer) => return Ok(answer),
-                Err(failure) if self.is_retryable(member, &failure) => {
-                    failure == RequestFailure::ServerError(ServerError::Behind)
-                }
+                Err(failure) if self.is_retryable(member, &failure) => match &failure {
+                    RequestFailure::ServerError(ServerError::Behind) => ReadFailure::OutdatedMembers,
+                    RequestFailure::ServerError(ServerError::Elsewhere { reason }) if reason == FIRST_SYNC_PENDING => {
+                        ReadFailure::Request(failure)
+                    }
+                    // The deadline may cut the last attempt short.
+                    _ if time::now() >= deadline => no_member,
+                    _ => ReadFailure::NoMember,
+                },
                 Err(failure) => return Err(ReadFailure::Request(failure)),
             };
             if time::now() >= deadline {
-                return Err(if is_behind { ReadFailure::OutdatedMembers } else { ReadFailure::NoMember });
+                return Err(no_member);
             }
             time::sleep(RETRY_DELAY).await;
         }

@@ -76,6 +76,12 @@ impl Tools {
     }
 
     async fn answer_admin(&self, client: &Client, node: &dyn ManagedNode, request: AdminRequest, reply: Reply) {
+        if matches!(request, AdminRequest::BeginBackup | AdminRequest::Verify)
+            && let Err(error) = self.parts.gate.first_sync().wait_briefly().await
+        {
+            return send::<()>(reply, Err(error.into()));
+        }
+
         let admin = client.peer;
         match request {
             AdminRequest::Invite { role, shared_for_s } => {

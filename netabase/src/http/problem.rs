@@ -7,6 +7,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
+use crate::cluster::client_message::FIRST_SYNC_PENDING;
 use crate::error::Error;
 use crate::handle::Rejection;
 
@@ -84,6 +85,9 @@ impl Problem {
             | Error::MigrationPending { .. }
             | Error::Removed
             | Error::ShutDown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            Error::Network { reason } if reason.ends_with(FIRST_SYNC_PENDING) => {
+                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", FIRST_SYNC_PENDING);
+            }
             // These messages have paths and addresses.
             _ => {
                 tracing::error!(%error, "a request of the HTTP API failed");

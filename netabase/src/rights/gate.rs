@@ -6,6 +6,7 @@ use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::access::{Access, Rules};
+use super::first_sync::FirstSync;
 use super::reader::Reader;
 use super::scope_limits::ScopeLimits;
 use super::watch_filter::GuardedWatcher;
@@ -25,6 +26,7 @@ pub(crate) struct Gate {
     hub: Arc<Hub>,
     /// `None` if the schema has no such records.
     eventual: Option<EventualRecords>,
+    first_sync: FirstSync,
 }
 
 impl Gate {
@@ -34,8 +36,13 @@ impl Gate {
         views: Views,
         hub: Arc<Hub>,
         eventual: Option<EventualRecords>,
+        first_sync: FirstSync,
     ) -> Gate {
-        Gate { rules, catalog, views, hub, eventual }
+        Gate { rules, catalog, views, hub, eventual, first_sync }
+    }
+
+    pub(crate) fn first_sync(&self) -> &FirstSync {
+        &self.first_sync
     }
 
     pub(crate) fn has_rules(&self) -> bool {
@@ -108,6 +115,7 @@ impl Gate {
     }
 
     fn records(&self) -> Result<&EventualRecords> {
+        self.first_sync.check()?;
         let reason = "it has no record with `consistency = \"eventual\"`";
         self.eventual.as_ref().ok_or_else(|| Error::Configuration { option: "schema", reason: reason.into() })
     }

@@ -19,6 +19,7 @@
 //!   `is_private` would allow too much.
 
 mod access;
+mod first_sync;
 mod gate;
 mod reader;
 mod removal;
@@ -34,6 +35,7 @@ mod write_rule;
 mod writes;
 
 pub(crate) use self::access::{Access, Rules, User};
+pub(crate) use self::first_sync::FirstSync;
 pub(crate) use self::gate::Gate;
 pub(crate) use self::reader::{Reader, ValueForm};
 pub(crate) use self::removal::LargeRemovals;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::FIRST_SYNC_PENDING;
 use crate::error::Error;
 use crate::network::ClusterId;
 
@@ -101,6 +102,7 @@ impl From<Error> for ServerError {
             }
             Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },
             Error::MigrationPending { record } => ServerError::MigrationPending { record },
+            Error::Network { reason } if reason == FIRST_SYNC_PENDING => ServerError::Elsewhere { reason },
             other => ServerError::Elsewhere { reason: other.to_string() },
         }
     }

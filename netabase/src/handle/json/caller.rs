@@ -74,6 +74,15 @@ impl Caller {
         self.records.read_version(self.records.record_type(record_type)?)
     }
 
+    /// Fails for an eventually consistent type, unless the node finishes its first sync soon.
+    pub(crate) async fn wait_until_served(&self, record_type: &str) -> Result<()> {
+        let is_eventual = self.records.record_type(record_type).is_ok_and(|known| known.vtable.eventual);
+        match self.records.backend.as_member() {
+            Some(node) if is_eventual => node.first_sync.wait_briefly().await,
+            _ => Ok(()),
+        }
+    }
+
     /// Makes later reads of this type include every write that was acknowledged before the call. Does nothing for an
     /// eventually consistent type.
     pub(crate) async fn catch_up(&self, record_type: &str) -> Result<()> {

@@ -16,6 +16,7 @@ use crate::network::Channel;
 use crate::node::assemble::{BuiltNode, NodeParts, SharedParts};
 use crate::node::bootstrap_options::BootstrapResult;
 use crate::node::damage::{DamageHandler, scrub_eventual, watch_files};
+use crate::node::first_sync::{FirstSyncTask, ServedMembers};
 use crate::node::recall::Recaller;
 use crate::node::retire::Retirement;
 use crate::node::{node_events, recover_alone, space};
@@ -123,6 +124,7 @@ pub(super) async fn run(
         let engine = volume.open_eventual_store()?;
         crate::eventual::reset_pending_versions(Arc::clone(&engine), &catalog, &replica.versions(), is_trial)?;
         let history_room = replica.machine().store().history_room().other_side();
+        let members = ServedMembers { replica: Arc::clone(replica), first_sync: shared.first_sync.clone() };
         let eventual = EventualStore::open(EventualParts {
             cluster,
             catalog,
@@ -133,7 +135,7 @@ pub(super) async fn run(
             history_room,
             disk: volume.clone(),
             network: network.clone(),
-            peers: Peers::of_cluster(replica.clone(), rules.is_none()),
+            peers: Peers::of_cluster(Arc::new(members), rules.is_none()),
             event_bus: Arc::clone(event_bus) as _,
         })?;
         Ok((eventual.exchanged()?, StopOnDrop(eventual)))
@@ -155,6 +157,19 @@ pub(super) async fn run(
             };
             tasks::spawn_local(retirement.run());
         }
+    }
+    if let Some(eventual) = &exchanged
+        && !shared.first_sync.is_complete()
+    {
+        let task = FirstSyncTask {
+            first_sync: shared.first_sync.clone(),
+            eventual: eventual.clone(),
+            replica: Arc::clone(replica),
+            network: network.clone(),
+            local_status: local_status.clone(),
+            admitted: shared.admitted,
+        };
+        tasks::spawn_local(task.run());
     }
     let eraser = crate::node::eraser::Eraser {
         me,
@@ -189,7 +204,7 @@ pub(super) async fn run(
         record_bytes_max: limits.record_bytes(),
         addresses: addresses.clone(),
         network: network.clone(),
-        gate: Gate::new(rules, catalog, views.clone(), Arc::clone(&hub), eventual_records),
+        gate: Gate::new(rules, catalog, views.clone(), Arc::clone(&hub), eventual_records, shared.first_sync.clone()),
         replica: client_server::ReplicaStatus::new(Arc::clone(replica)),
         submitter: Arc::clone(submitter),
         reads: shared.reads.clone(),
