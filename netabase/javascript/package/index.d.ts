@@ -144,6 +144,8 @@ export interface SyncStatus {
     reason?: string;
     /** What no member has yet: records with `scoped`, and otherwise writes. Those are `null` until a member has answered. */
     unsent: number | null;
+    /** How many refused writes the app has neither retried nor dismissed. */
+    refused: number;
     /** Whether the copy was complete once. Until then, a missing record may exist at the members. */
     isDownloaded: boolean;
     isPaused: boolean;
@@ -272,12 +274,13 @@ export interface Database {
     /** Yields that status, and again whenever it has changed. */
     liveSyncStatus(options?: StreamOptions): AsyncGenerator<SyncStatus, void, void>;
     /**
-     * Resolves when the copy has sent its writes, and has the records of a member. Fails with `Unavailable` if it stays offline or blocked.
-     * It does not wait for denied scopes, which `scopes` shows.
+     * Resolves when the copy has sent its earlier writes, and has the records of a member. Fails with `Unavailable` if it stays offline or blocked.
+     * It waits neither for later writes nor for denied scopes, which `scopes` shows.
      */
     synced(): Promise<void>;
     /** Closes the connection of the copy for all tabs, until `resumeSync`, or until another tab opens the copy. */
     pauseSync(): Promise<void>;
+    /** Connects again, after a pause or on a new network. It replaces an open connection. */
     resumeSync(): Promise<void>;
     /** Yields the records that a query selects, and again whenever they have changed. */
     live<N extends Name, I extends keyof Indexes<N> = never>(

@@ -9,8 +9,8 @@ use crate::tasks::time::Instant;
 
 /// Fewer connections may end because a member restarts.
 const SUSPICIOUS_COUNT: u32 = 5;
-/// After this time without a new connection, the members count as unreachable again.
-const KEPT_TIME: Duration = Duration::from_secs(15);
+/// After this time without a new connection, the members count as unreachable again. A resting copy dials every 30 s.
+const KEPT_TIME: Duration = Duration::from_secs(45);
 
 /// The connections since a member has last accepted this client.
 #[derive(Debug, Default)]

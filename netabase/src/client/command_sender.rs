@@ -97,7 +97,7 @@ impl CommandSender {
             }
             let is_idle = self.shared.submitter.waiting() == 0;
             if !is_idle && now == ConnectionState::Looking {
-                self.shared.network().dial_soon();
+                self.shared.search_soon();
             }
             let interval = if is_idle && self.shared.copy.get().is_some() { IDLE_INTERVAL } else { CHECK_INTERVAL };
             tokio::select! {

@@ -61,6 +61,8 @@ pub(super) struct MemberSelector {
     hello_timeout: Duration,
     /// The permanent refusals since a member has last accepted this client.
     refusals: Option<Refusals>,
+    /// Whether a member has refused this client in the last search, for any reason.
+    is_refused: bool,
 }
 
 struct Refusals {
@@ -93,6 +95,7 @@ impl MemberSelector {
             leader: None,
             hello_timeout: HELLO_TIMEOUT_MIN,
             refusals: None,
+            is_refused: false,
         }
     }
 
@@ -153,10 +156,14 @@ impl MemberSelector {
 
     async fn select_members(&mut self) {
         let mut pause = PAUSE_MIN;
+        let mut refused_since: Option<Instant> = None;
         loop {
+            let token = self.shared.token.hash();
+            self.is_refused = false;
             match self.find_for_all_or_scopes().await {
                 Some((peer, welcome)) => {
                     (pause, self.refusals) = (PAUSE_MIN, None);
+                    refused_since = None;
                     self.shared.event_bus.publish(&Event::Connected { peer });
                     self.use_member(peer, welcome).await;
                     self.shared.event_bus.publish(&Event::Disconnected { peer });
@@ -168,15 +175,25 @@ impl MemberSelector {
                 None => {
                     self.refuse_calls_if_refused();
                     let jitter = 0.5 + entropy::fraction();
+                    refused_since = self.is_refused.then(|| refused_since.unwrap_or_else(Instant::now));
+                    let shared = &self.shared;
+                    let rest = async move {
+                        time::sleep(pause.mul_f64(jitter)).await;
+                        if let Some(since) = refused_since {
+                            shared.rest_while_refused(since).await;
+                        }
+                    };
                     let is_connection = |event: &NetworkEvent| matches!(event, NetworkEvent::Connected(_));
                     tokio::select! {
                         biased;
-                        () = time::sleep(pause.mul_f64(jitter)) => {}
+                        () = shared.token.replaced(token) => refused_since = None,
+                        () = rest => {}
                         open = wait_for_event(&mut self.events, is_connection) => {
                             if !open {
                                 return;
                             }
                             lock(&self.shared.closed_connections).on_connection(Instant::now());
+                            refused_since = None;
                         }
                     }
                     pause = (2 * pause).min(PAUSE_MAX);
@@ -220,12 +237,14 @@ impl MemberSelector {
                         return Some((peer, welcome));
                     };
                     tracing::warn!(%peer, error = %other_consistency(vtable), "a member is incompatible with this client");
+                    self.is_refused = true;
                     self.on_permanent_refusal(peer, Arc::new(|| other_consistency(vtable)));
                 }
                 Err(RequestFailure::Lost) => has_timed_out |= began.elapsed() >= self.hello_timeout,
                 Err(RequestFailure::NotSent | RequestFailure::ServerError(ServerError::Elsewhere { .. })) => {}
                 Err(failure) => {
                     tracing::warn!(%peer, ?failure, "a member refuses this client");
+                    self.is_refused = true;
                     // With a new token, return to the member that has the earlier rights of the watches.
                     if self.last_used == Some(peer)
                         && matches!(failure, RequestFailure::ServerError(ServerError::NotAuthorized { .. }))
@@ -346,6 +365,10 @@ impl MemberSelector {
     fn follow(&mut self, welcome: &Welcome) {
         if std::mem::replace(&mut self.leader, welcome.leader) != welcome.leader {
             self.shared.event_bus.publish(&Event::LeaderChanged { leader: welcome.leader });
+        }
+        // A write of a device may have waited for this switch.
+        if !self.known_versions.is_empty() && welcome.active != self.known_versions {
+            self.shared.compare_soon();
         }
         let has_news = welcome.members != self.known_members || welcome.active != self.known_versions;
         if !welcome.members.is_empty() && has_news {

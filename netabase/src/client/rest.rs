@@ -12,6 +12,8 @@ const HELLO_EVERY: Duration = Duration::from_millis(500);
 /// A rest takes this part of the time since the last greeting, so a member that falls silent is noticed later and later.
 const REST_PARTS: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(25);
+/// The same for a refused copy, which greets all members each time.
+const REFUSED_REST_MAX: Duration = Duration::from_secs(30);
 
 impl Shared {
     /// `patience` is how long an answer may take.
@@ -32,6 +34,14 @@ impl Shared {
             if has_news != Ok(false) {
                 return time::sleep_until(began + HELLO_EVERY).await;
             }
+        }
+    }
+
+    /// Waits longer and longer while the members refuse a copy, unless a call needs one of them.
+    pub(super) async fn rest_while_refused(&self, since: Instant) {
+        if self.copy.get().is_some() {
+            let wait = (since.elapsed() / REST_PARTS).min(REFUSED_REST_MAX);
+            let _ = time::timeout(wait, self.member_needed.notified()).await;
         }
     }
 

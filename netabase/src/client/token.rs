@@ -50,6 +50,11 @@ impl Token {
         let _ = self.0.subscribe().wait_for(|state| state.accepted_by.contains(&member)).await;
     }
 
+    /// Resolves when the token has another hash.
+    pub(super) async fn replaced(&self, hash: TokenHash) {
+        let _ = self.0.subscribe().wait_for(|state| state.hash != hash).await;
+    }
+
     /// Resolves when a member lacks the current token.
     pub(super) async fn new_for(&self, member: PeerId) {
         let _ = self.0.subscribe().wait_for(|state| !state.accepted_by.contains(&member)).await;

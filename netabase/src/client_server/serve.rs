@@ -25,7 +25,8 @@ use super::watch::Watches;
 use super::write::EventualWrites;
 use crate::cluster::Invite;
 use crate::cluster::client_message::{
-    INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Request, ServerError, Step, WatchRequest, Welcome,
+    FIRST_SYNC_PENDING, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Request, ServerError, Step,
+    WatchRequest, Welcome,
 };
 use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::command::MemberRole;
@@ -179,6 +180,12 @@ impl Router {
             return;
         };
         request.find_referrers(&self.parts.catalog);
+
+        // A copy then selects another member at once. Other clients can use the agreed records here.
+        let may_have_copy = matches!(request, Request::LastingHello(_)) && permission != Permission::Admin;
+        if may_have_copy && !self.parts.gate.first_sync().is_complete() {
+            return reply.refuse(FIRST_SYNC_PENDING);
+        }
 
         // Before the limit below, since this is how a client gets under it again.
         if let Request::Release { leases } = &request {

@@ -46,6 +46,9 @@ pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The reasons with which a member refuses every request of a client from now on. Clients recognise them by their text.
 pub(crate) const INVITE_EXPIRED: &str = "the shared invite has expired: ask for a new one";
 pub(crate) const NOT_A_CLIENT: &str = "not a client of this cluster";
+/// Why a new node does not serve some requests yet. Clients recognise this by its text, too.
+pub(crate) const FIRST_SYNC_PENDING: &str =
+    "the node has not finished its first sync of the eventually consistent records: use another node, or retry later";
 
 /// A request of a client. `seen` is the greatest round that the client has seen; the answer must not be older.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

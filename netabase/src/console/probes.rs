@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 
+use crate::cluster::client_message::FIRST_SYNC_PENDING;
 use crate::cluster::{Stall, StallCause};
 use crate::node::PrivateNode;
 use crate::tasks::time::timeout;
@@ -22,6 +23,7 @@ const READY_ROUND_TRIPS: u32 = 5;
 /// - `/livez`: this node has not stopped. It never depends on other nodes, since a restart does not bring a quorum back.
 /// - `/readyz`: a majority of the voters has just confirmed that this node or client reads the latest writes. A node
 ///   also fails it while it is [stalled](crate::Stall) or a round does not close, and then names the stalls in further lines.
+///   A new node fails it until it has fetched the eventually consistent records.
 pub fn probes<T>(inspector: Inspector) -> Router<T> {
     Router::new().route("/livez", get(live)).route("/readyz", get(ready)).with_state(inspector)
 }
@@ -42,6 +44,9 @@ async fn ready(State(inspector): State<Inspector>) -> (StatusCode, String) {
     }
     if let Some(stalls) = stalls(&inspector) {
         return unavailable(&stalls);
+    }
+    if inspector.backend.as_member().is_some_and(|node| !node.first_sync.is_complete()) {
+        return unavailable(&format!("{FIRST_SYNC_PENDING}\n"));
     }
 
     let patience = READY_TIMEOUT.max(READY_ROUND_TRIPS * longest_round_trip(&inspector));

@@ -14,7 +14,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::InvalidCall`] if this is no client with a [`data_dir`](crate::Connect::data_dir).
     pub async fn sync_status(&self) -> Result<SyncStatus> {
-        self.with_copy("sync_status")?.sync_status(None).await
+        self.with_copy("sync_status")?.sync_status().await
     }
 
     /// Waits until the status differs from this one, and returns it.
@@ -28,16 +28,16 @@ impl<S: Schema> Netabase<S> {
         self.with_copy("sync_status_after")?.next_sync_status(|status| status != last).await
     }
 
-    /// Waits until a member has decided about all writes of this copy, and the copy has the records of that member. Call it before
+    /// Waits until a member has decided about the writes before this call, and the copy has the records of that member. Call it before
     /// the first read of a new copy, and before a short program ends. A device may have [refused writes](Self::refused_writes) then.
-    /// It does not wait for denied [scopes](Self::scopes).
+    /// It waits neither for later writes nor for denied [scopes](Self::scopes).
     ///
     /// # Cancel safety
     /// It changes no record, and the sync continues.
     ///
     /// # Errors
     /// Those of [`sync_status`](Self::sync_status), and [`Error::Network`] with the cause if the copy is offline or blocked for
-    /// as long as a call may take.
+    /// as long as a call may take, for example because a write waits for an upgrade of the nodes.
     pub async fn synced(&self) -> Result<()> {
         self.with_copy("synced")?.synced().await
     }
@@ -47,15 +47,16 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As [`sync_status`](Self::sync_status).
     pub fn pause_sync(&self) -> Result<()> {
-        self.with_copy("pause_sync").map(|client| client.network().set_paused(true))
+        self.with_copy("pause_sync").map(|client| client.set_sync_paused(true))
     }
 
-    /// Connects again, after a pause or when the system reports a new network.
+    /// Connects again, after a pause or when the system reports a new network. It replaces the open connections, which may be
+    /// dead. A call that waits for a member meanwhile is treated as after any lost connection.
     ///
     /// # Errors
     /// As [`sync_status`](Self::sync_status).
     pub fn resume_sync(&self) -> Result<()> {
-        self.with_copy("resume_sync").map(|client| client.network().set_paused(false))
+        self.with_copy("resume_sync").map(|client| client.set_sync_paused(false))
     }
 
     fn with_copy(&self, call: &'static str) -> Result<&Shared> {

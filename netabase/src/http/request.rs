@@ -74,6 +74,7 @@ impl Call {
         }
         let Query(parameters) = Query::try_from_uri(&parts.uri).map_err(Problem::invalid)?;
         let (record_type, headers) = (record_type.unwrap_or_default(), parts.headers.clone());
+        caller.wait_until_served(&record_type).await?;
         Ok(Call { api: Arc::clone(api), caller, record_type, key, parameters, headers, token })
     }
 

@@ -80,6 +80,9 @@ pub(super) async fn transaction(call: Call, body: Body) -> Result<Json<Value>, P
     }
     let Transaction { operations } = parse(&bytes_of(body)?)?;
     let operations: Vec<_> = operations.into_iter().map(|it| it.checked(&call)).collect::<Result<_, _>>()?;
+    for operation in &operations {
+        call.caller.wait_until_served(&operation.record_type).await?;
+    }
     Ok(Json(json!({"results": call.write(&operations).await?.iter().map(to_json).collect::<Value>()})))
 }
 

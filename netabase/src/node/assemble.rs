@@ -18,7 +18,7 @@ use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
 use super::volume::Volume;
-use super::{format_5, snapshot_files};
+use super::{first_sync, format_5, snapshot_files};
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
 };
@@ -33,7 +33,7 @@ use crate::error::{Error, Result, damaged_directory, lost_log_advice};
 use crate::event::Hub;
 use crate::machine::{Machine, Roster, Step};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
-use crate::rights::{Rules, Turns};
+use crate::rights::{FirstSync, Rules, Turns};
 use crate::schema::Catalog;
 use crate::storage::{Store, StoreError, StoreKind, Surroundings};
 use crate::sync::lock;
@@ -133,16 +133,26 @@ impl NodeParts {
         self.open_existing(metadata.with_new_start(), owner, machine, installing, damage).await
     }
 
-    /// Reports an `eventual.redb` that has missed a start, and counts this one.
-    fn check_eventual_store(&self, metadata: &mut NodeMetadata, damage: &DamageReports) -> Result<()> {
+    /// Reports an `eventual.redb` that has missed a start, and counts this one. Such a file needs a first sync, too.
+    fn check_eventual_store(
+        &self,
+        metadata: &mut NodeMetadata,
+        needs_sync: bool,
+        damage: &DamageReports,
+    ) -> Result<FirstSync> {
         if self.catalog.only_eventual()?.is_none() {
-            return Ok(());
+            return Ok(FirstSync::new(true));
         }
         let mut eventual = Store::open(self.volume.open_eventual_store()?)?;
-        if eventual_starts::is_older(metadata, Some(&eventual))? {
+        let is_older = eventual_starts::is_older(metadata, Some(&eventual))?;
+        if is_older {
             damage.report(format!("{EVENTUAL_IS_OLDER}. {REFETCH_EVENTUAL}"));
         }
-        eventual_starts::count_start(metadata, &mut eventual)
+        if is_older || needs_sync {
+            first_sync::begin(&mut eventual)?;
+        }
+        eventual_starts::count_start(metadata, &mut eventual)?;
+        first_sync::load(&eventual)
     }
 
     /// Returns the metadata of a directory that was used before. Fails if the directory belongs to another node or
@@ -243,8 +253,10 @@ impl NodeParts {
             entered
         };
 
+        // The founders of a new cluster have nothing to fetch. If a first start has ended early, its admission is unknown.
+        let has_joined = if is_new { admitted > 0 } else { metadata.eventual_starts == 0 && replica.applied() == 0 };
         // After the replay: a start that fails has no status, so it must leave this damage for the next one to report.
-        self.check_eventual_store(&mut metadata, damage)?;
+        let first_sync = self.check_eventual_store(&mut metadata, has_joined || rebuilding, damage)?;
         // If the disk is full or has failed, the member handles that.
         metadata.log_generation = log.next_generation().await.unwrap_or(metadata.log_generation);
         metadata.has_key_file =
@@ -254,6 +266,8 @@ impl NodeParts {
         let addresses = self.addresses(&metadata);
         self.temporary_networks.search_for(metadata.cluster());
         let (network, events) = self.connect(addresses.members(&roster)).await?;
+        // Otherwise the clients that return during a restart would count as nodes.
+        network.set_allowed_peers(addresses.members(&roster), &addresses.restricted_peers(&roster));
         let record_bytes_max = self.limits.record_bytes();
         let own_incarnations = metadata.incarnations(&self.identity);
         let config = EpochConfig {
@@ -309,6 +323,7 @@ impl NodeParts {
         let (volume, genesis, recovery) = (self.volume, metadata.genesis, metadata.recovery);
         let shared = SharedParts {
             erasure_failure: Arc::default(),
+            first_sync,
             removal_turns: Turns::new(1),
             local_status,
             submitter,
@@ -380,6 +395,7 @@ pub(super) struct SharedParts {
     pub(super) submitter: Arc<Submitter>,
     pub(super) reads: ReadQueue,
     pub(super) erasure_failure: super::eraser::ErasureFailure,
+    pub(super) first_sync: FirstSync,
     pub(super) removal_turns: Arc<Turns>,
     pub(super) replica: Arc<Replica>,
     pub(super) views: crate::storage::Views,

@@ -41,6 +41,8 @@ mod cluster_options;
 #[cfg(feature = "paxos")]
 mod eventual_starts;
 #[cfg(feature = "paxos")]
+mod first_sync;
+#[cfg(feature = "paxos")]
 mod format_5;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzz;

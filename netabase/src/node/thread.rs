@@ -74,6 +74,8 @@ pub(crate) struct Node {
     pub(crate) write_rules: WriteRules,
     #[cfg(feature = "http")]
     pub(crate) client_rules: Option<Arc<crate::rights::Rules>>,
+    #[cfg(any(feature = "console", feature = "http"))]
+    pub(crate) first_sync: crate::rights::FirstSync,
     removal_turns: Arc<Turns>,
     pub(crate) catalog: Catalog,
     local_status: watch::Receiver<LocalStatus>,
@@ -134,6 +136,8 @@ impl Node {
             backups: ScheduledBackups::default(),
             submitter: shared.submitter,
             reads: shared.reads,
+            #[cfg(any(feature = "console", feature = "http"))]
+            first_sync: shared.first_sync,
             removal_turns: shared.removal_turns,
             hub,
             eventual,

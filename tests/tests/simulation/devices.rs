@@ -3,12 +3,14 @@
 mod added_field;
 mod erasures;
 mod explicit_calls;
+mod first_sync;
 mod losses;
 mod moves;
 mod removals;
 mod saves;
 mod shown;
 mod stamps;
+mod status;
 mod traffic;
 
 use std::time::Duration;

@@ -21,7 +21,7 @@ fn with_state(mut status: Value, state: &ScopeState) -> Value {
 }
 
 impl JsonRecords {
-    /// Returns [`Netabase::sync_status`](crate::Netabase::sync_status) as an object with `state`, `unsent`, `isDownloaded`, `isPaused`, and a
+    /// Returns [`Netabase::sync_status`](crate::Netabase::sync_status) as an object with `state`, `unsent`, `refused`, `isDownloaded`, `isPaused`, and a
     /// `reason` if it is blocked. Waits until that differs from `last`.
     ///
     /// # Cancel safety
@@ -32,7 +32,7 @@ impl JsonRecords {
     pub async fn sync_status(&self, last: Option<&Value>) -> Result<Value> {
         let to_json = |it: &SyncStatus| {
             with_state(
-                json!({ "unsent": it.unsent, "isDownloaded": it.is_downloaded, "isPaused": it.is_paused }),
+                json!({ "unsent": it.unsent, "refused": it.refused, "isDownloaded": it.is_downloaded, "isPaused": it.is_paused }),
                 &it.state,
             )
         };
@@ -56,7 +56,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of that call.
     pub fn set_sync_paused(&self, is_paused: bool) -> Result<()> {
-        with_copy(self.backend.as_client(), "set_sync_paused").map(|client| client.network().set_paused(is_paused))
+        with_copy(self.backend.as_client(), "set_sync_paused").map(|client| client.set_sync_paused(is_paused))
     }
 
     /// Replaces the token of this client, as `Netabase::set_token` does.

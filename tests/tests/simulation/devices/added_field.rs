@@ -96,3 +96,23 @@ fn an_old_app_shows_the_record_that_its_newer_version_has_left_unsent() {
         Ok(())
     });
 }
+
+/// Regression test: `synced` never returned, and the status said that the download was incomplete.
+#[test]
+fn a_write_that_waits_for_the_nodes_blocks_its_scope() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<OldPost>::start(1).await?;
+        let db = cluster.start_device_with::<Post>(&Device::default(), "").await?;
+        db.subscribe(1_u64).await?;
+        db.put_record(Post { team: 1, id: 1, body: "a".into(), likes: 1.into() }).await?;
+
+        let failed = db.synced().await;
+        assert!(failed.as_ref().is_err_and(|error| error.to_string().contains("update the nodes")), "{failed:?}");
+        assert!(db.sync_status().await?.is_downloaded);
+
+        let node = deploy::<Post>(&mut cluster, 0).await?;
+        db.synced().await?;
+        assert!(node.get_record::<Post>(KEY).await?.is_some());
+        Ok(())
+    });
+}

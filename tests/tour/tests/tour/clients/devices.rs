@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use netabase::{Change, Connect, Error, Invite, Netabase, Record as _, Result, Role, ScopeState};
+use netabase::{Change, Connect, Error, Event, Invite, Netabase, Record as _, Result, Role, ScopeState};
 use netabase_tests::boards::{Boards, Grant, Note};
-use netabase_tests::{next_change, wait_until};
+use netabase_tests::{DEADLINE, next_change, wait_until};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -207,5 +207,26 @@ async fn erasing_deletes_a_copy_and_nothing_else() -> Result<()> {
     assert!(matches!(&refused, Err(Error::DataDirectory { reason }) if reason.contains("no copy")), "{refused:?}");
     let node = start_node(&path.join("node")).await?;
     assert_eq!(node.count(Note::all()).await?, 1);
+    node.shutdown().await
+}
+
+/// Regression: it kept the connection, which is dead after a change of the network.
+#[tokio::test(flavor = "multi_thread")]
+async fn resume_sync_replaces_the_connection() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let node = start_node(&directory.path().join("node")).await?;
+    let db = device(directory.path(), &node.shared_invite(Role::Client, DAY).await?).await?;
+    db.subscribe("team").await?;
+    db.synced().await?;
+
+    let mut events = db.events();
+    db.resume_sync()?;
+    let left = async { while !matches!(events.next().await, Some(Event::Disconnected { .. }) | None) {} };
+    tokio::time::timeout(DEADLINE, left).await.expect("the device closes its connection");
+
+    node.put_record(Note::of("team", 1, "news")).await?;
+    db.synced().await?;
+    assert_eq!((db.count(Note::all()).await?, db.sync_status().await?.refused), (1, 0));
+    db.shutdown().await?;
     node.shutdown().await
 }

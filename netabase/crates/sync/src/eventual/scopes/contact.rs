@@ -27,6 +27,8 @@ const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has:
                                    hands those of others to the app after 5 minutes";
 const MEMBER_CANNOT_CONVERT: &str = "a newer program has written records that neither this app nor its member can read: update \
                                      the nodes. The other records still sync";
+const WAITS_FOR_UPGRADE: &str = "a write needs a version of its record type that the cluster does not accept yet: update the \
+                                 nodes, and finish their upgrade. The other records still sync";
 
 /// What a step of a device has done.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,8 +94,17 @@ impl Contacts {
         self.0.values().flat_map(Contact::pauses).filter(|at| *at > now).min()
     }
 
-    pub(super) fn reports(&self, now: Instant) -> BTreeMap<ScopeId, Report> {
-        let report = |contact: &Contact| Some(Report { state: contact.state(now)?, vector: contact.vector.clone() });
+    /// `compared_at` is when the last comparison with an answer began.
+    pub(super) fn reports(&self, now: Instant, compared_at: Option<Instant>) -> BTreeMap<ScopeId, Report> {
+        let report = |contact: &Contact| {
+            let complete_at = contact.complete_at(compared_at);
+            Some(Report {
+                state: contact.state(now)?,
+                vector: contact.vector.clone(),
+                complete_at,
+                may_differ: contact.may_differ(),
+            })
+        };
         self.iter().filter_map(|(id, contact)| Some((*id, report(contact)?))).collect()
     }
 }
@@ -107,6 +118,7 @@ pub(super) struct Contact {
     pub(super) standing: Option<Standing>,
     /// The standings of the member and of this device after the last page. They differ if this device has more writes.
     fetched: Option<[Standing; 2]>,
+    last_page: Option<LastPage>,
     /// The write at which the next names start.
     pub(super) names_from: WritePosition,
     names_at: Option<Instant>,
@@ -116,6 +128,15 @@ pub(super) struct Contact {
     doubted_since_ms: Option<u64>,
     /// Whether the member has sent a write that this app cannot read, without its earlier form.
     pub(super) lacks_forms: bool,
+    /// Whether an unsent write has a version that the member does not accept yet.
+    pub(super) waits_for_upgrade: bool,
+}
+
+/// The end of the last complete download.
+#[derive(Debug)]
+struct LastPage {
+    asked_at: Instant,
+    covered: Vector,
 }
 
 /// The last page has shown that the member lacks writes that this device has.
@@ -159,7 +180,7 @@ impl Contact {
     }
 
     /// Must be called before a page for `wanted` is stored.
-    pub(super) fn on_page(&mut self, now: Instant, page: &ScopePage) {
+    pub(super) fn on_page(&mut self, now: Instant, asked_at: Instant, page: &ScopePage) {
         if page.dropped != Vector::default() {
             self.names_from = WritePosition::default();
         }
@@ -172,6 +193,7 @@ impl Contact {
         own.raise_all(theirs);
         self.standing = Some(Standing::of(theirs));
         self.fetched = Some([theirs, &own].map(Standing::of));
+        self.last_page = Some(LastPage { asked_at, covered: theirs.clone() });
 
         let earlier = self.behind.take();
         if !theirs.covers_all(&self.subscription.with_settled(own)) {
@@ -237,6 +259,18 @@ impl Contact {
         self.upload_at.iter().map(|(at, _)| *at).chain(self.names_at).chain(recovery_at)
     }
 
+    /// Returns a time up to which this device has all records of the member, even if that has later ones.
+    fn complete_at(&self, compared_at: Option<Instant>) -> Option<Instant> {
+        let has_missed = self.subscription.missed != Vector::default();
+        if !self.is_active() || has_missed || self.behind.is_some() || self.lacks_forms {
+            return None;
+        }
+
+        let stored = self.last_page.as_ref().filter(|page| self.vector.covers_all(&page.covered));
+        let fetched_at = stored.map(|page| page.asked_at);
+        if self.may_differ() { fetched_at } else { fetched_at.max(compared_at) }
+    }
+
     /// `None` if the member has not answered, or denies the scope.
     fn state(&self, now: Instant) -> Option<ScopeState> {
         let is_complete = !self.may_differ() && self.subscription.missed == Vector::default();
@@ -246,6 +280,7 @@ impl Contact {
             (_, Some((at, Some(reason)))) if *at > now => ScopeState::Blocked { reason: reason.clone() },
             _ if self.current_behind().is_some() => ScopeState::Blocked { reason: MEMBER_LACKS_WRITES.to_owned() },
             _ if self.lacks_forms => ScopeState::Blocked { reason: MEMBER_CANNOT_CONVERT.to_owned() },
+            _ if self.waits_for_upgrade => ScopeState::Blocked { reason: WAITS_FOR_UPGRADE.to_owned() },
             _ if is_complete => ScopeState::Synced,
             _ => ScopeState::Syncing,
         })

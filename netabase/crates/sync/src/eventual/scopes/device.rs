@@ -8,14 +8,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::ScopeId;
+use super::goal::Goals;
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::local_copy::{Batch, check_retry, refused_after, subscriptions, to_store_again};
+use crate::eventual::local_copy::{Batch, Subscription, check_retry, refused_after, subscriptions, to_store_again};
 use crate::eventual::progress::{Progress, SyncProgress};
 use crate::eventual::row::Vector;
 use crate::eventual::{Author, EventualRecords, downloaded};
 use crate::eventual::{SyncEvent, SyncEvents, WriteRefusal};
 use crate::schema::RecordId;
+use crate::storage::Rows;
 use crate::sync::lock;
 use crate::tasks::time::Instant;
 
@@ -37,7 +39,7 @@ pub enum ScopeState {
     Denied,
     /// The device cannot sync the scope now, and tries again. Reads and writes work, and nothing is lost.
     Blocked {
-        /// The cause, such as an expired login or a limit.
+        /// The cause, such as an expired login, a limit, or a write that waits for an upgrade of the nodes.
         reason: String,
     },
 }
@@ -58,6 +60,10 @@ pub struct Refused {
 pub(super) struct Report {
     pub(super) state: ScopeState,
     pub(super) vector: Vector,
+    /// The device has all records that its member had at this time.
+    pub(super) complete_at: Option<Instant>,
+    /// Whether the member may have later ones.
+    pub(super) may_differ: bool,
 }
 
 /// The result of the search for a member.
@@ -71,6 +77,14 @@ pub(super) enum Reports {
 }
 
 impl Reports {
+    /// Returns the report about a scope, unless the app has left that since, and subscribed again.
+    pub(super) fn of(&self, subscription: &Subscription, rows: &dyn Rows) -> Result<Option<&Report>> {
+        let Reports::Answered(reports) = self else { return Ok(None) };
+        let Some(report) = reports.get(&subscription.id()) else { return Ok(None) };
+        let is_current = !subscription.is_clearing() && subscription.vector(rows)?.covers_all(&report.vector);
+        Ok(is_current.then_some(report))
+    }
+
     fn has_states_of(&self, other: &Reports) -> bool {
         match (self, other) {
             (Reports::Offline, Reports::Offline) => true,
@@ -88,9 +102,10 @@ impl Reports {
 pub(in crate::eventual) struct States {
     reports: Mutex<Arc<Reports>>,
     /// When the last comparison began that the reports include.
-    pub(in crate::eventual) compared_at: Mutex<Option<Instant>>,
+    pub(super) compared_at: Mutex<Option<Instant>>,
     /// Asks for a comparison that does not wait.
     pub(in crate::eventual) compare_now: Notify,
+    pub(super) goals: Goals,
     progress: Arc<Progress>,
     event_bus: Arc<dyn SyncEvents>,
 }
@@ -102,6 +117,7 @@ impl States {
             reports: Mutex::new(Arc::new(reports)),
             compared_at: Mutex::default(),
             compare_now: Notify::new(),
+            goals: Goals::default(),
             progress,
             event_bus,
         }
@@ -112,6 +128,10 @@ impl States {
         if let Some(progress) = update(&self.progress) {
             self.event_bus.publish(progress.into_event());
         }
+    }
+
+    pub(super) fn reports(&self) -> Arc<Reports> {
+        Arc::clone(&lock(&self.reports))
     }
 
     /// Replaces all states.
@@ -172,7 +192,7 @@ impl Device {
 
     /// Returns the encoded scopes in their order, each with its state and its number of records with unsent writes.
     pub fn scopes(&self) -> Result<Vec<(Bytes, ScopeState, u64)>> {
-        let reports = Arc::clone(&lock(&self.states.reports));
+        let reports = self.states.reports();
         let view = self.records.view();
         let mut scopes = Vec::new();
         for subscription in subscriptions(&view)? {
@@ -183,15 +203,8 @@ impl Device {
                 _ if subscription.is_denied => ScopeState::Denied,
                 Reports::Offline => ScopeState::Offline,
                 Reports::Blocked(reason) => ScopeState::Blocked { reason: reason.clone() },
-                Reports::Answered(reports) => match reports.get(&subscription.id()) {
-                    // The app may have left the scope since the report, and subscribed again.
-                    Some(Report { state: ScopeState::Synced, vector })
-                        if unsent > 0
-                            || subscription.is_clearing()
-                            || !subscription.vector(&view)?.covers_all(vector) =>
-                    {
-                        ScopeState::Syncing
-                    }
+                Reports::Answered(_) => match reports.of(&subscription, &view)? {
+                    Some(Report { state: ScopeState::Synced, .. }) if unsent > 0 => ScopeState::Syncing,
                     report => report.map_or(ScopeState::Syncing, |report| report.state.clone()),
                 },
             };
@@ -199,6 +212,18 @@ impl Device {
         }
         scopes.sort_by(|one, other| one.0.cmp(&other.0));
         Ok(scopes)
+    }
+
+    /// Returns the scopes that are neither denied nor left, and for each one whether a download from this member was complete.
+    pub(in crate::eventual) fn downloads(&self) -> Result<Vec<(ScopeId, bool)>> {
+        let reports = self.states.reports();
+        let view = self.records.view();
+        let mut downloads = Vec::new();
+        for subscription in subscriptions(&view)?.iter().filter(|it| !it.is_denied && !it.is_leaving) {
+            let is_complete = reports.of(subscription, &view)?.is_some_and(|report| report.complete_at.is_some());
+            downloads.push((subscription.id(), is_complete));
+        }
+        Ok(downloads)
     }
 
     /// Returns the refused writes, oldest first.

@@ -70,6 +70,7 @@ impl<'d> Downloads<'d> {
 
         let takes_patches = std::mem::replace(&mut self.takes_patches, true);
         let request = Request::FetchMany { scopes: scopes.clone(), bytes_max: self.next_bytes(), takes_patches };
+        let asked_at = Instant::now();
         let answers = member.ask_many(request).await?;
         self.answered = answers.len();
 
@@ -95,7 +96,7 @@ impl<'d> Downloads<'d> {
             self.long.on_page(scope, &above, &page, &goal);
             fetched.push(Fetched { scope, above, page, forms });
         }
-        self.store(contacts, fetched).await.map(|()| turn)
+        self.store(contacts, asked_at, fetched).await.map(|()| turn)
     }
 
     /// Must be called when the contacts have the stored pages.
@@ -103,11 +104,11 @@ impl<'d> Downloads<'d> {
         states.report_progress(|progress| self.long.report(progress, member, contacts.are_fetched()));
     }
 
-    async fn store(&self, contacts: &mut Contacts, fetched: Vec<Fetched>) -> Result<()> {
+    async fn store(&self, contacts: &mut Contacts, asked_at: Instant, fetched: Vec<Fetched>) -> Result<()> {
         // If the pages cannot be stored, the work with this member ends, and so do its contacts.
         for Fetched { scope, page, forms, .. } in &fetched {
             let contact = contacts.get_mut(*scope).ok_or_else(invalid)?;
-            contact.on_page(Instant::now(), page);
+            contact.on_page(Instant::now(), asked_at, page);
             contact.lacks_forms |= page.rows.iter().any(|row| lacks_form(self.records.catalog(), row, forms));
         }
 

@@ -69,14 +69,14 @@ async fn sync_with<L: MemberLink>(
     let mut contacts = Contacts::default();
     let mut comparisons = Comparisons::new(records);
     let mut downloads = Downloads::new(records);
-    let mut uploads = Uploads::new(records, undecided);
+    let mut uploads = Uploads::new(records, &states.goals, undecided);
     let mut rounds = records.durable_rounds();
     loop {
         rounds.mark_unchanged();
         let now = Instant::now();
         contacts.load(&records.durable_view())?;
         downloads.report_progress(member.peer_id(), &contacts, states);
-        states.set(Reports::Answered(contacts.reports(now)));
+        states.set(Reports::Answered(contacts.reports(now, comparisons.answered)));
         *lock(&states.compared_at) = comparisons.answered;
         comparisons.renew(&member, &contacts);
 

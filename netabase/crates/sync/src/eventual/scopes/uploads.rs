@@ -1,22 +1,27 @@
 //! Sends the unsent writes of a device, and again those that the members have lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::ScopeId;
 use super::contact::{Contact, Contacts, Turn, Undecided};
+use super::goal::Goals;
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Answered, Request, Standing, Upload};
+use super::message::{Answer, Answered, Decided, Decision, Request, Slot, Standing, Upload};
 use crate::error::Result;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, Subscription};
 use crate::eventual::patches::{RecentContributions, RowPatches};
 use crate::eventual::row::{Row, Vector};
 use crate::eventual::session::Pace;
+use crate::schema::RecordId;
 use crate::tasks::time::Instant;
 
 pub(super) struct Uploads<'u> {
     records: &'u EventualRecords,
+    goals: &'u Goals,
     /// Outlasts a change of the member.
     undecided: &'u mut BTreeMap<ScopeId, Undecided>,
     pace: Pace,
@@ -25,9 +30,25 @@ pub(super) struct Uploads<'u> {
     sent: RecentContributions,
 }
 
+/// The uploads of one request.
+#[derive(Default)]
+struct Prepared {
+    uploads: Vec<Upload>,
+    /// The round of the copy in which they were read.
+    round: u64,
+    /// The records of which they have all unsent rows.
+    whole: BTreeSet<(RecordId, Bytes)>,
+    /// Whether a scope has begun or ended to wait for an upgrade.
+    has_new_state: bool,
+}
+
 impl<'u> Uploads<'u> {
-    pub(super) fn new(records: &'u EventualRecords, undecided: &'u mut BTreeMap<ScopeId, Undecided>) -> Self {
-        Uploads { records, undecided, pace: Pace::new(), last: None, sent: RecentContributions::default() }
+    pub(super) fn new(
+        records: &'u EventualRecords,
+        goals: &'u Goals,
+        undecided: &'u mut BTreeMap<ScopeId, Undecided>,
+    ) -> Self {
+        Uploads { records, goals, undecided, pace: Pace::new(), last: None, sent: RecentContributions::default() }
     }
 
     /// Makes a step for each scope whose member has lacked writes of this device for a while.
@@ -63,9 +84,9 @@ impl<'u> Uploads<'u> {
         member: &mut Member<'_, L>,
         contacts: &mut Contacts,
     ) -> Result<Turn> {
-        let uploads = self.next_uploads(member, contacts)?;
+        let Prepared { uploads, round, whole, has_new_state } = self.next_uploads(member, contacts)?;
         if uploads.is_empty() {
-            return Ok(Turn::Idle);
+            return Ok(if has_new_state { Turn::Asked } else { Turn::Idle });
         }
 
         self.pace.on_page(uploads.iter().map(bytes_of).sum());
@@ -75,6 +96,7 @@ impl<'u> Uploads<'u> {
         let now = Instant::now();
         let mut turn = Turn::Asked;
         let mut settled = Vec::new();
+        let mut accepted = BTreeSet::new();
         for (upload, Answered { answer, forms, .. }) in uploads.into_iter().zip(answers) {
             let scope = ScopeId::of(&upload.scope);
             let contact = contacts.get_mut(scope).ok_or_else(invalid)?;
@@ -85,6 +107,7 @@ impl<'u> Uploads<'u> {
                     member.set_clock(decided.now_ms);
                     self.undecided.entry(scope).or_default().note(now, &upload, &decided);
                     contact.standing = Some(Standing::of(&decided.vector));
+                    accepted.extend(accepted_records(&upload, &decided).filter(|key| whole.contains(key)));
                     settled.push((upload, decided, forms));
                 }
                 Answer::Later { reason, wait_ms } => {
@@ -98,10 +121,12 @@ impl<'u> Uploads<'u> {
         let settle_all = |batch: &mut Batch<'_>| {
             settled.into_iter().try_for_each(|(upload, decided, forms)| batch.settle(&upload, decided, &forms))
         };
-        self.records.change(settle_all).await.map(|()| turn)
+        self.records.change(settle_all).await?;
+        self.goals.on_accepted(round, &accepted);
+        Ok(turn)
     }
 
-    fn next_uploads<L: MemberLink>(&mut self, member: &Member<'_, L>, contacts: &mut Contacts) -> Result<Vec<Upload>> {
+    fn next_uploads<L: MemberLink>(&mut self, member: &Member<'_, L>, contacts: &mut Contacts) -> Result<Prepared> {
         let now = Instant::now();
         let view = self.records.durable_view();
         let ready = contacts.after(self.last).filter(|(_, contact)| contact.may_upload(now));
@@ -114,29 +139,36 @@ impl<'u> Uploads<'u> {
             is_own && Some(version) > member.accepted_version(record)
         };
 
-        let mut uploads = Vec::new();
+        let mut prepared = Prepared { round: view.applied(), ..Prepared::default() };
         let mut bytes_left = self.pace.next_bytes();
         for scope in ready {
-            if bytes_left == 0 || uploads.len() == member.scopes_max() {
+            if bytes_left == 0 || prepared.uploads.len() == member.scopes_max() {
                 break;
             }
 
             let undecided = self.undecided.entry(scope).or_default();
-            match Subscription::upload(&view, scope, undecided.records(), bytes_left, member.time_max(), must_wait)? {
+            let next =
+                Subscription::upload(&view, scope, undecided.records(), bytes_left, member.time_max(), must_wait)?;
+            let contact = contacts.get_mut(scope).ok_or_else(invalid)?;
+            prepared.has_new_state |= contact.waits_for_upgrade != next.has_waiting;
+            contact.waits_for_upgrade = next.has_waiting;
+
+            match next.upload {
                 Some(mut upload) => {
-                    if undecided.insists(now) || contacts.get_mut(scope).is_some_and(|contact| contact.gives_up(now)) {
+                    if undecided.insists(now) || contact.gives_up(now) {
                         upload.above = Vector::default();
                     }
                     bytes_left = bytes_left.saturating_sub(bytes_of(&upload));
-                    uploads.push(upload);
+                    prepared.uploads.push(upload);
+                    prepared.whole.extend(next.whole);
                 }
                 None if undecided.end_pass() => {
-                    contacts.get_mut(scope).ok_or_else(invalid)?.delay_upload(now + Contact::RETRY_DELAY, None);
+                    contact.delay_upload(now + Contact::RETRY_DELAY, None);
                 }
                 None => {}
             }
         }
-        Ok(uploads)
+        Ok(prepared)
     }
 
     fn shorten(&mut self, upload: &Upload, takes_patches: bool) -> (Upload, RowPatches) {
@@ -144,6 +176,16 @@ impl<'u> Uploads<'u> {
         let patches = self.sent.shorten_all(upload.records.iter_mut().flatten(), |_| takes_patches);
         (upload, patches)
     }
+}
+
+/// Returns the records of which the member has neither refused nor discarded a row.
+fn accepted_records(upload: &Upload, decided: &Decided) -> impl Iterator<Item = (RecordId, Bytes)> {
+    upload.records.iter().zip(&decided.decisions).filter_map(|(rows, decision)| {
+        let Decision { refusal, slots } = decision.as_ref()?;
+        let row = rows.first()?;
+        let is_stored = slots.len() == rows.len() && !slots.iter().any(|slot| matches!(slot, Slot::Empty));
+        (refusal.is_none() && is_stored).then(|| (row.record, row.key.clone()))
+    })
 }
 
 fn bytes_of(upload: &Upload) -> usize {

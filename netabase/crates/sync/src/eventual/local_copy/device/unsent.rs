@@ -52,8 +52,19 @@ pub(super) fn first_part(mut unsent: Vec<Row>) -> Vec<Row> {
     unsent
 }
 
+/// The next upload of a scope, and what it leaves out.
+#[derive(Default)]
+pub(in crate::eventual) struct NextUpload {
+    /// `None` if there is nothing to send.
+    pub(in crate::eventual) upload: Option<Upload>,
+    /// The records of which it has all unsent rows.
+    pub(in crate::eventual) whole: BTreeSet<(RecordId, Bytes)>,
+    /// Whether a record must wait because of its version.
+    pub(in crate::eventual) has_waiting: bool,
+}
+
 impl Subscription {
-    /// Returns the first records with unsent writes, apart from `skipped`. `None` if there are none. Rows later than `time_max` are sent without a
+    /// Returns the first records with unsent writes, apart from `skipped`. Rows later than `time_max` are sent without a
     /// time, so that a clock that is ahead loses no write. A record is left out if the version of its value `must_wait`.
     pub(in crate::eventual) fn upload(
         rows: &dyn Rows,
@@ -62,9 +73,10 @@ impl Subscription {
         bytes_max: usize,
         time_max: HybridTime,
         must_wait: impl Fn(RecordId, u8) -> bool,
-    ) -> Result<Option<Upload>> {
+    ) -> Result<NextUpload> {
+        let mut next = NextUpload::default();
         let Some(subscription) = Subscription::load(rows, scope)?.filter(|it| !it.is_clearing()) else {
-            return Ok(None);
+            return Ok(next);
         };
         let (own, mut seen) = (subscription.writers_of(&subscription.secrets), skipped.clone());
         let (mut records, mut bytes) = (Vec::new(), 0);
@@ -74,10 +86,16 @@ impl Subscription {
                 break;
             }
             if seen.insert((record, key.clone())) {
-                let mut unsent = first_part(unsent_rows(rows, record, &key, &own)?);
+                let all = unsent_rows(rows, record, &key, &own)?;
+                let count = all.len();
+                let mut unsent = first_part(all);
                 let version = unsent.iter().find_map(|row| ValueVersion::of(row.content.value()?).number());
                 if version.is_some_and(|version| must_wait(record, version)) {
+                    next.has_waiting = true;
                     continue;
+                }
+                if unsent.len() == count {
+                    next.whole.insert((record, key));
                 }
                 for row in unsent.iter_mut().filter(|row| row.timestamp.time > time_max) {
                     row.timestamp.time = HybridTime::default();
@@ -87,12 +105,13 @@ impl Subscription {
             }
         }
         if records.is_empty() {
-            return Ok(None);
+            return Ok(next);
         }
         let writers: BTreeSet<WriterId> = records.iter().flatten().map(|row: &Row| row.timestamp.writer).collect();
         let above = subscription.with_settled(subscription.vector(rows)?);
         let mut secrets = subscription.secrets;
         secrets.retain(|secret| writers.contains(&secret.writer(scope)));
-        Ok(Some(Upload { scope: subscription.scope, secrets, above, records }))
+        next.upload = Some(Upload { scope: subscription.scope, secrets, above, records });
+        Ok(next)
     }
 }

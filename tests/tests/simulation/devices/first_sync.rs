@@ -1,0 +1,129 @@
+//! A node serves no eventually consistent records before it has fetched them.
+//!
+//! Regression tests: a new node took the keys of old records for free ones, so another user could take those over.
+
+use std::time::Duration;
+
+use axum::Router;
+use netabase::testing::{Cluster, Damage, Device, Random};
+use netabase::{Error, Netabase, Record as _, Result, Role};
+use netabase_tests::boards::{Boards, Grant, Note};
+use netabase_tests::wait_until;
+use tokio::time::sleep;
+use tower::ServiceExt as _;
+
+use super::{TEAM, letters, simulate, start};
+
+const NOTES: u64 = 40;
+const TOKEN: &str = "a-token-with-all-rights";
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A fetch of these notes takes about 20 s.
+async fn slow_cluster(voters: usize, random: &mut Random) -> Result<Cluster<Boards>> {
+    let cluster = Cluster::<Boards>::start(voters).await?;
+    let notes = Vec::from_iter((0..NOTES).map(|id| Note::of(TEAM, id, &letters(10_000, random))));
+    cluster.node(0).put_records(notes).await?;
+    for host in 0..voters {
+        wait_until(async || cluster.node(host).count(Note::all()).await.is_ok_and(|count| count == NOTES)).await;
+    }
+    cluster.limit_bandwidth(Some(20_000));
+    Ok(cluster)
+}
+
+async fn status(node: &Netabase<Boards>, method: &str, path: &str, body: &str) -> Result<u16> {
+    let api: Router = netabase::http::Api::new(node.json()?).with_token(TOKEN)?.router()?;
+    let routes = api.merge(netabase::console::probes(node.inspector()?));
+    let request =
+        axum::http::Request::builder().method(method).uri(path).header("authorization", format!("Bearer {TOKEN}"));
+    let Ok(response) = routes.oneshot(request.body(body.to_owned()).expect("the request is valid")).await;
+    Ok(response.status().as_u16())
+}
+
+async fn until_served(node: &Netabase<Boards>) -> Result<()> {
+    wait_until(async || matches!(status(node, "GET", "/count/note", "").await, Ok(200))).await;
+    assert_eq!(node.count(Note::all()).await?, NOTES);
+    Ok(())
+}
+
+#[test]
+fn users_get_their_records_from_an_old_node_while_two_new_ones_fetch_them() {
+    simulate(async |mut random| {
+        let mut cluster = slow_cluster(1, &mut random).await?;
+        cluster.join(0, Role::Learner).await?;
+        cluster.join(0, Role::Learner).await?;
+        assert_eq!(status(&cluster.node(2), "GET", "/readyz", "").await?, 503);
+
+        for _ in 0..6 {
+            let inserted = cluster.client().await?.insert_record(Note::of(TEAM, NOTES - 1, "mine")).await;
+            assert!(matches!(inserted, Err(Error::AlreadyExists { .. })), "{inserted:?}");
+        }
+        for copy in [start(&cluster, &Device::default()).await?, cluster.start_copy(&Device::default()).await?] {
+            copy.synced().await?;
+            assert_eq!(copy.count(Note::all()).await?, NOTES);
+        }
+
+        cluster.calm();
+        until_served(&cluster.node(2)).await?;
+        assert_eq!(status(&cluster.node(2), "GET", "/readyz", "").await?, 200);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_node_without_a_source_serves_only_agreed_records_also_after_a_restart() {
+    simulate(async |mut random| {
+        let mut cluster = slow_cluster(1, &mut random).await?;
+        cluster.join(0, Role::Learner).await?;
+        let client = cluster.client().await?;
+        let copy = cluster.start_copy(&Device::default()).await?;
+        cluster.converged().await?;
+        cluster.crash(0).await;
+        cluster.stop(1).await?;
+        cluster.restart(1).await?;
+        sleep(MINUTE).await;
+
+        assert_eq!(client.count(Grant::all()).await?, 0);
+        let read = client.count(Note::all()).await.map(drop);
+        for refused in [read, copy.synced().await] {
+            assert!(refused.as_ref().is_err_and(|error| error.to_string().contains("first sync")), "{refused:?}");
+        }
+
+        let node = cluster.node(1);
+        let removal = r#"{"operations": [{"op": "remove", "type": "note", "key": ["team", 1]}]}"#;
+        assert_eq!(status(&node, "POST", "/transaction", removal).await?, 503);
+        assert_eq!(status(&node, "GET", "/watch/note", "").await?, 503);
+        assert_eq!(status(&node, "GET", "/count/grant?stale=true", "").await?, 200);
+
+        cluster.calm();
+        cluster.restart(0).await?;
+        until_served(&node).await?;
+
+        // From now on, the node needs no other one.
+        cluster.stop(0).await?;
+        cluster.stop(1).await?;
+        cluster.restart(1).await?;
+        until_served(&cluster.node(1)).await
+    });
+}
+
+#[test]
+fn a_node_that_has_lost_its_records_waits_for_them_but_not_for_a_member_that_is_gone() {
+    for has_lost_directory in [false, true] {
+        simulate(async |mut random| {
+            let mut cluster = slow_cluster(3, &mut random).await?;
+            let gone = cluster.join(0, Role::Learner).await?;
+            cluster.crash(gone).await;
+            cluster.stop(1).await?;
+            if has_lost_directory {
+                cluster.lose_directory(1);
+            } else {
+                cluster.damage(1, "eventual.redb", Damage::Missing, &mut random);
+            }
+
+            cluster.restart(1).await?;
+            assert_eq!(status(&cluster.node(1), "GET", "/count/note", "").await?, 503);
+            cluster.calm();
+            until_served(&cluster.node(1)).await
+        });
+    }
+}

@@ -1,0 +1,119 @@
+//! What `synced` waits for, what the status counts, and how a refused device rests.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use netabase::testing::{Cluster, Device};
+use netabase::{Netabase, Record as _, Result, ScopeState};
+use netabase_tests::boards::{Boards, Card, FORBIDDEN, Grant, Note, rules};
+use tokio::time::{sleep, timeout};
+
+use super::{TEAM, card, simulate, start, stored};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn type_into(db: &Netabase<Boards>, id: u64, text: &'static str) -> Result<()> {
+    db.update_record::<Card>((TEAM, id), move |card| card.text.push_str(text)).await.map(drop)
+}
+
+async fn keep_typing(db: &Netabase<Boards>, id: u64) -> Result<()> {
+    loop {
+        type_into(db, id, "k").await?;
+        sleep(Duration::from_millis(150)).await;
+    }
+}
+
+async fn device_under_rules() -> Result<(Cluster<Boards>, Netabase<Boards>)> {
+    let cluster = Cluster::<Boards>::start(1).client_rules(rules()).await?;
+    cluster.node(0).put_record(Grant::of("ada", TEAM, true)).await?;
+    let db = start(&cluster, &Device::default()).await?;
+    db.synced().await?;
+    Ok((cluster, db))
+}
+
+/// Regression test: it did not return while anybody wrote more than once per round trip.
+#[test]
+fn synced_waits_for_the_earlier_writes_and_not_for_later_ones() {
+    for is_scoped in [false, true] {
+        simulate(async |_| {
+            let cluster = Cluster::<Boards>::start(1).await?;
+            let node = cluster.node(0);
+            node.put_records([card(1, ""), card(2, "")]).await?;
+            let device = Device::default();
+            let db = if is_scoped { start(&cluster, &device).await? } else { cluster.start_copy(&device).await? };
+            db.synced().await?;
+            cluster.delay_messages(Duration::from_millis(200)..Duration::from_millis(210));
+
+            let checks = async {
+                for word in ["one", "two", "three"] {
+                    type_into(&db, 1, word).await?;
+                    type_into(&node, 2, word).await?;
+                    timeout(MINUTE / 6, db.synced()).await.expect("it returns")?;
+                    assert!(stored(&node, 1).await?.text.contains(word));
+                    assert!(stored(&db, 2).await?.text.contains(word));
+                }
+                Ok(())
+            };
+            tokio::select! {
+                biased;
+                checked = checks => checked,
+                failed = keep_typing(&db, 1) => failed,
+                failed = keep_typing(&node, 2) => failed,
+            }
+        });
+    }
+}
+
+/// Regression test: each new attempt of the device began the wait again.
+#[test]
+fn synced_fails_while_the_disk_of_the_node_is_full() {
+    simulate(async |_| {
+        let (cluster, db) = device_under_rules().await?;
+        cluster.delay_messages(Duration::from_millis(20)..Duration::from_millis(30));
+        cluster.set_disk_size(0, cluster.disk_bytes_used(0));
+        db.put_record(Note::of(TEAM, 1, "waits")).await?;
+
+        let failed = timeout(MINUTE, db.synced()).await.expect("it returns");
+        assert!(failed.as_ref().is_err_and(|error| error.to_string().contains("disk")), "{failed:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn the_status_counts_a_refused_write_until_it_is_dismissed() {
+    simulate(async |_| {
+        let (_cluster, db) = device_under_rules().await?;
+        db.put_record(Note::of(TEAM, 1, FORBIDDEN)).await?;
+        db.synced().await?;
+        let status = db.sync_status().await?;
+        assert_eq!((&status.state, status.unsent, status.refused), (&ScopeState::Synced, Some(0), 1));
+        assert_eq!(db.json()?.sync_status(None).await?["refused"], 1);
+
+        db.dismiss_refused_write(db.refused_writes::<Note>().await?[0].id).await?;
+        assert_eq!(db.sync_status_after(&status).await?.refused, 0);
+        Ok(())
+    });
+}
+
+/// Regression test: it greeted its node twice per second for good.
+#[test]
+fn a_refused_device_rests_until_it_has_a_new_token() {
+    simulate(async |_| {
+        let (cluster, db) = device_under_rules().await?;
+        db.set_token("expired");
+        sleep(2 * MINUTE).await;
+
+        let messages = Arc::new(AtomicU64::new(0));
+        let counted = Arc::clone(&messages);
+        cluster.observe_messages(move |_, _, _| _ = counted.fetch_add(1, Ordering::Relaxed));
+        db.put_record(Note::of(TEAM, 1, "waits")).await?;
+        sleep(MINUTE).await;
+        assert!(messages.load(Ordering::Relaxed) <= 6, "{messages:?}");
+
+        db.set_token("user ada");
+        sleep(Duration::from_millis(300)).await;
+        assert_eq!(cluster.node(0).count(Note::all()).await?, 1);
+        Ok(())
+    });
+}
