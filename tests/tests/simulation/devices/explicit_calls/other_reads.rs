@@ -182,7 +182,8 @@ fn put_changed_record_keeps_a_concurrent_change_under_a_reused_key() {
         let old_app = cluster.user_with::<OldNote>("ada").await?.json()?;
         node.put_record(note("ada", "tea")).await?;
 
-        for app in [node.json()?, cluster.tool().await?, old_app] {
+        // A tool does not see `merge_fields`, and sets all plain fields.
+        for (app, owner) in [(node.json()?, "Ada"), (old_app, "Ada"), (cluster.tool().await?, "ada")] {
             node.remove_record::<Note>(KEY).await?;
             node.put_record(note("ada", "tea")).await?;
             let before = app.get_record("note", &json!(KEY)).await?.expect("the note exists");
@@ -191,7 +192,7 @@ fn put_changed_record_keeps_a_concurrent_change_under_a_reused_key() {
 
             node.put_record(Note { owner: "Ada".into(), ..typed(&read(node).await?, "hot tea") }).await?;
             app.put_changed_record("note", &before, &after).await?;
-            assert_eq!(read(node).await?, note("Ada", "hot tea, rum"));
+            assert_eq!(read(node).await?, note(owner, "hot tea, rum"));
         }
         Ok(())
     });
