@@ -5,7 +5,7 @@
 //! Only a counter remains of it.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
@@ -44,6 +44,9 @@ pub(super) struct PaxosBehaviour {
     opening: HashMap<ConnectionId, OutboundQueues>,
     /// Established connections, including those that are closing.
     established: HashMap<ConnectionId, PeerId>,
+    /// The handshakes in progress. libp2p's `connection_limits` would keep an entry for each peer that has ever connected.
+    incoming: HashSet<ConnectionId>,
+    outgoing: HashSet<ConnectionId>,
     /// Actions for the swarm. At most two per connection, since a handler reports one violation.
     actions: VecDeque<ToSwarm<ClosedForViolation, Infallible>>,
     stranger_warnings: StrangerWarnings,
@@ -61,6 +64,8 @@ impl PaxosBehaviour {
             events,
             opening: HashMap::new(),
             established: HashMap::new(),
+            incoming: HashSet::new(),
+            outgoing: HashSet::new(),
             actions: VecDeque::new(),
             stranger_warnings: StrangerWarnings::default(),
         }
@@ -89,13 +94,20 @@ impl PaxosBehaviour {
             return Err(ConnectionDenied::new(DenyReason::Stranger(peer)));
         };
         let established = self.established.values().filter(|other| **other == peer).count();
-        let crowded = || self.directory.count_restricted(self.established.values()) >= limits.connections_max as usize;
+        let clients_max = limits.connections_max as usize;
+        let crowded = || {
+            self.established.len() >= clients_max
+                && self.directory.count_restricted(self.established.values()) >= clients_max
+        };
         let per_peer_max = limits.connections_per_peer_max as usize;
         // The old connections of a node that was cut off may take long to close. They must not keep out its new ones.
         let is_full = match peer_limits.is_node() {
-            true => self.directory.connections_of(peer) >= per_peer_max || established >= CLOSING_FACTOR * per_peer_max,
+            true => {
+                self.directory.connections_of(peer).len() >= per_peer_max
+                    || established >= CLOSING_FACTOR * per_peer_max
+            }
             // Leaves room for other clients, and for nodes that join.
-            false if peer_limits.is_shared() => 2 * established >= limits.connections_max as usize,
+            false if peer_limits.is_shared() => 2 * established >= clients_max,
             false => established >= per_peer_max,
         };
         if is_full || !peer_limits.take_connection(Instant::now()) || !peer_limits.is_node() && crowded() {
@@ -112,6 +124,12 @@ impl PaxosBehaviour {
         self.opening.insert(connection, outbound);
         Ok(Handler::new(peer, &self.directory, peer_limits, queues, &level, transfer, &self.events))
     }
+
+    fn end_handshake(&mut self, connection: ConnectionId) -> Option<OutboundQueues> {
+        self.incoming.remove(&connection);
+        self.outgoing.remove(&connection);
+        self.opening.remove(&connection)
+    }
 }
 
 impl NetworkBehaviour for PaxosBehaviour {
@@ -120,7 +138,7 @@ impl NetworkBehaviour for PaxosBehaviour {
 
     fn handle_pending_inbound_connection(
         &mut self,
-        _connection: ConnectionId,
+        connection: ConnectionId,
         _local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
@@ -128,7 +146,26 @@ impl NetworkBehaviour for PaxosBehaviour {
             self.directory.refusals().count(RefusalReason::Barred);
             return Err(ConnectionDenied::new(DenyReason::Barred));
         }
+        if self.incoming.len() >= self.directory.limits.pending_incoming_max as usize {
+            self.directory.refusals().count(RefusalReason::Connections);
+            return Err(ConnectionDenied::new(DenyReason::Handshakes));
+        }
+        self.incoming.insert(connection);
         Ok(())
+    }
+
+    fn handle_pending_outbound_connection(
+        &mut self,
+        connection: ConnectionId,
+        _peer: Option<PeerId>,
+        _addresses: &[Multiaddr],
+        _role: Endpoint,
+    ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
+        if self.outgoing.len() >= self.directory.limits.pending_outgoing_max as usize {
+            return Err(ConnectionDenied::new(DenyReason::Handshakes));
+        }
+        self.outgoing.insert(connection);
+        Ok(Vec::new())
     }
 
     fn handle_established_inbound_connection(
@@ -156,7 +193,7 @@ impl NetworkBehaviour for PaxosBehaviour {
         match event {
             FromSwarm::ConnectionEstablished(ConnectionEstablished { peer_id, connection_id, endpoint, .. }) => {
                 self.established.insert(connection_id, peer_id);
-                if let Some(mut outbound) = self.opening.remove(&connection_id) {
+                if let Some(mut outbound) = self.end_handshake(connection_id) {
                     outbound.route = if endpoint.is_relayed() { Route::Relayed } else { Route::Direct };
                     self.directory.add_connection(peer_id, connection_id, outbound);
                 }
@@ -167,7 +204,7 @@ impl NetworkBehaviour for PaxosBehaviour {
             }
             FromSwarm::ListenFailure(ListenFailure { connection_id, .. })
             | FromSwarm::DialFailure(DialFailure { connection_id, .. }) => {
-                self.opening.remove(&connection_id);
+                self.end_handshake(connection_id);
             }
             _ => {}
         }
@@ -203,12 +240,27 @@ pub(super) enum DenyReason {
     Connections(PeerId),
     #[error("too many strangers connect from this address")]
     Barred,
+    #[error("too many handshakes are in progress")]
+    Handshakes,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::network::{Channel, NetworkLimits, peer_limits::Access};
+
+    #[test]
+    fn handshakes_are_limited_while_they_are_in_progress() {
+        let limits = NetworkLimits { pending_incoming_max: 1, ..NetworkLimits::default() };
+        let mut behaviour = PaxosBehaviour::new(Directory::new(limits, false, []), mpsc::channel(1).0);
+        let [first, second] = [1, 2].map(ConnectionId::new_unchecked);
+        let address = Multiaddr::empty();
+
+        assert!(behaviour.handle_pending_inbound_connection(first, &address, &address).is_ok());
+        assert!(behaviour.handle_pending_inbound_connection(second, &address, &address).is_err());
+        behaviour.end_handshake(first);
+        assert!(behaviour.handle_pending_inbound_connection(second, &address, &address).is_ok());
+    }
 
     /// A node that was cut off twice within seconds was once refused after the second cut.
     #[test]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     compression::{compress, decompress},
-    limits::{READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_DIRECT_BYTES},
+    limits::{FIRST_READ_BUFFER_BYTES, READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_DIRECT_BYTES},
     protocol::{
         COUNTED_BYTES, Channel, HEADER_BYTES, KIND_COMPRESSED_REQUEST, KIND_COMPRESSED_RESPONSE, KIND_NARROW_REQUEST,
         KIND_REFUSED, KIND_REQUEST, KIND_RESPONSE, RECEIPT_ID, REFUSAL_BYTES_MAX,
@@ -108,7 +108,7 @@ struct Partial {
 pub(super) struct FrameCodec {
     payload_bytes_max: usize,
     /// `start..end` was read and is not decoded yet: between calls, at most a part of a header.
-    input: Box<[u8]>,
+    input: Vec<u8>,
     start: usize,
     end: usize,
     partial: Option<Partial>,
@@ -123,7 +123,7 @@ impl FrameCodec {
     pub(super) fn new(payload_bytes_max: usize) -> Self {
         FrameCodec {
             payload_bytes_max,
-            input: vec![0; READ_BUFFER_BYTES].into_boxed_slice(),
+            input: vec![0; FIRST_READ_BUFFER_BYTES],
             start: 0,
             end: 0,
             partial: None,
@@ -144,6 +144,9 @@ impl FrameCodec {
     /// Must be called after `bytes` bytes were read into `read_buffer`.
     pub(super) fn filled(&mut self, bytes: usize) {
         self.end = (self.end + bytes).min(self.input.len());
+        if self.end == self.input.len() {
+            self.input.resize(READ_BUFFER_BYTES, 0);
+        }
     }
 
     /// Returns the next frame if all of it has arrived. After an error the substream must be closed.

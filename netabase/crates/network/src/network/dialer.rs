@@ -124,6 +124,11 @@ impl Dialer {
         (self.found, self.dials_found) = (found, dials_all);
     }
 
+    /// All connections and dials have ended, and each peer is due now. The driver must not report the results of these dials.
+    pub(super) fn start_over(&mut self, now: Instant) {
+        self.targets.values_mut().for_each(|target| target.start_over(now));
+    }
+
     /// Whether this peer is dialled when it is not connected.
     pub(super) fn is_target(&self, peer: PeerId) -> bool {
         self.targets.contains_key(&peer)

@@ -3,17 +3,21 @@
 //! The handle puts a request directly into the queue of the connection that will write it. That avoids a detour through
 //! the task of the swarm. A connection is listed from the moment it is established until it is closed.
 
+mod peer_table;
+
 use std::{
     array,
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
 };
 
 use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+pub(super) use self::peer_table::Dismissed;
+use self::peer_table::PeerTable;
 use super::peer_limits::{AllowedPeers, RestrictedPeers};
 use super::protocol::PerChannel;
 use super::{
@@ -124,13 +128,16 @@ pub(super) struct Directory {
     /// Whether every peer may connect whose handshake succeeds: it has the key of this private network.
     pub(super) is_private: bool,
     /// Allowed peers only: a stranger leaves no entry.
-    peers: RwLock<HashMap<PeerId, Peer>>,
+    peers: RwLock<PeerTable>,
+    pub(super) has_dismissed: Notify,
     /// The latest list of allowed peers, for the driver.
     allowed_peers: watch::Sender<AllowedPeers>,
     /// The addresses that the program has added, for the driver.
     added_addresses: watch::Sender<Vec<(PeerId, Multiaddr)>>,
-    /// Each notification also ends a long pause between dials.
+    /// Each notification ends all connections and dials.
     pub(super) is_paused: watch::Sender<bool>,
+    /// Ends a long pause between dials.
+    pub(super) needs_connection: Notify,
     listen_addresses: RwLock<Vec<Multiaddr>>,
     refusals: RefusalCounters,
     pub(super) strangers: StrangerLimits,
@@ -142,14 +149,17 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn new(limits: NetworkLimits, is_private: bool, allowed: impl IntoIterator<Item = PeerId>) -> Arc<Self> {
-        let peers = allowed.into_iter().map(|id| (id, Peer::new(&limits, Access::Node))).collect();
+        let mut peers = PeerTable::default();
+        allowed.into_iter().for_each(|id| peers.allow(id, Access::Node, &limits));
         Arc::new(Directory {
             limits,
             is_private,
             peers: RwLock::new(peers),
+            has_dismissed: Notify::new(),
             allowed_peers: watch::Sender::new(Vec::new()),
             added_addresses: watch::Sender::default(),
             is_paused: watch::Sender::default(),
+            needs_connection: Notify::new(),
             listen_addresses: RwLock::default(),
             refusals: RefusalCounters::default(),
             strangers: StrangerLimits::new(limits.strangers_per_second_max, Instant::now()),
@@ -173,14 +183,25 @@ impl Directory {
     /// Returns the limits of a peer that has connected; `None` for a stranger.
     pub(super) fn admit(&self, peer: PeerId) -> Option<Arc<PeerLimits>> {
         if self.is_private && self.peer_limits(peer).is_none() {
-            self.peers_mut().entry(peer).or_insert_with(|| Peer::new(&self.limits, Access::Node));
+            self.peers_mut().allow(peer, Access::Node, &self.limits);
         }
         self.peer_limits(peer)
     }
 
     /// Removes a peer that is not connected.
     pub(super) fn forget(&self, peer: PeerId) {
-        self.peers_mut().retain(|other, state| *other != peer || !state.connections.is_empty());
+        let mut peers = self.peers_mut();
+        if peers.get(&peer).is_some_and(|state| state.connections.is_empty()) {
+            peers.remove(&peer);
+        }
+    }
+
+    pub(super) fn nodes(&self) -> Vec<PeerId> {
+        self.peers().nodes().collect()
+    }
+
+    pub(super) fn take_dismissed(&self) -> Vec<Dismissed> {
+        self.peers_mut().take_dismissed()
     }
 
     /// Returns the limits of the peer; `None` for a stranger.
@@ -206,6 +227,10 @@ impl Directory {
         }
     }
 
+    pub(super) fn remove_connections(&self) {
+        self.peers_mut().remove_connections();
+    }
+
     /// Returns the newest open connection of the peer.
     pub(super) fn newest_connection(&self, peer: PeerId) -> Option<ConnectionId> {
         self.peers().get(&peer)?.newest_open().map(|(id, _)| *id)
@@ -216,9 +241,9 @@ impl Directory {
         self.peers().get(&peer).is_some_and(|peer| peer.connections.iter().any(is_this))
     }
 
-    /// Counts the connections of the peer, without those that are being closed.
-    pub(super) fn connections_of(&self, peer: PeerId) -> usize {
-        self.peers().get(&peer).map_or(0, |peer| peer.connections.len())
+    /// Returns the connections of the peer, without those that are being closed.
+    pub(super) fn connections_of(&self, peer: PeerId) -> Vec<ConnectionId> {
+        self.peers().get(&peer).map_or_else(Vec::new, |peer| peer.connections.iter().map(|(id, _)| *id).collect())
     }
 
     /// Whether a ping may be waiting behind a message that crosses this connection.
@@ -253,11 +278,11 @@ impl Directory {
         *self.listen_addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses;
     }
 
-    fn peers(&self) -> RwLockReadGuard<'_, HashMap<PeerId, Peer>> {
+    fn peers(&self) -> RwLockReadGuard<'_, PeerTable> {
         self.peers.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn peers_mut(&self) -> RwLockWriteGuard<'_, HashMap<PeerId, Peer>> {
+    fn peers_mut(&self) -> RwLockWriteGuard<'_, PeerTable> {
         self.peers.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -303,15 +328,14 @@ impl Transport for Directory {
 
     fn connected_peers(&self) -> Vec<PeerId> {
         let peers = self.peers();
-        let is_connected = |peer: &Peer| peer.connections.iter().any(|(_, outbound)| outbound.is_open());
-        peers.iter().filter(|(_, peer)| peer.peer_limits.is_node() && is_connected(peer)).map(|(id, _)| *id).collect()
+        peers.nodes().filter(|id| peers.get(id).and_then(Peer::newest_open).is_some()).collect()
     }
 
     fn connections(&self) -> Vec<PeerConnection> {
         let mut errors: BTreeMap<_, _> = self.dial_results.errors().into_iter().collect();
         let peers = self.peers();
-        for (id, _) in peers.iter().filter(|(_, peer)| peer.peer_limits.is_node()) {
-            errors.entry(*id).or_default();
+        for id in peers.nodes() {
+            errors.entry(id).or_default();
         }
 
         let route = |id| peers.get(&id)?.newest_open().map(|(_, outbound)| outbound.route);
@@ -351,17 +375,19 @@ impl Transport for Directory {
     /// Removes the connections of peers that are no longer allowed, so that they get no further requests. The driver
     /// closes them.
     fn set_allowed_peers(&self, allowed_peers: AllowedPeers, restricted: &RestrictedPeers) {
-        let mut peers = self.peers_mut();
-        let mut known = std::mem::take(&mut *peers);
-        let peer = |(id, _): &(PeerId, Vec<Multiaddr>)| {
-            let access = restricted.get(id).copied().unwrap_or_default();
-            let peer = known.remove(id).unwrap_or_else(|| Peer::new(&self.limits, access));
-            peer.peer_limits.set_access(access);
-            (*id, peer)
-        };
-        *peers = allowed_peers.iter().map(peer).collect();
-        drop(peers);
+        let allowed = allowed_peers.iter().map(|(id, _)| (*id, restricted.get(id).copied().unwrap_or_default()));
+        self.peers_mut().replace(allowed.collect(), &self.limits);
+        self.has_dismissed.notify_one();
         self.allowed_peers.send_replace(allowed_peers);
+    }
+
+    fn set_access(&self, peer: PeerId, access: Option<Access>) {
+        if let Some(access) = access {
+            self.peers_mut().allow(peer, access, &self.limits);
+        } else {
+            self.peers_mut().dismiss(peer);
+            self.has_dismissed.notify_one();
+        }
     }
 
     fn add_address(&self, peer: PeerId, address: Multiaddr) -> Option<bool> {
@@ -380,6 +406,8 @@ impl Transport for Directory {
     }
 
     fn set_paused(&self, is_paused: bool) {
+        // The next request must not use them, even before the driver has closed them.
+        self.remove_connections();
         self.is_paused.send_replace(is_paused);
     }
 
@@ -388,7 +416,7 @@ impl Transport for Directory {
     }
 
     fn dial_soon(&self) {
-        self.is_paused.send_modify(|_| {});
+        self.needs_connection.notify_one();
     }
 
     fn route(&self, channel: Channel, queue: mpsc::Sender<NetworkEvent>) {

@@ -9,14 +9,18 @@ mod found;
 #[cfg(feature = "nat")]
 mod nat;
 
-use std::{collections::HashMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::StreamExt;
 use libp2p::{
-    Multiaddr, PeerId, Swarm, connection_limits,
+    Multiaddr, PeerId, Swarm,
     core::transport::ListenerId,
     multiaddr::Protocol,
-    ping,
     swarm::{ConnectionId, ListenError, SwarmEvent},
 };
 use tokio::sync::mpsc;
@@ -25,7 +29,7 @@ use self::dialing::Dials;
 use super::address::is_relayed;
 use super::behaviour::ClosedForViolation;
 use super::dialer::Dialer;
-use super::directory::Directory;
+use super::directory::{Directory, Dismissed};
 #[cfg(feature = "discovery")]
 use super::discovery::RunningDiscovery;
 use super::handle::Transport;
@@ -35,6 +39,7 @@ use super::listen;
 #[cfg(feature = "nat")]
 use super::nat::{RelayedConnections, Relays};
 use super::peer_limits::AllowedPeers;
+use super::pings::{PingEvent, PingResult};
 use super::refused::RefusalReason;
 use super::swarm::{Behaviour, BehaviourEvent};
 use crate::Error;
@@ -61,15 +66,14 @@ pub(super) struct Driver {
     /// The peers of the configuration or of the cluster, and the addresses that the program has added.
     known_peers: AllowedPeers,
     added_addresses: Vec<(PeerId, Multiaddr)>,
-    peers: Vec<PeerId>,
-    /// The peers that are identities of shared invites.
-    shared_peers: Vec<PeerId>,
     /// The identities of revoked shared invites, and when to close their connections.
     revoked_peers: Vec<(PeerId, Instant)>,
     /// For each peer, the connection that this node dialled.
     dialled: HashMap<PeerId, ConnectionId>,
     /// The peers that were reported to the node as connected, each with the newest connection at that time.
     announced: HashMap<PeerId, ConnectionId>,
+    /// The peers whose connections have changed since that report.
+    unannounced: BTreeSet<PeerId>,
     events: mpsc::Sender<NetworkEvent>,
     #[cfg(feature = "discovery")]
     pub(super) discovery: Option<RunningDiscovery>,
@@ -89,7 +93,6 @@ impl Driver {
         events: mpsc::Sender<NetworkEvent>,
     ) -> Self {
         let limits = &directory.limits;
-        let ids = peers.iter().map(|(peer, _)| *peer).collect();
         let dialer = Dialer::new(peers.clone(), limits.redial_min, limits.redial_max, Instant::now());
         Driver {
             #[cfg(feature = "nat")]
@@ -102,11 +105,10 @@ impl Driver {
             dials: Dials::new(Instant::now()),
             known_peers: peers,
             added_addresses: Vec::new(),
-            peers: ids,
-            shared_peers: Vec::new(),
             revoked_peers: Vec::new(),
             dialled: HashMap::new(),
             announced: HashMap::new(),
+            unannounced: BTreeSet::new(),
             events,
             #[cfg(feature = "discovery")]
             discovery: None,
@@ -147,6 +149,7 @@ impl Driver {
 
     pub(super) async fn run(mut self) {
         let events = self.events.clone();
+        let directory = Arc::clone(&self.directory);
         let mut allowed_peers = self.directory.subscribe_allowed_peers();
         allowed_peers.mark_changed();
         let mut added_addresses = self.directory.subscribe_added_addresses();
@@ -161,7 +164,9 @@ impl Driver {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event),
                 () = time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => self.dial(),
-                Ok(()) = is_paused.changed() => self.follow_pause(),
+                Ok(()) = is_paused.changed() => self.start_over(),
+                () = directory.needs_connection.notified() => self.dials.needed_at = Instant::now(),
+                () = directory.has_dismissed.notified() => self.disconnect_dismissed(),
                 () = time::sleep_until(next_check) => {
                     let now = Instant::now();
                     checked_at = now;
@@ -185,9 +190,11 @@ impl Driver {
                                 permit.send(NetworkEvent::Connected(peer));
                             }
                             (peer, None) => {
-                                self.announced.remove(&peer);
+                                // Another thread may have removed a new connection before it was reported.
+                                if self.announced.remove(&peer).is_some() {
+                                    permit.send(NetworkEvent::Disconnected(peer));
+                                }
                                 self.forget(peer);
-                                permit.send(NetworkEvent::Disconnected(peer));
                             }
                         }
                     }
@@ -200,7 +207,8 @@ impl Driver {
                     let allowed_peers = allowed_peers.borrow_and_update().clone();
                     // An empty list means that none was set yet: keep the initial peers.
                     if !allowed_peers.is_empty() {
-                        self.on_allowed_peers(allowed_peers);
+                        self.known_peers = allowed_peers;
+                        self.update_targets();
                     }
                 }
                 Ok(()) = added_addresses.changed() => {
@@ -221,26 +229,16 @@ impl Driver {
         self.directory.limits.is_resting || (self.revoked_peers.is_empty() && is_alone())
     }
 
-    fn on_allowed_peers(&mut self, allowed_peers: AllowedPeers) {
-        let is_member = |peer: &PeerId| allowed_peers.iter().any(|(member, _)| member == peer);
-        for gone in self.peers.extract_if(.., |peer| !is_member(peer)) {
-            if self.shared_peers.contains(&gone) {
-                self.revoked_peers.push((gone, Instant::now() + REVOKED_GRACE));
+    fn disconnect_dismissed(&mut self) {
+        for Dismissed { peer, was_shared } in self.directory.take_dismissed() {
+            if was_shared {
+                self.revoked_peers.push((peer, Instant::now() + REVOKED_GRACE));
             } else {
                 // Fails only if the peer is not connected.
-                let _ = self.swarm.disconnect_peer_id(gone);
+                let _ = self.swarm.disconnect_peer_id(peer);
             }
-            self.announced.remove(&gone);
+            self.announced.remove(&peer);
         }
-        self.peers = allowed_peers.iter().map(|(peer, _)| *peer).collect();
-        // The directory may already have a later list, without an identity that this one still has.
-        let is_shared = |peer: &PeerId| match self.directory.peer_limits(*peer) {
-            Some(limits) => limits.is_shared(),
-            None => self.shared_peers.contains(peer),
-        };
-        self.shared_peers = self.peers.iter().copied().filter(is_shared).collect();
-        self.known_peers = allowed_peers;
-        self.update_targets();
     }
 
     /// Dials the known peers, also at the added addresses. In a cluster, only members may be dialled.
@@ -252,25 +250,38 @@ impl Driver {
             }
         }
         self.dialer.set_targets(targets, Instant::now());
-        for peer in self.peers.clone() {
+        for peer in self.directory.nodes() {
             self.forget(peer);
         }
     }
 
     /// Returns the next peer that has connected, with its newest connection, or that has disconnected. It is computed
     /// from the current state, not queued. So a slow node costs no memory, and gets the latest state.
-    ///
+    fn next_change(&mut self) -> Option<(PeerId, Option<ConnectionId>)> {
+        while let Some(&peer) = self.unannounced.first() {
+            if self.has_changed(peer) {
+                return Some((peer, self.directory.newest_connection(peer)));
+            }
+            self.unannounced.remove(&peer);
+        }
+        None
+    }
+
     /// A peer is reported again if the connection of the last report has closed and another one is open. It may have
     /// restarted with another data directory, so the node has to greet it again.
-    fn next_change(&self) -> Option<(PeerId, Option<ConnectionId>)> {
-        self.peers.iter().find_map(|peer| {
-            let announced = self.announced.get(peer);
-            if announced.is_some_and(|connection| self.directory.is_open(*peer, *connection)) {
-                return None;
-            }
-            let newest = self.directory.newest_connection(*peer);
-            (newest.is_some() || announced.is_some()).then_some((*peer, newest))
-        })
+    fn has_changed(&self, peer: PeerId) -> bool {
+        match self.announced.get(&peer) {
+            Some(connection) => !self.directory.is_open(peer, *connection),
+            None => self.directory.is_connected(peer),
+        }
+    }
+
+    fn note_change(&mut self, peer: PeerId) {
+        if self.has_changed(peer) {
+            self.unannounced.insert(peer);
+        } else {
+            self.unannounced.remove(&peer);
+        }
     }
 
     fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -286,10 +297,11 @@ impl Driver {
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, endpoint, cause, .. } => {
                 tracing::debug!(target: LOG_TARGET, peer = %peer_id, ?cause, "a connection closed");
-                self.dials.needed_at = Instant::now();
                 if self.dialled.get(&peer_id) == Some(&connection_id) {
                     self.dialled.remove(&peer_id);
                     self.on_dialled_closed(peer_id, endpoint.get_remote_address());
+                } else {
+                    self.dials.needed_at = Instant::now();
                 }
                 #[cfg(feature = "nat")]
                 self.on_connection_closed(peer_id, connection_id);
@@ -304,10 +316,6 @@ impl Driver {
                     // The peer has another key.
                     self.directory.refusals().count(RefusalReason::Stranger);
                     self.directory.strangers.count(&send_back_addr, Instant::now());
-                } else if let ListenError::Denied { cause } = error
-                    && cause.downcast::<connection_limits::Exceeded>().is_ok()
-                {
-                    self.directory.refusals().count(RefusalReason::Connections);
                 }
             }
             SwarmEvent::NewListenAddr { address, .. } => self.on_listening(address),
@@ -323,30 +331,36 @@ impl Driver {
                 self.update_listen_addresses();
             }
             SwarmEvent::Behaviour(BehaviourEvent::Paxos(ClosedForViolation(peer))) => self.on_lost(peer),
-            SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, result: Ok(round_trip), .. })) => {
+            SwarmEvent::Behaviour(BehaviourEvent::Ping(event)) => self.on_ping(event),
+            _ => {}
+        }
+    }
+
+    fn on_ping(&mut self, PingEvent { peer, connection, result }: PingEvent) {
+        match result {
+            PingResult::RoundTrip(round_trip) => {
                 self.dialer.on_round_trip(peer, round_trip);
                 if let Some(meter) = self.directory.meter(peer) {
                     lock(&meter).on_round_trip(round_trip);
                 }
             }
-            SwarmEvent::Behaviour(BehaviourEvent::Ping(ping::Event { peer, connection, result: Err(error) }))
-                if !matches!(error, ping::Failure::Unsupported)
-                    && !self.directory.delays_pings(peer, connection, Instant::now()) =>
-            {
-                tracing::info!(target: LOG_TARGET, %peer, %error, "closing a connection: it does not answer pings");
+            PingResult::Overdue if self.directory.delays_pings(peer, connection, Instant::now()) => {}
+            PingResult::Overdue => {
+                tracing::info!(target: LOG_TARGET, %peer, "closing a connection: it does not answer pings");
                 self.close(peer, connection);
                 self.on_lost(peer);
             }
-            _ => {}
         }
     }
 
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId, dialled: bool) {
         let now = Instant::now();
         self.directory.handshakes.on_connected(peer);
-        if self.directory.is_private && !self.peers.contains(&peer) {
-            self.peers.push(peer);
+        if self.directory.is_paused() && !dialled {
+            // The pause has come too late to abort this handshake.
+            return self.close(peer, connection);
         }
+        self.note_change(peer);
         for silent in self.directory.take_silent_connections(peer, connection, now) {
             tracing::info!(target: LOG_TARGET, %peer, "replaced a connection that brought no answers by a new one");
             self.close(peer, silent);
@@ -366,13 +380,16 @@ impl Driver {
         self.directory.remove_connection(peer, connection);
         self.dialled.retain(|_, dialled| *dialled != connection);
         self.swarm.close_connection(connection);
+        self.note_change(peer);
     }
 
-    /// Dials connected peers that do not answer, until they do.
+    /// Dials and pings connected peers that do not answer, until they do.
     fn check_for_silence(&mut self, now: Instant) {
-        for &peer in self.peers.iter().filter(|peer| self.directory.is_connected(**peer)) {
+        let connected: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
+        for peer in connected.into_iter().filter(|peer| self.directory.is_connected(*peer)) {
             if self.directory.is_silent(peer, now) {
                 self.dialer.on_silent(peer, now);
+                self.swarm.behaviour_mut().ping.on_silent(peer);
             } else {
                 self.dialer.on_connected(peer, now);
             }
@@ -380,6 +397,7 @@ impl Driver {
     }
 
     fn on_lost(&mut self, peer: PeerId) {
+        self.note_change(peer);
         if !self.directory.is_connected(peer) {
             self.dialer.on_disconnected(peer, Instant::now(), entropy::fraction());
             #[cfg(feature = "dht")]
@@ -389,10 +407,9 @@ impl Driver {
     }
 
     /// Removes a peer of a private network that is gone, unless this node dials it.
-    fn forget(&mut self, peer: PeerId) {
+    fn forget(&self, peer: PeerId) {
         let is_announced = self.announced.contains_key(&peer);
         if self.directory.is_private && !is_announced && !self.dialer.is_target(peer) {
-            self.peers.retain(|other| *other != peer || self.directory.is_connected(peer));
             self.directory.forget(peer);
         }
     }

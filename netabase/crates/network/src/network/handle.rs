@@ -20,7 +20,7 @@ use super::discovery::DhtHandle;
 use super::estimate::{LinkEstimate, LinkMeter};
 use super::inbound::NetworkEvent;
 use super::limits::{ROUTE_QUEUE_MAX, TRANSFER_TIME_MAX};
-use super::peer_limits::{AllowedPeers, RestrictedPeers};
+use super::peer_limits::{Access, AllowedPeers, RestrictedPeers};
 use super::pending::PendingAnswer;
 use super::protocol::Channel;
 use super::reachability::PeerConnection;
@@ -91,11 +91,14 @@ pub trait Transport: Send + Sync {
     /// Replaces the list of peers that may connect. Those with addresses are dialled. All of them are nodes, except
     /// those in `restricted`.
     fn set_allowed_peers(&self, allowed_peers: AllowedPeers, restricted: &RestrictedPeers);
+    /// Changes that list for one peer that is not dialled. `None` removes it.
+    fn set_access(&self, peer: PeerId, access: Option<Access>);
     /// Dials a peer at this address, too, until it is removed. Returns whether the address is new, or `None` if the peer may
     /// not connect.
     fn add_address(&self, peer: PeerId, address: Multiaddr) -> Option<bool>;
     fn remove_address(&self, peer: PeerId, address: &Multiaddr);
-    /// A paused network has no connections, and does not dial.
+    /// A paused network has no connections, and does not dial. `false` also replaces the connections and dials that exist,
+    /// since they may belong to a network that the machine has left.
     fn set_paused(&self, is_paused: bool);
     fn is_paused(&self) -> bool;
     /// Ends a long pause between two dials.

@@ -23,7 +23,8 @@ pub(crate) const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 /// How far the receive windows of one connection may grow in total, beyond the 256 KiB of each stream. With a round trip of
 /// 100 ms, this allows 160 MiB per second.
 pub(crate) const WINDOW_GROWTH_BYTES_MAX: usize = 16 << 20;
-/// Bytes read from a substream at a time.
+/// Bytes read from a substream at a time: the first number until a read has filled the buffer. Most clients send little.
+pub(crate) const FIRST_READ_BUFFER_BYTES: usize = 4 << 10;
 pub(crate) const READ_BUFFER_BYTES: usize = 32 << 10;
 /// Bytes of frames that are gathered before they are written and flushed.
 pub(crate) const WRITE_BUFFER_BYTES: usize = 64 << 10;
@@ -47,6 +48,8 @@ pub(crate) const WEBSOCKET_MESSAGE_BYTES: usize = 4 << 10;
 pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a request may wait behind other messages. In this time, 2 MB cross a link of 32 kbit/s.
 pub(crate) const TRANSFER_TIME_MAX: Duration = Duration::from_secs(600);
+/// How long a closing connection may wait for its socket. A dead one with unsent bytes would keep its place for many minutes.
+pub(crate) const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 /// Frames handled per poll, before other substreams and connections get their turn.
 pub(crate) const FRAMES_PER_POLL: usize = 256;
 
@@ -93,7 +96,7 @@ pub struct NetworkLimits {
     pub(crate) pending_incoming_max: u32,
     pub(crate) pending_outgoing_max: u32,
     pub(crate) handshake_timeout: Duration,
-    /// The interval of pings to each peer. A connection whose ping gets no answer within `ping_timeout` is closed, unless
+    /// The interval of frequent pings. A connection whose ping gets no answer within `ping_timeout` is closed, unless
     /// a message is crossing it. This detects a machine that disappeared without closing its connections.
     pub(crate) ping_interval: Duration,
     pub(crate) ping_timeout: Duration,
@@ -122,7 +125,7 @@ impl Default for NetworkLimits {
             pending_outgoing_max: 256,
             handshake_timeout: Duration::from_secs(5),
             ping_interval: Duration::from_secs(3),
-            ping_timeout: Duration::from_secs(10),
+            ping_timeout: Duration::from_secs(20),
             is_resting: false,
             redial_min: Duration::from_millis(50),
             redial_max: Duration::from_secs(1),
@@ -144,7 +147,8 @@ impl NetworkLimits {
         self
     }
 
-    /// Sets how many connections one peer may have. The default is 8, the minimum 2: one each way.
+    /// Sets how many connections one peer may have. The default is 8, the minimum 2: one each way. When a peer connects
+    /// again, its dead connections are closed.
     #[must_use]
     pub fn connections_per_peer_max(mut self, connections: u32) -> Self {
         self.connections_per_peer_max = connections;

@@ -19,7 +19,11 @@ use libp2p::core::{
 };
 use yamux::{Config, Connection, ConnectionError, DEFAULT_CREDIT, Mode, Stream};
 
-use super::{limits::WINDOW_GROWTH_BYTES_MAX, protocol::YAMUX_PROTOCOL};
+use super::{
+    limits::{CLOSE_TIME_MAX, WINDOW_GROWTH_BYTES_MAX},
+    protocol::YAMUX_PROTOCOL,
+};
+use crate::tasks::time::{Sleep, sleep};
 
 /// The upgrade that turns an encrypted connection into a [`Muxer`].
 #[derive(Clone, Debug)]
@@ -35,7 +39,8 @@ impl Yamux {
     }
 
     fn start<C: AsyncRead + AsyncWrite + Unpin>(self, socket: C, mode: Mode) -> Ready<io::Result<Muxer<C>>> {
-        future::ready(Ok(Muxer { connection: Connection::new(socket, self.0, mode), opened: VecDeque::new() }))
+        let connection = Connection::new(socket, self.0, mode);
+        future::ready(Ok(Muxer { connection, opened: VecDeque::new(), close_timeout: None }))
     }
 }
 
@@ -73,6 +78,7 @@ pub(super) struct Muxer<C> {
     connection: Connection<C>,
     /// Streams that the peer has opened and the swarm has not taken yet. They count towards the limit of streams.
     opened: VecDeque<Stream>,
+    close_timeout: Option<Pin<Box<Sleep>>>,
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
@@ -98,7 +104,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Muxer<C> {
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), ConnectionError>> {
-        self.connection.poll_close(cx)
+        if let Poll::Ready(result) = self.connection.poll_close(cx) {
+            return Poll::Ready(result);
+        }
+        self.close_timeout.get_or_insert_with(|| Box::pin(sleep(CLOSE_TIME_MAX))).as_mut().poll(cx).map(Ok)
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<StreamMuxerEvent, ConnectionError>> {

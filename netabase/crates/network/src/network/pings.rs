@@ -1,71 +1,118 @@
-//! Pings nodes often, and clients rarely, so that their radios can sleep. libp2p has one interval for all connections.
+//! Finds the connections that have died without notice. Nodes of a cluster ping each other often. All others do so rarely, so that
+//! their radios can sleep.
+//!
+//! This is the ping protocol of libp2p. Its implementation does not report the first failure, and cannot ping on demand.
 
+mod handler;
+
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use libp2p::core::{Endpoint, transport::PortUse};
+use libp2p::swarm::behaviour::ConnectionEstablished;
 use libp2p::swarm::{
-    ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
+    ConnectionDenied, ConnectionId, FromSwarm, ListenFailure, NetworkBehaviour, NotifyHandler, ToSwarm,
 };
-use libp2p::{Multiaddr, PeerId, ping};
+use libp2p::{Multiaddr, PeerId};
 
+pub(super) use self::handler::PingResult;
+use self::handler::{Doubt, PingHandler};
 use super::directory::Directory;
 
 /// Proxies often close a connection after a silent minute.
-const RARE_INTERVAL: Duration = Duration::from_secs(50);
+const DIALER_REST: Duration = Duration::from_secs(50);
+/// Each ping of the dialer begins this time again, so only one side pings while the connection works.
+const LISTENER_REST: Duration = Duration::from_secs(55);
+
+#[derive(Debug)]
+pub(super) struct PingEvent {
+    pub(super) peer: PeerId,
+    pub(super) connection: ConnectionId,
+    pub(super) result: PingResult,
+}
 
 pub(super) struct Pings {
     directory: Arc<Directory>,
-    /// Passes on the results of all connections.
-    results: ping::Behaviour,
+    /// Short: the swarm takes all actions before it delivers the next event.
+    actions: VecDeque<ToSwarm<PingEvent, Doubt>>,
 }
 
 impl Pings {
     pub(super) fn new(directory: Arc<Directory>) -> Self {
-        Pings { directory, results: ping::Behaviour::default() }
+        Pings { directory, actions: VecDeque::new() }
     }
 
-    fn for_peer(&self, peer: PeerId) -> ping::Behaviour {
+    /// Ends the rest of a peer that does not answer requests.
+    pub(super) fn on_silent(&mut self, peer: PeerId) {
+        self.doubt(peer, Doubt::Silent, None);
+    }
+
+    fn doubt(&mut self, peer_id: PeerId, event: Doubt, except: Option<ConnectionId>) {
+        // Each connection of a shared invite belongs to another client.
+        if self.directory.peer_limits(peer_id).is_none_or(|limits| limits.is_shared()) {
+            return;
+        }
+        for connection in self.directory.connections_of(peer_id) {
+            if Some(connection) != except {
+                self.actions.push_back(ToSwarm::NotifyHandler {
+                    peer_id,
+                    handler: NotifyHandler::One(connection),
+                    event,
+                });
+            }
+        }
+    }
+
+    fn handler(&self, peer: PeerId, rest: Duration) -> PingHandler {
         let limits = self.directory.limits;
-        let is_rare = limits.is_resting || self.directory.peer_limits(peer).is_some_and(|peer| !peer.is_node());
-        let interval = if is_rare { RARE_INTERVAL } else { limits.ping_interval };
-        ping::Behaviour::new(ping::Config::new().with_interval(interval).with_timeout(limits.ping_timeout))
+        let is_client = self.directory.peer_limits(peer).is_some_and(|peer| !peer.is_node());
+        let rests = limits.is_resting || self.directory.is_private || is_client;
+        PingHandler::new(limits, rests.then_some(rest))
     }
 }
 
 impl NetworkBehaviour for Pings {
-    type ConnectionHandler = THandler<ping::Behaviour>;
-    type ToSwarm = ping::Event;
+    type ConnectionHandler = PingHandler;
+    type ToSwarm = PingEvent;
 
     fn handle_established_inbound_connection(
         &mut self,
-        id: ConnectionId,
+        _connection: ConnectionId,
         peer: PeerId,
-        local: &Multiaddr,
-        remote: &Multiaddr,
-    ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.for_peer(peer).handle_established_inbound_connection(id, peer, local, remote)
+        _local: &Multiaddr,
+        _remote: &Multiaddr,
+    ) -> Result<PingHandler, ConnectionDenied> {
+        Ok(self.handler(peer, LISTENER_REST))
     }
 
     fn handle_established_outbound_connection(
         &mut self,
-        id: ConnectionId,
+        _connection: ConnectionId,
         peer: PeerId,
-        address: &Multiaddr,
-        role: Endpoint,
-        port: PortUse,
-    ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.for_peer(peer).handle_established_outbound_connection(id, peer, address, role, port)
+        _remote: &Multiaddr,
+        _role: Endpoint,
+        _port: PortUse,
+    ) -> Result<PingHandler, ConnectionDenied> {
+        Ok(self.handler(peer, DIALER_REST))
     }
 
-    fn on_swarm_event(&mut self, _: FromSwarm<'_>) {}
-
-    fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, result: THandlerOutEvent<Self>) {
-        self.results.on_connection_handler_event(peer, id, result);
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        // A refused connection counts, too: dead ones may occupy all places of the peer.
+        if let FromSwarm::ConnectionEstablished(ConnectionEstablished { peer_id, connection_id, .. })
+        | FromSwarm::ListenFailure(ListenFailure { peer_id: Some(peer_id), connection_id, .. }) = event
+        {
+            self.doubt(peer_id, Doubt::Reconnected, Some(connection_id));
+        }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<ping::Event, THandlerInEvent<Self>>> {
-        self.results.poll(cx)
+    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, result: PingResult) {
+        self.actions.push_back(ToSwarm::GenerateEvent(PingEvent { peer, connection, result }));
+    }
+
+    /// The driver polls the swarm after each change, so no waker is needed.
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<PingEvent, Doubt>> {
+        self.actions.pop_front().map_or(Poll::Pending, Poll::Ready)
     }
 }

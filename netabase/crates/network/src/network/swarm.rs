@@ -8,7 +8,6 @@ use libp2p::quic;
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{
     PeerId, Swarm,
-    connection_limits::{self, ConnectionLimits},
     core::{
         Transport as _,
         muxing::StreamMuxerBox,
@@ -38,13 +37,18 @@ use super::websocket::with_websocket;
 use super::{resolve::Resolving, tcp::Tcp};
 use crate::Error;
 
+/// NATs may drop a silent UDP flow after 30 s. A resting device sends a request every 25 s, and so needs no keep-alive.
+#[cfg(feature = "quic")]
+const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(28);
+/// The lower timeout of both sides applies. Releases up to 0.1.4 have libp2p's 10 s, and send a keep-alive every 5 s themselves.
+#[cfg(feature = "quic")]
+const QUIC_IDLE_TIMEOUT_MS: u32 = 40_000;
+
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
-    /// Comes first, so that a stranger is denied before another behaviour handles it. It limits the established
-    /// connections, and `limits` those in progress.
+    /// Comes first, so that a stranger is denied before another behaviour handles it.
     paxos: PaxosBehaviour,
-    limits: connection_limits::Behaviour,
-    ping: Pings,
+    pub(super) ping: Pings,
     /// Disabled if this node does not listen.
     #[cfg(feature = "nat")]
     pub(super) nat: Toggle<NatBehaviour>,
@@ -52,14 +56,9 @@ pub(super) struct Behaviour {
 
 impl Behaviour {
     fn new(directory: Arc<Directory>, events: mpsc::Sender<NetworkEvent>) -> Self {
-        let limits = directory.limits;
-        let connections = ConnectionLimits::default()
-            .with_max_pending_incoming(Some(limits.pending_incoming_max))
-            .with_max_pending_outgoing(Some(limits.pending_outgoing_max));
         let ping = Pings::new(Arc::clone(&directory));
         Behaviour {
             paxos: PaxosBehaviour::new(directory, events),
-            limits: connection_limits::Behaviour::new(connections),
             ping,
             #[cfg(feature = "nat")]
             nat: Toggle::from(None),
@@ -154,6 +153,8 @@ fn with_quic(
 ) -> Boxed<(PeerId, StreamMuxerBox)> {
     let mut config = quic::Config::new(keypair);
     config.handshake_timeout = limits.handshake_timeout;
+    config.keep_alive_interval = QUIC_KEEP_ALIVE;
+    config.max_idle_timeout = QUIC_IDLE_TIMEOUT_MS;
     config.max_concurrent_stream_limit = limits.streams_max;
     let quic = quic::tokio::Transport::new(config).map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
     quic.or_transport(tcp)

@@ -1,5 +1,6 @@
 //! The network over real loopback sockets. Every port is 0, and every wait is for an event.
 
+mod dead_connections;
 mod hostile;
 mod limits;
 mod raw;

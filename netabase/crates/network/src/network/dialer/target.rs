@@ -182,6 +182,13 @@ impl Target {
         self.on_dial_failed(now, jitter);
     }
 
+    pub(super) fn start_over(&mut self, now: Instant) {
+        self.dials.clear();
+        self.has_connection = false;
+        self.pause = self.pauses.min;
+        self.state = State::Absent { due: now };
+    }
+
     pub(super) fn on_stranger(&mut self, now: Instant) {
         self.end_dial();
         self.state = State::Absent { due: now + STRANGER_PAUSE };

@@ -63,12 +63,19 @@ impl Driver {
         Some(if self.directory.limits.is_resting { due.max(last_at + rest) } else { due })
     }
 
-    pub(super) fn follow_pause(&mut self) {
-        self.dials.needed_at = Instant::now();
-        if self.directory.is_paused() {
+    /// Ends all connections and dials. New dials begin at once, or after the pause.
+    pub(super) fn start_over(&mut self) {
+        self.directory.remove_connections();
+        for peer in self.directory.nodes() {
             // This also aborts the dials.
-            self.peers.iter().for_each(|peer| _ = self.swarm.disconnect_peer_id(*peer));
+            let _ = self.swarm.disconnect_peer_id(peer);
+            self.note_change(peer);
         }
+        self.dialled.clear();
+
+        let now = Instant::now();
+        self.dials = Dials::new(now);
+        self.dialer.start_over(now);
     }
 
     pub(super) fn dial(&mut self) {
@@ -123,11 +130,14 @@ impl Driver {
     }
 
     /// The peer has closed a connection that this node has dialled at this address.
-    pub(super) fn on_dialled_closed(&self, peer: PeerId, address: &Multiaddr) {
+    pub(super) fn on_dialled_closed(&mut self, peer: PeerId, address: &Multiaddr) {
         let results = &self.directory.dial_results;
         let is_young = results.answered_at(peer).is_some_and(|at| at.elapsed() < HANG_UP_WITHIN);
         if is_young && !self.directory.is_connected(peer) {
+            // A refused device keeps resting.
             results.on_hung_up(peer, address);
+        } else {
+            self.dials.needed_at = Instant::now();
         }
     }
 

@@ -37,7 +37,7 @@ impl Driver {
             &self.found.relayed,
         ]);
         self.dialer.set_found(found, self.directory.is_private, now);
-        for peer in self.peers.clone() {
+        for peer in self.directory.nodes() {
             self.forget(peer);
         }
     }

@@ -69,6 +69,21 @@ async fn a_client_that_becomes_a_node_may_use_all_channels() {
     assert_eq!(refused(&node), Refused::default());
 }
 
+#[tokio::test]
+async fn one_client_is_added_and_removed_without_a_new_list() {
+    let (node, _) = node_with_limits(NetworkLimits::default(), CLIENT).await;
+    let keypair = Keypair::generate_ed25519();
+    let client = keypair.public().to_peer_id();
+    node.network.set_access(client, Some(CLIENT));
+    let (mut raw, _stream) = raw_peer(&node, &keypair, Channel::Client).await;
+    assert!(node.network.connected_peers().is_empty(), "a client is not a node");
+
+    node.network.set_access(client, None);
+    raw.closed().await;
+    Raw::start_on(Channel::Client, &keypair, node.network.listen_addresses().pop()).await.closed().await;
+    assert_eq!(refused(&node), Refused { strangers: 1, ..Refused::default() });
+}
+
 /// Regression: a removed voter that came back as a client kept its open Paxos stream.
 #[tokio::test]
 async fn a_node_that_becomes_a_client_loses_its_other_streams() {

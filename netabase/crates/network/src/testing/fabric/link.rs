@@ -11,8 +11,8 @@ use super::{Fabric, Pending};
 use crate::collections::HashMap;
 use crate::level::Level;
 use crate::network::{
-    AllowedPeers, Channel, LinkMeter, NetworkEvent, PeerConnection, RefusalCounters, RefusalReason, RequestError,
-    RequestResult, RestrictedPeers, Route, Routes, Transport,
+    Access, AllowedPeers, Channel, LinkMeter, NetworkEvent, PeerConnection, RefusalCounters, RefusalReason,
+    RequestError, RequestResult, RestrictedPeers, Route, Routes, Transport,
 };
 use crate::sync::lock;
 
@@ -122,4 +122,6 @@ impl Transport for FabricLink {
 
     /// Does nothing: every peer may connect here. Access control is tested over sockets.
     fn set_allowed_peers(&self, _members: AllowedPeers, _guests: &RestrictedPeers) {}
+
+    fn set_access(&self, _: PeerId, _: Option<Access>) {}
 }
