@@ -52,8 +52,7 @@ impl Addresses {
     /// Returns the members that hold a full copy, with their addresses. Each client asks for them twice a second, so this must not
     /// do any work for the other clients.
     pub(crate) fn nodes(&self, roster: &Roster) -> Vec<(PeerId, Vec<Multiaddr>)> {
-        let nodes = roster.members().filter(|(_, membership)| membership.role.is_node());
-        let nodes = nodes.filter_map(|(member, membership)| {
+        let nodes = roster.nodes().filter_map(|(member, membership)| {
             let peer = peer_of(member)?;
             // Invites have room only for the first ones, and those in the log are the newest.
             let mut addresses: Vec<_> =
@@ -105,27 +104,32 @@ impl Addresses {
     /// Returns the peers of [`Addresses::members`] that are not nodes, with the channels that each may use. Removed
     /// members may only learn that they were removed.
     pub(crate) fn restricted_peers(&self, roster: &Roster) -> RestrictedPeers {
-        let clients = roster.members().filter(|(_, membership)| !membership.role.is_node());
-        let clients =
-            clients.filter_map(|(member, _)| peer_of(member)).map(|peer| (peer, Access::Only(CLIENT_CHANNELS)));
-        let invited = roster.invites().filter_map(|invite| {
-            let access = match roster.shared_invite(invite) {
-                Some((_, expires_at_ms)) => Access::Shared { expires_at_ms },
-                None => Access::Only(JOIN_CHANNELS),
-            };
-            Some((invite_holder(invite)?, access))
-        });
-        let gone = roster.departed().filter_map(peer_of).map(|peer| (peer, Access::Former));
-        let recaller = self.recallers.iter().map(|&peer| (peer, Access::Only(JOIN_CHANNELS)));
-        // A former member could have sent the recall, so the limits hold until the log names these peers.
-        let recalled_by = self.recalled_by.iter().filter(|(peer, _)| roster.member(&member_id(peer)).is_none());
-        let recalled_by = recalled_by.map(|(peer, _)| (*peer, Access::Former));
-        let mut restricted_peers: RestrictedPeers =
-            recalled_by.chain(clients).chain(invited).chain(gone).chain(recaller).collect();
-        for voter in roster.voters.iter().filter_map(|voter| peer_of(&voter.id)) {
-            restricted_peers.remove(&voter);
+        let peers = self.members(roster).into_iter().filter_map(|(peer, _)| Some((peer, self.access(roster, peer)?)));
+        peers.filter(|(_, access)| *access != Access::Node).collect()
+    }
+
+    /// Returns what a peer may do. `None` unless it is among [`Addresses::members`].
+    pub(crate) fn access(&self, roster: &Roster, peer: PeerId) -> Option<Access> {
+        let id = member_id(&peer);
+        if roster.is_voter(&id) {
+            Some(Access::Node)
+        } else if self.recallers.contains(&peer) {
+            Some(Access::Only(JOIN_CHANNELS))
+        } else if roster.has_left(&id) {
+            Some(Access::Former)
+        } else if let Some(invite) = invite_of(&peer)
+            && let Some(expires_at_ms) = roster.expires_at_ms(&invite)
+        {
+            let is_shared = roster.shared_invite(&invite).is_some();
+            Some(if is_shared { Access::Shared { expires_at_ms } } else { Access::Only(JOIN_CHANNELS) })
+        } else if let Some(member) = roster.member(&id) {
+            Some(if member.role.is_node() { Access::Node } else { Access::Only(CLIENT_CHANNELS) })
+        } else if self.recalled_by.iter().any(|(named, _)| *named == peer) {
+            // A former member could have sent the recall, so the limits hold until the log names this peer.
+            Some(Access::Former)
+        } else {
+            self.told.contains_key(&peer).then_some(Access::Node)
         }
-        restricted_peers
     }
 }
 
@@ -160,7 +164,7 @@ pub(crate) fn add_missing(known: &mut Vec<Multiaddr>, addresses: impl Iterator<I
 const BEFORE_KEY: [u8; 6] = [0, 36, 8, 1, 18, 32];
 
 /// Returns the peer id of the invite's holder. The log only stores the public key of the invite's secret. This decodes no key,
-/// since it runs for all invites after each change of the roster.
+/// since it runs for all invites after each change of the nodes.
 pub(crate) fn invite_holder(invite: &InviteHash) -> Option<PeerId> {
     PeerId::from_bytes(&[&BEFORE_KEY[..], invite].concat()).ok()
 }

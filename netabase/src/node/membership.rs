@@ -163,8 +163,7 @@ impl ClusterNodes for Replica {
 
     fn list(&self) -> Vec<PeerId> {
         let roster = self.roster();
-        let nodes = roster.members().filter(|(_, member)| member.role.is_node());
-        nodes.filter_map(|(id, _)| peer_of(id)).collect()
+        roster.nodes().filter_map(|(id, _)| peer_of(id)).collect()
     }
 
     fn has_client(&self, peer: PeerId) -> bool {

@@ -163,8 +163,7 @@ pub(super) async fn announce_secret(identity: Identity, replica: Arc<Replica>, s
     let mut applied = replica.follow();
     while replica.roster().recall_secret(&member).is_none() {
         let roster = replica.roster();
-        let has_peers =
-            roster.member(&member).is_some() && roster.members().any(|(id, it)| it.role.is_node() && *id != member);
+        let has_peers = roster.member(&member).is_some() && roster.nodes().any(|(id, _)| *id != member);
         if has_peers && replica.versions().level() >= Level::FOURTH {
             let announcement =
                 MembershipChange::RecallSecret { member: member.clone(), secret: identity.recall_secret() };

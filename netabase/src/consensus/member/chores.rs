@@ -157,7 +157,7 @@ impl Chores {
         let machine = context.replica.machine();
         let may = |record: RecordId, due: DueUpgrade| {
             let (pauses, pause) = match due {
-                DueUpgrade::Rows if machine.roster().members().filter(|(_, it)| it.role.is_node()).count() == 1 => {
+                DueUpgrade::Rows if machine.roster().nodes().count() == 1 => {
                     return true;
                 }
                 DueUpgrade::Stuck => (&mut self.retry_after, STUCK_PAUSE),
@@ -339,7 +339,7 @@ fn reached_by_majority(mut clocks_ms: Vec<u64>, clocks: usize) -> Option<u64> {
 fn all_have_third_level(context: &EpochContext) -> bool {
     let has_it = |peer| peer == context.config.me || context.network.level_with(peer) >= Some(Level::THIRD);
     let roster = context.replica.roster();
-    let mut nodes = roster.members().filter(|(_, member)| member.role.is_node());
+    let mut nodes = roster.nodes();
     context.replica.versions().level() >= Level::THIRD || nodes.all(|(id, _)| peer_of(id).is_some_and(has_it))
 }
 

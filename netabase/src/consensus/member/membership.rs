@@ -26,7 +26,7 @@ use super::parts::{ConsensusTaskParts, IdentityStore};
 use super::wire::answer_heartbeat;
 use crate::clock;
 use crate::command::{Action, InviteHash, MemberId, MembershipChange, MembershipRefusal};
-use crate::consensus::addresses::{Addresses, invite_of, member_id, peer_of};
+use crate::consensus::addresses::{Addresses, invite_holder, invite_of, member_id, peer_of};
 use crate::consensus::context::EpochContext;
 use crate::consensus::genesis::Admission;
 use crate::consensus::handshake::{limits_that_differ, truncated};
@@ -47,6 +47,8 @@ const RECALLED_BY_MAX: usize = 32;
 pub(super) struct Membership {
     /// The members, their roles and their addresses, as the log says.
     roster: watch::Receiver<Arc<Roster>>,
+    /// The roster from which the network has its allowed peers.
+    allowed: Option<Arc<Roster>>,
     addresses: Addresses,
     /// The last round that the cluster had reached when it admitted this node.
     admitted_round: Round,
@@ -61,6 +63,7 @@ impl Membership {
         roster.mark_changed();
         Membership {
             roster,
+            allowed: None,
             addresses: parts.addresses.clone(),
             admitted_round: parts.admitted,
             just_admitted: parts.just_admitted,
@@ -89,9 +92,21 @@ impl Membership {
     }
 
     /// Tells the network which peers may connect, and where to dial them.
-    pub(super) fn allow_peers(&self, context: &EpochContext, roster: &Roster) {
-        let (peers, restricted_peers) = (self.addresses.members(roster), self.addresses.restricted_peers(roster));
-        context.network.set_allowed_peers(peers, &restricted_peers);
+    pub(super) fn allow_peers(&mut self, context: &EpochContext, roster: &Arc<Roster>) {
+        match self.allowed.replace(Arc::clone(roster)) {
+            // Each visitor of a web page changes the roster twice.
+            Some(earlier) if roster.differs_only_in_clients(&earlier) => {
+                let clients = roster.changed_members(&earlier).into_iter().filter_map(peer_of);
+                let invited = roster.changed_invites(&earlier).into_iter().filter_map(invite_holder);
+                for peer in clients.chain(invited).filter(|peer| *peer != context.config.me) {
+                    context.network.set_access(peer, self.addresses.access(roster, peer));
+                }
+            }
+            _ => {
+                let restricted_peers = self.addresses.restricted_peers(roster);
+                context.network.set_allowed_peers(self.addresses.members(roster), &restricted_peers);
+            }
+        }
     }
 
     /// The nodes that have, or had, a copy of the data: this node exchanges greetings with them and asks them for rows.
@@ -245,6 +260,7 @@ impl Membership {
         if theirs == context.config.cluster {
             if recall.admission.applied > replica.applied() && !has_leader {
                 self.addresses.recalled_by = recall.admission.peers.iter().take(RECALLED_BY_MAX).cloned().collect();
+                self.allowed = None;
                 self.allow_peers(context, &replica.roster());
             }
             return Ok(());
@@ -259,7 +275,7 @@ impl Membership {
 /// The other nodes that should have a copy of the data: member nodes and voters.
 pub(super) fn other_holders(context: &EpochContext) -> Vec<PeerId> {
     let roster = context.replica.roster();
-    let members = roster.members().filter(|(_, member)| member.role.is_node()).map(|(member, _)| member);
+    let members = roster.nodes().map(|(member, _)| member);
     let voters = roster.voters.iter().map(|voter| &voter.id);
     let mut holders: Vec<PeerId> = members.chain(voters).filter_map(peer_of).collect();
     holders.sort_unstable();

@@ -124,7 +124,7 @@ impl Peers {
     /// unreachable, or belong to another cluster now.
     pub(super) fn missing(&self, context: &EpochContext) -> Vec<PeerId> {
         let roster = context.replica.roster();
-        let nodes = roster.members().filter(|(_, member)| member.role.is_node()).filter_map(|(id, _)| peer_of(id));
+        let nodes = roster.nodes().filter_map(|(id, _)| peer_of(id));
         nodes.filter(|peer| *peer != context.config.me && !self.handshakes.has_greeted(peer)).collect()
     }
 

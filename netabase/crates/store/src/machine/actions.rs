@@ -145,8 +145,9 @@ impl MutableState<'_, '_> {
         let before = self.versions.level();
         level::activate(self.level, self.roster, self.versions, self.draft)?;
         if before < Level::FOURTH && self.versions.level() >= Level::FOURTH {
+            let earlier = Arc::clone(self.roster);
             Arc::make_mut(self.roster).keep_all_clients();
-            self.draft.write(self.roster.row(self.draft)?);
+            self.store_roster(&earlier)?;
         }
         Ok(())
     }
@@ -183,12 +184,18 @@ impl MutableState<'_, '_> {
         }
     }
 
-    /// Changes the roster and writes its row.
+    fn store_roster(&mut self, earlier: &Roster) -> Result<(), Error> {
+        let rows = Arc::make_mut(self.roster).store(earlier, self.draft, self.versions.level())?;
+        self.draft.write(rows);
+        Ok(())
+    }
+
+    /// Changes the roster and writes its rows.
     fn change_membership(&mut self, change: &MembershipChange, log_position: LogPosition) -> Result<Outcome, Error> {
+        let earlier = Arc::clone(self.roster);
         match Arc::make_mut(self.roster).change_membership(change, log_position, self.versions.level()) {
             Ok(()) => {
-                let row = self.roster.row(self.draft)?;
-                self.draft.write(row);
+                self.store_roster(&earlier)?;
                 Ok(Ok(Applied::new(log_position.round, false)))
             }
             Err(refusal) => Ok(Err(Refusal::MembershipChange(refusal))),

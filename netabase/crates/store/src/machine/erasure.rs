@@ -46,7 +46,7 @@ pub(super) fn execute(roster: &Roster, draft: &mut Draft<'_>, step: &ErasureStep
     let mut erasure = Erasure::load(draft)?;
     match step {
         ErasureStep::Begin => {
-            let nodes = roster.members().filter(|(_, member)| member.role.is_node());
+            let nodes = roster.nodes();
             erasure = Erasure { round, pending: nodes.map(|(id, _)| id.clone()).collect(), incomplete: Vec::new() };
             draft.write(without_values(draft)?);
         }

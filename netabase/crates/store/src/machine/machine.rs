@@ -348,9 +348,11 @@ impl Machine {
                     answers.push(CommandAnswer::Write { session, number, reply });
                 }
                 Command::Seal(seal) => {
-                    if Arc::make_mut(&mut self.roster).seal(&seal, log_position) {
-                        let row = self.roster.row(&draft).inspect_err(|_| self.failed = true)?;
-                        draft.write(row);
+                    let earlier = Arc::clone(&self.roster);
+                    let roster = Arc::make_mut(&mut self.roster);
+                    if roster.seal(&seal, log_position) {
+                        let rows = roster.store(&earlier, &draft, self.versions.level());
+                        draft.write(rows.inspect_err(|_| self.failed = true)?);
                         // The epoch has ended: everything after its seal is void.
                         break;
                     }

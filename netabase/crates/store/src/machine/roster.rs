@@ -7,26 +7,28 @@
 //! - The roster depends on the log alone. There is no clock here: the member that accepts an invite checks its expiry.
 //! - `voters` changes only with a seal.
 //! - Every list is bounded. `roster/room.rs` decides what is dropped.
-//! - The roster is one row of the store, written in the round that changes it. Without a row, the founders are the
+//! - The roster is stored in the round that changes it (`roster/rows.rs`). Without a row, the founders are the
 //!   roster.
 //! - A voter votes with the vote log that it had announced before the seal. So a node that lost its vote log or its
 //!   data directory has no vote in an epoch in which it may have voted before (D9, D14).
 
 mod room;
+mod rows;
+mod shared_map;
 
-use bytes::Bytes;
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
+use self::shared_map::SharedMap;
 use super::prepare::Programs;
 use super::sessions::LogPosition;
-use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::{
     InviteHash, MemberId, MemberRole, MembershipChange, MembershipRefusal, Seal, UserTag, VOTERS_MAX, VoteLogId,
 };
 use crate::level::Level;
-use crate::schema::{Catalog, RecordId, codec};
-use crate::storage::{Rows, StoreError, WriteSet, layout};
+use crate::schema::{Catalog, RecordId};
 
 /// Members that store the records: voters and learners.
 const NODES_MAX: usize = 256;
@@ -83,21 +85,27 @@ pub struct Roster {
     pub voters: Vec<Voter>,
     /// The voter that campaigns first. `None` in the first epoch.
     pub first: Option<MemberId>,
-    members: SortedMap<MemberId, MemberInfo>,
-    invites: SortedMap<InviteHash, IssuedInvite>,
+    members: SharedMap<MemberId, MemberInfo>,
+    invites: SharedMap<InviteHash, IssuedInvite>,
     /// Removed members, with the log position of their removal.
-    departed: SortedMap<MemberId, LogPosition>,
+    departed: SharedMap<MemberId, LogPosition>,
     /// The record types and versions with which the cluster was founded.
     founded: SortedMap<RecordId, u8>,
     #[serde(skip)]
     fourth_level: FourthLevel,
+    /// The members that are nodes.
+    #[serde(skip)]
+    nodes: BTreeSet<MemberId>,
+    /// Whether the store has a row for each entry.
+    #[serde(skip)]
+    is_split: bool,
 }
 
 /// What protocol level 4 adds. It follows the rest in the row, unless it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct FourthLevel {
     /// The clients that have stored their keys, with their users.
-    lasting: SortedMap<MemberId, Option<UserTag>>,
+    lasting: SharedMap<MemberId, Option<UserTag>>,
     recall_secrets: SortedMap<MemberId, [u8; 32]>,
 }
 
@@ -108,47 +116,49 @@ impl Roster {
         let (role, reads) = (MemberRole::Voter, &founded);
         let founder =
             || MemberInfo { role, addresses: Vec::new(), vote_log: None, reads: reads.clone(), admitted: beginning };
-        let members: SortedMap<MemberId, MemberInfo> = voters.into_iter().map(|voter| (voter, founder())).collect();
+        let members: SharedMap<MemberId, MemberInfo> = voters.into_iter().map(|voter| (voter, founder())).collect();
         let voters = members.keys().map(|id| Voter { id: id.clone(), vote_log: None }).collect();
-        Roster { voters, members, founded, ..Roster::default() }
+        Roster { voters, members, founded, ..Roster::default() }.with_list_of_nodes()
+    }
+
+    fn with_list_of_nodes(mut self) -> Self {
+        self.nodes = self.members().filter(|(_, member)| member.role.is_node()).map(|(id, _)| id.clone()).collect();
+        self
     }
 
     /// Returns the same founders with their vote logs.
     pub fn with_vote_logs(mut self, vote_log: impl Fn(&MemberId) -> Option<VoteLogId>) -> Self {
-        self.voters.iter_mut().for_each(|voter| voter.vote_log = vote_log(&voter.id));
-        self.members.iter_mut().for_each(|(id, member)| member.vote_log = vote_log(id));
+        for voter in &mut self.voters {
+            voter.vote_log = vote_log(&voter.id);
+            if let Some(member) = self.members.get_mut(&voter.id) {
+                member.vote_log = voter.vote_log;
+            }
+        }
         self
-    }
-
-    /// Loads the roster from the store. `None` if the log has not changed it yet.
-    pub fn load(rows: &dyn Rows) -> Result<Option<Roster>, Error> {
-        let Some(row) = rows.get(&layout::roster_key())? else { return Ok(None) };
-        let whole = codec::decode(&row).map(|(roster, fourth_level)| Roster { fourth_level, ..roster });
-        let roster = whole.or_else(|_| codec::decode(&row)).map_err(|error| {
-            StoreError::Damaged(format!("the roster in the store cannot be decoded: {error}")).into_error()
-        })?;
-        Ok(Some(roster))
-    }
-
-    /// Returns the write set that replaces the roster's row in `rows`. It has the same bytes on every node.
-    pub(super) fn row(&self, rows: &dyn Rows) -> Result<WriteSet, Error> {
-        let row = if self.fourth_level == FourthLevel::default() {
-            codec::encode(self)
-        } else {
-            codec::encode(&(self, &self.fourth_level))
-        };
-        let row = row.map_err(|error| {
-            StoreError::Failed(format!("the roster of the cluster cannot be encoded: {error}")).into_error()
-        })?;
-        let (key, mut changes) = (layout::roster_key(), WriteSet::default());
-        let before = rows.get(&key)?;
-        changes.replace(key, before.as_deref(), Some(Bytes::from(row)));
-        Ok(changes)
     }
 
     /// Returns all members, without voters that leave with the next seal.
     pub fn members(&self) -> impl Iterator<Item = (&MemberId, &MemberInfo)> {
         self.members.iter()
+    }
+
+    /// Returns the voters and learners among the members, without a walk over all clients.
+    pub fn nodes(&self) -> impl Iterator<Item = (&MemberId, &MemberInfo)> {
+        self.nodes.iter().filter_map(|id| Some((id, self.members.get(id)?)))
+    }
+
+    /// Returns whether both rosters have the same nodes, voters and removed members.
+    pub fn differs_only_in_clients(&self, other: &Roster) -> bool {
+        self.nodes().eq(other.nodes()) && self.voters == other.voters && self.departed == other.departed
+    }
+
+    /// Returns the members that were added, changed or dropped since an earlier roster.
+    pub fn changed_members<'a>(&'a self, earlier: &'a Roster) -> Vec<&'a MemberId> {
+        self.members.differing_keys(&earlier.members)
+    }
+
+    pub fn changed_invites<'a>(&'a self, earlier: &'a Roster) -> Vec<&'a InviteHash> {
+        self.invites.differing_keys(&earlier.invites)
     }
 
     pub fn member(&self, member: &MemberId) -> Option<&MemberInfo> {
@@ -184,8 +194,7 @@ impl Roster {
         if self.has_removed_voter() {
             return None;
         }
-        let nodes = self.members.values().filter(|member| member.role.is_node());
-        nodes.map(|member| member.reads.get(&record).copied()).min().flatten()
+        self.nodes().map(|(_, member)| member.reads.get(&record).copied()).min().flatten()
     }
 
     /// A removed member still votes until the next seal, and its versions are no longer stored.
@@ -195,17 +204,16 @@ impl Roster {
 
     /// Returns whether every voter and learner has announced a program that does not use this record type.
     pub fn has_retired(&self, record: RecordId) -> bool {
-        let mut nodes = self.members.values().filter(|member| member.role.is_node()).peekable();
         // A new member has announced nothing yet.
         !self.has_removed_voter()
-            && nodes.peek().is_some()
-            && nodes.all(|node| !node.reads.is_empty() && !node.reads.contains_key(&record))
+            && !self.nodes.is_empty()
+            && self.nodes().all(|(_, node)| !node.reads.is_empty() && !node.reads.contains_key(&record))
     }
 
     /// Returns the voters and learners that cannot read this version of a record type.
     pub fn members_unable_to_read(&self, record: RecordId, version: u8) -> impl Iterator<Item = &MemberId> {
         let reads = move |member: &MemberInfo| member.reads.get(&record).is_some_and(|newest| *newest >= version);
-        self.members.iter().filter(move |(_, member)| member.role.is_node() && !reads(member)).map(|(id, _)| id)
+        self.nodes().filter(move |(_, member)| !reads(member)).map(|(id, _)| id)
     }
 
     /// Returns whether this member was removed and has not joined again.
@@ -261,7 +269,7 @@ impl Roster {
 
     /// Returns the voters of the next epoch, sorted by id, or `None` if a new epoch would change nothing.
     pub fn next_voters(&self) -> Option<Vec<Voter>> {
-        let wanted = self.members.iter().filter(|(_, member)| member.role == MemberRole::Voter);
+        let wanted = self.nodes().filter(|(_, member)| member.role == MemberRole::Voter);
         let next: Vec<Voter> = wanted.map(|(id, member)| Voter { id: id.clone(), vote_log: member.vote_log }).collect();
         let same = next.len() == self.voters.len()
             && next.iter().zip(&self.voters).all(|(next, now)| next.id == now.id && !self.gains_vote(next));
@@ -350,12 +358,13 @@ impl Roster {
         log_position: LogPosition,
     ) -> Result<(), MembershipRefusal> {
         if role.is_node() {
-            let others = || self.members.iter().filter(|(id, _)| *id != member).map(|(_, other)| other);
-            let nodes = others().filter(|other| other.role.is_node()).count();
+            let others = || self.nodes().filter(|(id, _)| *id != member).map(|(_, other)| other);
+            let nodes = others().count();
             let voters = others().filter(|other| other.role == MemberRole::Voter).count();
             if nodes >= NODES_MAX || (role == MemberRole::Voter && voters >= VOTERS_MAX) {
                 return Err(MembershipRefusal::TooMany);
             }
+            self.nodes.insert(member.clone());
         }
         self.departed.remove(member);
         match self.members.get_mut(member) {
@@ -377,11 +386,12 @@ impl Roster {
         let Some(known) = self.members.get(member) else {
             return if self.has_left(member) { Ok(()) } else { Err(MembershipRefusal::NotAMember) };
         };
-        let voters = self.members.values().filter(|member| member.role == MemberRole::Voter).count();
+        let voters = self.nodes().filter(|(_, member)| member.role == MemberRole::Voter).count();
         if known.role == MemberRole::Voter && voters == 1 {
             return Err(MembershipRefusal::LastVoter);
         }
         self.members.remove(member);
+        self.nodes.remove(member);
         self.fourth_level.lasting.remove(member);
         self.fourth_level.recall_secrets.remove(member);
         if !self.is_voter(member) {
@@ -435,13 +445,13 @@ impl Programs for Roster {
         let steps = catalog.steps();
         let count =
             |node: &MemberInfo| node.reads.iter().filter(|(id, version)| catalog.is_step(**id, **version)).count();
-        let mut nodes = self.members.values().filter(|member| member.role.is_node());
-        nodes.all(|node| count(node) == steps.len()) && steps.iter().all(|step| self.readable(step.id()).is_some())
+        self.nodes().all(|(_, node)| count(node) == steps.len())
+            && steps.iter().all(|step| self.readable(step.id()).is_some())
     }
 }
 
 /// Removes the value with the earliest time or log position. Values without one are kept.
-fn drop_oldest<K: Clone + Ord, V, T: Ord>(entries: &mut SortedMap<K, V>, time: impl Fn(&V) -> Option<T>) {
+fn drop_oldest<K: Clone + Ord, V: Clone, T: Ord>(entries: &mut SharedMap<K, V>, time: impl Fn(&V) -> Option<T>) {
     let oldest = entries.iter().filter_map(|(key, value)| Some((time(value)?, key))).min().map(|(_, key)| key.clone());
     if let Some(oldest) = oldest {
         entries.remove(&oldest);

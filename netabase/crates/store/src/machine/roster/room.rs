@@ -9,6 +9,7 @@
 //!
 //! A report gives the client and its last invite the same log position. A client with a key file presents that invite at each start.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{InviteUsage, IssuedInvite, MemberInfo, Roster, drop_oldest};
@@ -33,7 +34,12 @@ const LASTING_SHARE: usize = 64;
 impl Roster {
     /// Returns those of the connected clients that a node must report now.
     pub fn to_report(&self, connected: impl Iterator<Item = KeptClient>) -> Vec<KeptClient> {
-        let new = self.invites.values().filter(|invite| self.reported_with(invite).is_none());
+        let connected: Vec<KeptClient> = connected.collect();
+        let oldest =
+            connected.iter().filter_map(|client| self.member(&client.member)).map(|known| known.admitted).min();
+        let Some(oldest) = oldest else { return Vec::new() };
+
+        let new = self.invites.values().filter(|invite| invite.given > oldest && self.reported_with(invite).is_none());
         let mut given: Vec<LogPosition> = new.map(|invite| invite.given).collect();
         given.sort();
         let due_before = given.iter().nth_back(REPORT_INVITES);
@@ -42,7 +48,7 @@ impl Roster {
             let becomes_lasting = client.is_lasting && !self.is_lasting(&client.member);
             self.member(&client.member).is_some_and(|known| becomes_lasting || Some(&known.admitted) < due_before)
         };
-        connected.filter(is_due).collect()
+        connected.into_iter().filter(is_due).collect()
     }
 
     /// If there is no room for another shared invite, returns the expiry and the hash of the one that expires first.
@@ -89,15 +95,24 @@ impl Roster {
     }
 
     fn move_invites_to_clients(&mut self, is_reported: impl Fn(&MemberInfo) -> bool) {
-        let mut newest_first: Vec<&mut IssuedInvite> = self.invites.iter_mut().map(|(_, invite)| invite).collect();
-        newest_first.sort_by_key(|invite| std::cmp::Reverse(invite.given));
+        let reported = self.members.iter().filter(|(_, known)| is_reported(known));
+        let mut reported: BTreeMap<_, _> = reported.map(|(member, known)| (member, known.admitted)).collect();
 
-        let mut reported: BTreeMap<_, _> = self.members.iter().filter(|(_, known)| is_reported(known)).collect();
-        for invite in newest_first {
+        let mut newest_first = Vec::new();
+        for (hash, invite) in self.invites.iter() {
             if let InviteUsage::UsedBy(member) = &invite.usage
-                && let Some(known) = reported.remove(member)
+                && let Some((&member, _)) = reported.get_key_value(member)
             {
-                invite.given = known.admitted;
+                newest_first.push((Reverse(invite.given), *hash, member));
+            }
+        }
+        newest_first.sort_unstable();
+
+        for (_, hash, member) in newest_first {
+            if let Some(admitted) = reported.remove(member)
+                && let Some(invite) = self.invites.get_mut(&hash)
+            {
+                invite.given = admitted;
             }
         }
     }
@@ -112,14 +127,21 @@ impl Roster {
     }
 
     pub(super) fn drop_surplus_clients(&mut self) {
-        while self.members.len() > CLIENTS_MAX {
-            let passing =
-                self.members.iter().filter(|(member, known)| !known.role.is_node() && !self.is_lasting(member));
-            let passing: Vec<_> = passing.map(|(member, known)| (known.admitted, member)).collect();
-            let Some(&(_, oldest)) = passing.iter().min().filter(|_| passing.len() > CLIENTS_MAX) else { return };
-            let oldest = oldest.clone();
+        // A lasting client stays in that list if it becomes a node.
+        let other_nodes = self.nodes.iter().filter(|node| !self.is_lasting(node)).count();
+        let passing = self.members.len().saturating_sub(self.fourth_level.lasting.len() + other_nodes);
+        for _ in CLIENTS_MAX..passing {
+            let Some(oldest) = self.oldest_passing_client() else { return };
             self.members.remove(&oldest);
         }
+    }
+
+    fn oldest_passing_client(&self) -> Option<MemberId> {
+        // Each lasting client is a member, and both lists have the same order.
+        let mut lasting = self.fourth_level.lasting.keys().peekable();
+        let passing =
+            self.members.iter().filter(|(member, known)| lasting.next_if_eq(member).is_none() && !known.role.is_node());
+        passing.min_by_key(|(_, known)| known.admitted).map(|(member, _)| member.clone())
     }
 
     pub(super) fn add_invite(
@@ -133,36 +155,40 @@ impl Roster {
             return Err(MembershipRefusal::TooManySharedInvites);
         }
 
-        self.invites.get_or_insert_with(hash, || invite);
+        if !self.invites.contains_key(&hash) {
+            self.invites.insert(hash, invite);
+        }
         while self.invites.values().filter(|invite| is_shared(invite)).count() > SHARED_INVITES_MAX {
             drop_oldest(&mut self.invites, |invite| is_shared(invite).then_some(invite.expires_at_ms));
         }
-        while let Some(surplus) = self.surplus_invite(level) {
+        for surplus in self.surplus_invites(level) {
             self.invites.remove(&surplus);
         }
         Ok(())
     }
 
-    fn surplus_invite(&self, level: Level) -> Option<InviteHash> {
+    fn surplus_invites(&self, level: Level) -> Vec<InviteHash> {
         let stays = |invite: &IssuedInvite| match &invite.usage {
             InviteUsage::UsedBy(member) => self.is_lasting(member) && self.reported_with(invite).is_some(),
             _ => false,
         };
-        let counted: Vec<_> = self.invites.iter().filter(|(_, invite)| !stays(invite)).collect();
-        if counted.len() <= INVITES_MAX {
-            return None;
-        }
+        let mut counted: Vec<_> = self.invites.iter().filter(|(_, invite)| !stays(invite)).collect();
 
         let is_spent = |invite: &IssuedInvite| {
             matches!(invite.usage, InviteUsage::UsedBy(_))
                 && matches!(invite.role, MemberRole::Client | MemberRole::Reader)
         };
-        let drops_spent =
-            level >= Level::FOURTH && counted.iter().filter(|(_, it)| is_spent(it)).count() > USED_INVITES_MIN;
-        // Running programs depend on shared invites, so the others never replace them.
-        let candidates =
-            counted.into_iter().filter(|(_, it)| it.usage != InviteUsage::Shared && (!drops_spent || is_spent(it)));
-        candidates.min_by_key(|(_, invite)| invite.given).map(|(hash, _)| *hash)
+        let mut surplus = Vec::new();
+        while counted.len() > INVITES_MAX {
+            let drops_spent =
+                level >= Level::FOURTH && counted.iter().filter(|(_, it)| is_spent(it)).count() > USED_INVITES_MIN;
+            // Running programs depend on shared invites, so the others never replace them.
+            let may_go = |it: &IssuedInvite| it.usage != InviteUsage::Shared && (!drops_spent || is_spent(it));
+            let candidates = (0..counted.len()).filter(|at| may_go(counted[*at].1));
+            let Some(oldest) = candidates.min_by_key(|at| counted[*at].1.given) else { break };
+            surplus.push(*counted.remove(oldest).0);
+        }
+        surplus
     }
 
     fn is_lasting(&self, member: &MemberId) -> bool {
