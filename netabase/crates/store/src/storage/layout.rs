@@ -9,6 +9,7 @@
 //! change   [0x05][round BE8][position of the first BE4]         -> [bytes written so far BE8][change]…
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
 //! roster   [0x06]                                               -> codec(Roster)
+//! entry    [0x06][RosterList][codec(key)]                       -> codec(value)
 //! version  [0x07][RecordId BE4]                                 -> [active][floor][ConversionPass, if there is one]
 //! quiet    [0x07][RecordId BE4][0]                              -> [first round BE8][last round that holds writes BE8]
 //! upgrade  [0x07]                                               -> [0]codec(Preparation)
