@@ -82,6 +82,8 @@ pub(crate) struct Shared {
     /// Notified when the member could not pass commands on, because it knows no leader.
     pub(super) leader_missing: Notify,
     pub(super) request_is_late: Notify,
+    /// Ends the rest of a copy that the members refuse.
+    pub(super) member_needed: Notify,
     /// The client's copy of the eventually consistent records, if it keeps one.
     pub(crate) copy: OnceLock<Arc<EventualStore>>,
     /// Publishes the events of this client.
@@ -126,6 +128,7 @@ impl Shared {
             closed_connections: Mutex::default(),
             leader_missing: Notify::new(),
             request_is_late: Notify::new(),
+            member_needed: Notify::new(),
             copy: OnceLock::new(),
             event_bus: EventBus::new(),
             gets,
@@ -147,7 +150,9 @@ impl Shared {
     }
 
     pub(super) fn replace_link(&self, link: Link) {
-        link.network.set_paused(self.network().is_paused());
+        if self.network().is_paused() {
+            link.network.set_paused(true);
+        }
         *lock(&self.link) = link;
         lock(&self.closed_connections).clear();
     }
@@ -314,10 +319,16 @@ impl Shared {
         self.end_error()
     }
 
+    /// Ends the long pauses between the dials and the greetings of a copy.
+    pub(super) fn search_soon(&self) {
+        self.network().dial_soon();
+        self.member_needed.notify_one();
+    }
+
     /// Returns the member to use. Waits until one has accepted the current token, unless the members refuse this client.
     pub(super) async fn member(&self) -> Result<CurrentMember> {
-        if *self.connection.borrow() == ConnectionState::Looking {
-            self.network().dial_soon();
+        if matches!(*self.connection.borrow(), ConnectionState::Looking | ConnectionState::Refused) {
+            self.search_soon();
         }
         let member = self.member_for_scopes().await?;
         self.mismatch().map_or(Ok(member), |error| Err(error()))
