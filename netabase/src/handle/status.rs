@@ -247,7 +247,7 @@ pub struct PeerStatus {
     /// The measured round trip to it, including the time in queues. `None` while it is not connected or not measured.
     pub round_trip: Option<Duration>,
     /// The number of writes that this node has and the other one lacked when it last asked for them. A connected node
-    /// asks every few seconds. `None` if it has not asked since this node started.
+    /// asks within seconds of a write. `None` if it has not asked since this node started.
     pub missing_writes: Option<u64>,
     /// The highest protocol level that both nodes support. `None` while they are not connected.
     pub protocol_level: Option<u8>,

@@ -103,7 +103,7 @@ async fn run(parts: PrivateNodeParts, ready: oneshot::Sender<Result<PrivateNode>
     tokio::select! {
         biased;
         _ = stopped => {}
-        () = publish_connections(events, event_bus) => {}
+        () = publish_connections(events, &eventual.0, event_bus) => {}
     }
     eventual.0.stop().await;
 }
@@ -141,7 +141,7 @@ async fn open(
         history_room: crate::storage::SharedRoom::default(),
         disk: Arc::clone(&disk),
         network: network.clone(),
-        peers: Peers::all(),
+        peers: Peers::of_private_network(),
         event_bus: Arc::clone(event_bus) as _,
     })?;
     tasks::spawn_local(driver);
@@ -173,11 +173,20 @@ async fn open(
     Ok((node, events))
 }
 
-/// Publishes which peers connect and disconnect.
-async fn publish_connections(mut events: mpsc::Receiver<NetworkEvent>, event_bus: &EventBus<Event>) {
+/// Publishes which peers connect and disconnect. A new connection also starts a comparison.
+async fn publish_connections(
+    mut events: mpsc::Receiver<NetworkEvent>,
+    eventual: &EventualStore,
+    event_bus: &EventBus<Event>,
+) {
     while let Some(event) = events.recv().await {
         match event {
-            NetworkEvent::Connected(peer) => event_bus.publish(&Event::Connected { peer }),
+            NetworkEvent::Connected(peer) => {
+                if let Ok(exchanged) = eventual.exchanged() {
+                    exchanged.on_connected(peer);
+                }
+                event_bus.publish(&Event::Connected { peer });
+            }
             NetworkEvent::Disconnected(peer) => event_bus.publish(&Event::Disconnected { peer }),
             NetworkEvent::Request(request) => request.reply.refuse("this node has no cluster"),
         }

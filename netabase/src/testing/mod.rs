@@ -32,6 +32,7 @@ pub mod hostile;
 #[cfg(test)]
 pub(crate) mod isolated;
 pub mod linearize;
+mod private_network;
 mod simulation;
 mod slow_link;
 mod volume;
@@ -43,6 +44,8 @@ pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};
 pub use netabase_base::testing::in_own_process;
 pub use netabase_network::testing::Traffic;
 pub use netabase_store::testing::{ForgetfulDisk, Unsynced};
+#[doc(hidden)]
+pub use private_network::PrivateNetwork;
 pub use simulation::{Run, Simulation, fault, limit_batches, note, now, set_protocol_level, spawn};
 pub use slow_link::SlowLink;
 

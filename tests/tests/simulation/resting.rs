@@ -1,5 +1,7 @@
 //! A copy says whether it has synced, rests when nothing happens, and finishes on slow links.
 
+mod gossip;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! own write ───────────────────── Push ──▶ peer: stores it if it is the next one of its writer; otherwise it fetches
-//! every second ─────────────── Compare ─▶ peer: does it have the same writes?
+//! regularly ────────────────── Compare ─▶ peer: does it have the same writes?
 //! if not, and after a gap ─────── Fetch ─▶ peer ─▶ Page ─ Continue ─▶ Page … the last one has the peer's vector
 //!                                             └──▶ Behind: the peer lacks old removals, and fetches from this node first
 //! ```
@@ -10,7 +10,7 @@
 //! - Only the nodes and clients of [`Peers`] can send or fetch records.
 //! - This node takes no records from a peer whose record types conflict with its own (`schemas.rs`).
 //! - All pages of a fetch come from one view of the sender. Its vector is adopted together with the last page.
-//! - There is one fetch at a time, so memory use is bounded (`fetcher.rs`).
+//! - There is one fetch at a time, so memory use is bounded (`fetcher.rs`). A private network adds a short one (`gossip.rs`).
 //! - A request times out after silence, not because a message is large.
 //! - A node that lacks old removals fetches them before it sends its records. If both nodes lack some, one has to begin.
 
@@ -154,11 +154,17 @@ async fn run(
     audits: mpsc::Receiver<oneshot::Sender<Audit>>,
     closed: oneshot::Receiver<()>,
 ) {
-    // One place is enough: a fetch returns everything that the member has.
-    let (behind, gaps) = mpsc::channel(1);
+    // One place is enough: a fetch returns everything that the member has. The peers of a private network differ more.
+    let (behind, gaps) = mpsc::channel(if parts.peers.gossip.is_some() { PUSHES_MAX } else { 1 });
     let (audited, audit_requests) = mpsc::channel(AUDIT_REQUESTS_MAX);
-    let exchange =
-        async { tokio::join!(parts.push(own_rows), parts.serve(requests, &behind, &audited), parts.fetch(gaps)) };
+    let fetch = async {
+        match &parts.peers.gossip {
+            // The condition keeps this code out of web pages.
+            Some(gossip) if cfg!(feature = "native") => parts.gossip(gossip, gaps).await,
+            _ => parts.fetch(gaps).await,
+        }
+    };
+    let exchange = async { tokio::join!(parts.push(own_rows), parts.serve(requests, &behind, &audited), fetch) };
     let work =
         async { tokio::join!(exchange, parts.tell_news(), parts.audit(audits), parts.serve_audits(audit_requests)) };
     tokio::select! {
@@ -296,6 +302,11 @@ impl ExchangeParts {
         let are_same = compared.hash() == vector && !has_more;
         if are_same {
             self.peers.note_received(peer, compared.count().saturating_add(own_vector.count_common(pushing)));
+        }
+        if let Some(gossip) = &self.peers.gossip
+            && (compared.hash() != vector || !own_vector.covers_all(pushing))
+        {
+            gossip.announcements.add(peer, vector, pushing.clone());
         }
         send(reply, &Answer::Compared { are_same });
     }

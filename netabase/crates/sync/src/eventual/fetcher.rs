@@ -1,7 +1,7 @@
 //! Fetches the writes that this node lacks, from one peer at a time.
 //!
 //! A fetch that can be resumed ends after its turn if there are other peers. So a slow peer does not keep this node from
-//! fetching at fast ones.
+//! fetching at fast ones. In a private network, `gossip.rs` chooses the peers and the times.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,7 +29,10 @@ use crate::tasks::time::{self, Instant};
 const LOG_TARGET: &str = "netabase::eventual::fetcher";
 
 /// How often this node asks a peer for missing writes, in case a push was lost.
-const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// For how long after its start, and how often, a member asks the nodes from which it has not fetched. A new one serves no user until then.
+const START_TIME: Duration = Duration::from_secs(5);
+const START_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time, a fetch lets other peers have their turn.
 const TURN_TIME: Duration = Duration::from_secs(20);
 /// How often pages are made durable: a crash loses the others.
@@ -38,22 +41,22 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_TIME: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a peer is not asked again after a fetch that brought nothing new, although the peer sent rows.
-const FETCH_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const FETCH_PAUSE: Duration = Duration::from_secs(5);
 /// How often an old copy looks for a corrected `into`.
-const FORMS_INTERVAL: Duration = Duration::from_secs(10 * 60);
+pub(super) const FORMS_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// How often refused rows are reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How a fetch without an error has ended.
 #[derive(Debug)]
-enum Fetched {
+pub(super) enum Fetched {
     All,
     /// The peer has more pages.
     Part,
 }
 
 impl ExchangeParts {
-    fn report_progress(&self, progress: Option<SyncProgress>) {
+    pub(super) fn report_progress(&self, progress: Option<SyncProgress>) {
         if let Some(progress) = progress {
             self.event_bus.publish(progress.into_event());
         }
@@ -72,7 +75,8 @@ impl ExchangeParts {
 
     /// Fetches missing writes: from the peers in `gaps`, and regularly from all peers in turn.
     pub(super) async fn fetch(&self, mut gaps: mpsc::Receiver<PeerId>) {
-        let mut due = Instant::now();
+        let started = Instant::now();
+        let mut due = started;
         let mut forms_due = due;
         let (mut turn, mut reported_at) = (0, None::<Instant>);
         let mut paused: HashMap<PeerId, Instant> = HashMap::default();
@@ -95,6 +99,15 @@ impl ExchangeParts {
                     connected.retain(|peer| !unfinished.contains(peer));
                     (connected.get(turn % connected.len().max(1)).copied(), false)
                 }
+                () = time::sleep(START_INTERVAL), if self.peers.is_cluster() && started.elapsed() < START_TIME => {
+                    let mut unfetched = self.peers.connected(&self.network);
+                    unfetched.retain(|peer| !self.peers.is_fetched(*peer));
+                    if unfetched.is_empty() {
+                        continue;
+                    }
+                    turn += 1;
+                    (Some(unfetched[turn % unfetched.len()]), false)
+                }
             };
             has_yielded = false;
             paused.retain(|_, since| since.elapsed() < FETCH_PAUSE);
@@ -110,35 +123,46 @@ impl ExchangeParts {
             }
             let began = Instant::now();
             let fetched = self.fetch_from(peer, is_behind, others_wait).await;
-            if matches!(fetched, Ok(Fetched::All) | Err(FetchError::Known)) {
-                self.peers.note_fetched(peer, began, &self.network);
-            }
+            self.report_fetch(peer, began, &fetched, &mut reported_at);
             let is_slow = matches!(fetched, Err(FetchError::Network(_))) && self.peers.is_client(peer);
             if is_slow
                 || matches!(fetched, Err(FetchError::Refused(_) | FetchError::OtherSchema { .. } | FetchError::Known))
             {
                 paused.insert(peer, Instant::now());
             }
-            let refused = match fetched {
-                Ok(Fetched::All) => continue,
-                Ok(Fetched::Part) => {
-                    unfinished.push_back(peer);
-                    has_yielded = true;
-                    continue;
-                }
-                Err(FetchError::Refused(refused)) => refused.to_string(),
-                Err(error @ FetchError::OtherSchema { .. }) => error.to_string(),
-                Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, %peer, %error, "a fetch of records ended early");
-                    continue;
-                }
-            };
-            self.peers.full_copy.iter().for_each(|copy| copy.on_refusal(&refused));
-            if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
-                reported_at = Some(Instant::now());
-                tracing::warn!(target: LOG_TARGET, %peer, %refused, "this node cannot store a record of another node");
-                self.event_bus.publish(SyncEvent::RecordsRefused { peer, reason: refused });
+            if matches!(fetched, Ok(Fetched::Part)) {
+                unfinished.push_back(peer);
+                has_yielded = true;
             }
+        }
+    }
+
+    /// Records how a fetch has ended. `reported_at` is the time of the last warning.
+    pub(super) fn report_fetch(
+        &self,
+        peer: PeerId,
+        began: Instant,
+        fetched: &Result<Fetched, FetchError>,
+        reported_at: &mut Option<Instant>,
+    ) {
+        if matches!(fetched, Ok(Fetched::All) | Err(FetchError::Known)) {
+            self.peers.note_fetched(peer, began, &self.network);
+        }
+
+        let refused = match fetched {
+            Ok(_) => return,
+            Err(FetchError::Refused(refused)) => refused.to_string(),
+            Err(error @ FetchError::OtherSchema { .. }) => error.to_string(),
+            Err(error) => {
+                tracing::debug!(target: LOG_TARGET, %peer, %error, "a fetch of records ended early");
+                return;
+            }
+        };
+        self.peers.full_copy.iter().for_each(|copy| copy.on_refusal(&refused));
+        if reported_at.is_none_or(|at| at.elapsed() > REPORT_INTERVAL) {
+            *reported_at = Some(Instant::now());
+            tracing::warn!(target: LOG_TARGET, %peer, %refused, "this node cannot store a record of another node");
+            self.event_bus.publish(SyncEvent::RecordsRefused { peer, reason: refused });
         }
     }
 
@@ -150,19 +174,33 @@ impl ExchangeParts {
         others_wait: impl Fn() -> bool,
     ) -> Result<Fetched, FetchError> {
         self.fetch_missing_forms(peer).await?;
-        let are_same = async || self.are_same(peer, &load_vector(&self.records.durable_view())?).await;
-        if !is_behind && are_same().await? {
-            return Ok(Fetched::All);
-        }
-        self.compare_schemas(peer).await?;
-        // The difference may have been the first push after a pause, which has arrived since.
-        if !is_behind && !self.pushing.is_empty(Instant::now()) && are_same().await? {
+        if !self.needs_fetch(peer, is_behind).await? {
             return Ok(Fetched::All);
         }
         self.peers.full_copy.iter().for_each(|copy| copy.on_difference());
         if !is_behind && self.peers.full_copy.is_some() && self.network.has_moved_within(peer, FETCH_INTERVAL) {
             return Err(FetchError::Busy);
         }
+        self.fetch_in_session(peer, others_wait).await
+    }
+
+    /// Returns whether the peer may have writes that this node lacks. If so, their record types have been compared.
+    pub(super) async fn needs_fetch(&self, peer: PeerId, is_behind: bool) -> Result<bool, FetchError> {
+        let are_same = async || self.are_same(peer, &load_vector(&self.records.durable_view())?).await;
+        if !is_behind && are_same().await? {
+            return Ok(false);
+        }
+        self.compare_schemas(peer).await?;
+        // The difference may have been the first push after a pause, which has arrived since.
+        Ok(is_behind || self.pushing.is_empty(Instant::now()) || !are_same().await?)
+    }
+
+    /// Only one call may run at a time.
+    pub(super) async fn fetch_in_session(
+        &self,
+        peer: PeerId,
+        others_wait: impl Fn() -> bool,
+    ) -> Result<Fetched, FetchError> {
         let (above, dropped) = self.records.begin_fetch().await?;
         let fetched = self.fetch_pages(peer, FetchVectors { above, dropped }, others_wait).await;
         self.records.end_fetch().await?;
@@ -266,11 +304,20 @@ impl ExchangeParts {
             refused = refused.or(received.refused);
             let Some(next_page) = next_page else { return Ok(Fetched::Part) };
             answer = next_page?;
+
+            // A fetch from a faster peer may have overtaken this one.
+            if self.peers.gossip.is_some()
+                && let Some(Reached { checkpoint, has_rest: false, .. }) = &reached
+                && load_vector(&self.records.view())?.covers_all(&checkpoint.vector)
+            {
+                self.report_progress(self.progress.on_last_page(&checkpoint.vector, 0));
+                return Ok(Fetched::All);
+            }
         }
     }
 
     /// Sends the vectors in the shortest form that the peer reads. The answer has whole ones.
-    async fn request_first_page(
+    pub(super) async fn request_first_page(
         &self,
         peer: PeerId,
         id: u64,
@@ -297,7 +344,7 @@ impl ExchangeParts {
     }
 
     /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.
-    async fn request_page(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
+    pub(super) async fn request_page(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
         let is_first = !matches!(request, Request::Continue { .. });
         // A client often vanishes, and this node fetches from one peer at a time.
         let silence_max = if self.peers.is_client(peer) { self.round_trips.patience(peer) } else { SILENCE_MAX };

@@ -11,6 +11,11 @@ use crate::tasks::time::Instant;
 const REST_PARTS: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(25);
 
+/// Returns the pause between two comparisons, after nothing has happened for this time. A private network uses it, too.
+pub(super) fn rest_after(quiet: Duration) -> Duration {
+    (quiet / REST_PARTS).min(REST_MAX)
+}
+
 #[derive(Debug, Default)]
 pub(super) struct FullCopy(Mutex<Known>);
 
@@ -43,9 +48,7 @@ impl FullCopy {
         known.quiet.take_if(|(_, earlier)| *earlier != state);
         let (since, _) = *known.quiet.get_or_insert((Instant::now(), state));
         !known.is_behind
-            && known
-                .fetched_at
-                .is_some_and(|at| at.elapsed() < REST_MAX.min(at.saturating_duration_since(since) / REST_PARTS))
+            && known.fetched_at.is_some_and(|at| at.elapsed() < rest_after(at.saturating_duration_since(since)))
     }
 
     pub(super) fn on_vector(&self, theirs: &Vector) {

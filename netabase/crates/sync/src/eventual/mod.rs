@@ -43,6 +43,7 @@ mod full_copy;
 mod future_rows;
 #[cfg(feature = "testing")]
 pub mod fuzz;
+mod gossip;
 mod layout;
 mod local_copy;
 mod message;
@@ -60,6 +61,7 @@ mod scopes;
 mod session;
 mod sketch;
 mod store;
+mod sync_goal;
 #[cfg(test)]
 mod tests;
 mod upgrades;
@@ -79,6 +81,7 @@ pub use self::peers::{ClusterNodes, Peers};
 pub use self::progress::SyncProgress;
 pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, ScopeId, ScopeState, serve_device};
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
+pub use self::sync_goal::SyncGoal;
 pub use self::write_refusal::WriteRefusal;
 
 /// The messages between a device and a member, for tests that play a device against a real cluster.

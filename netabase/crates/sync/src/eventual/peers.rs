@@ -11,6 +11,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::full_copy::FullCopy;
+use super::gossip::Gossip;
 use super::row::Vector;
 use crate::collections::SortedMap;
 use crate::network::Network;
@@ -42,6 +43,8 @@ pub struct Peers {
     /// For each node, a time up to which this one has all its writes.
     fetched: Mutex<BTreeMap<PeerId, Instant>>,
     pub(super) full_copy: Option<FullCopy>,
+    /// Only in a private network.
+    pub(super) gossip: Option<Gossip>,
     started: Instant,
 }
 
@@ -61,8 +64,14 @@ impl Peers {
             received: Mutex::default(),
             fetched: Mutex::default(),
             full_copy: None,
+            gossip: None,
             started: Instant::now(),
         }
+    }
+
+    /// For a node of a private network.
+    pub fn of_private_network() -> Self {
+        Peers { gossip: Some(Gossip::default()), ..Peers::all() }
     }
 
     /// For a client with a copy of all records.
@@ -124,6 +133,10 @@ impl Peers {
         let mut fetched = lock(&self.fetched);
         fetched.retain(|peer, _| network.is_connected(*peer));
         fetched.extend(self.is_node(peer).then_some((peer, began)));
+    }
+
+    pub(super) fn is_fetched(&self, peer: PeerId) -> bool {
+        lock(&self.fetched).contains_key(&peer)
     }
 
     pub(super) fn are_fetched(&self, since: Instant, network: &Network) -> bool {

@@ -118,6 +118,11 @@ impl ExchangedRecords {
         self.peers.are_fetched(since, network)
     }
 
+    /// Returns whether this copy has completed a fetch from this connected node.
+    pub fn has_fetched_from(&self, peer: PeerId) -> bool {
+        self.peers.is_fetched(peer)
+    }
+
     /// Returns the progress of the last fetch that had several pages.
     pub fn progress(&self) -> Option<SyncProgress> {
         self.progress.get()

@@ -204,6 +204,11 @@ impl<'c> Batch<'c> {
         self.fetching.receive(&mut self.parts, page)
     }
 
+    pub(in crate::eventual) fn overtake(&mut self, rows: &[Row], vector: &Vector) -> Result<bool> {
+        self.note_forms(rows, &EarlierForms::new())?;
+        self.fetching.overtake(&mut self.parts, rows, vector)
+    }
+
     pub(in crate::eventual) fn end_fetch(&mut self) {
         self.fetching.end();
     }

@@ -13,7 +13,7 @@ use super::draft::CopyDraft;
 use super::finish::Finish;
 use super::late_saves::undo_earlier_removals;
 use super::parts::Parts;
-use super::received::{RefusedRow, RowOutcome, lacks, merge_row};
+use super::received::{RefusedRow, RowOutcome, adopt, lacks, merge_row};
 use super::spans::{Span, find_unnamed};
 use super::writes::Writes;
 use crate::error::Result;
@@ -110,6 +110,30 @@ impl Fetching {
             self.state = State::Idle;
         }
         Ok(())
+    }
+
+    /// Stores all rows of another node that this one lacks, and adopts its vector. A running session continues, as after a push.
+    /// Returns `false` if these rows need a session of their own.
+    pub(super) fn overtake(&self, parts: &mut Parts<'_>, rows: &[Row], vector: &Vector) -> Result<bool> {
+        // A complete session has lists of the rows of this node, which would lack the new ones.
+        let has_lists = match &self.state {
+            State::Idle => false,
+            State::Receiving(fetch) => fetch.start.is_complete,
+            State::Finishing(_) => true,
+        };
+        // This node may have dropped a tombstone since its request. A sender without it could bring the record back.
+        if has_lists || !vector.covers_all(&parts.writes.dropped().writes) {
+            return Ok(false);
+        }
+
+        undo_earlier_removals(parts, rows)?;
+        for row in rows {
+            if let RowOutcome::Refused(_) = merge_row(parts, row)? {
+                return Ok(false);
+            }
+        }
+        adopt(&mut parts.draft, parts.writes, parts.own, vector);
+        Ok(true)
     }
 
     /// Stores new writes of another node.

@@ -36,6 +36,15 @@ impl Node {
         Ok(Arc::new(copy))
     }
 
+    /// Takes the writes of another node without a session. Returns whether that was possible.
+    fn overtake(&mut self, from: &Node) -> Result<bool> {
+        let view = from.copy.durable_view();
+        let above = load_vector(&self.copy.durable_view())?;
+        let rows = page(&view, &above, false, (WriterId(0), 0), usize::MAX)?.rows;
+        let vector = load_vector(&view)?;
+        Ok(self.apply(|batch| batch.overtake(&rows, &vector))?.0)
+    }
+
     fn texts(&self) -> Vec<(u64, String)> {
         self.notes().into_iter().map(|Note { id, text }| (id, text)).collect()
     }
@@ -214,6 +223,25 @@ fn a_late_push_during_a_session_brings_no_record_back() -> Result<()> {
         Ok(())
     })?;
     assert_eq!(third.texts(), texts(&[(2, "first"), (3, "first")]));
+    Ok(())
+}
+
+#[test]
+fn an_overtaking_fetch_brings_no_removed_record_back() -> Result<()> {
+    let [mut remover, mut editor, mut third] = with_notes()?;
+    editor.write(&put(1, "late"))?;
+    remover.skew_s = 30;
+    remover.write(&remove(1))?;
+    remover.drop_tombstones()?;
+    assert!(!remover.overtake(&editor)?, "the sender lacks a dropped tombstone");
+
+    third.fetch_and(&remover, usize::MAX, |third, _| {
+        assert!(!third.overtake(&editor)?, "the session is complete");
+        Ok(())
+    })?;
+    remover.write(&put(5, "new"))?;
+    assert!(third.overtake(&remover)?);
+    assert_all_have(&[remover, third], &[(2, "first"), (3, "first"), (4, "first"), (5, "new")]);
     Ok(())
 }
 
