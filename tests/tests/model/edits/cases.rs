@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use netabase::Record as _;
 use netabase::testing::Simulation;
 use serde_json::json;
 use tokio::time::sleep;
@@ -102,7 +103,7 @@ fn an_editor_without_a_stamp_types_whole_words_into_the_new_record_of_its_key() 
 /// Regression: the node had got the removal back, but not its undo. So it accepted "ilk", and later refused the rest.
 #[test]
 fn a_restored_node_takes_no_part_of_a_word_whose_first_key_has_undone_a_removal() {
-    Simulation::seeds(1).time_limit(Duration::from_secs(3_600)).run(async |_| {
+    Simulation::seeds(1).run(async |_| {
         let mut world = Box::pin(World::start(&[Kind::Node(0), Kind::Device, Kind::Device], Duration::ZERO)).await?;
         let backup = world.restart_node(None).await?;
         world.apps[0].db.put_record(Card { body: "Shopping:".into(), ..Card::new(0) }).await?;
@@ -126,13 +127,12 @@ fn a_restored_node_takes_no_part_of_a_word_whose_first_key_has_undone_a_removal(
         world.restart_node(Some(backup)).await?;
         sleep(Duration::from_secs(30)).await;
         press("k").await?;
-        let cards = world.settle().await?;
-        assert!(cards.iter().all(|card| card.body.is_empty()), "{cards:?}");
+        world.heal();
+        sleep(Duration::from_secs(20)).await;
 
-        for write in typist.refused_writes::<Card>().await? {
-            typist.retry_refused_write(write.id).await?;
-        }
-        assert_eq!(world.settle().await?[0].body, "Shopping: milk");
+        let cards = world.apps[0].db.query(Card::all()).await?;
+        assert!(cards.iter().all(|card| card.body.is_empty()), "{cards:?}");
+        assert_eq!(list_of(&world, 1).await?.body, "Shopping: milk");
         Checked::Ok(())
     });
 }
