@@ -85,6 +85,16 @@ impl FieldTimes {
         FieldTimes { rest: self.rest.min(last), changed }
     }
 
+    /// Returns the times right before each change, and `rest` for the other fields.
+    pub(super) fn just_before(&self, rest: HybridTime) -> FieldTimes {
+        let earlier = |field: &FieldId| (*field, HybridTime(self.of(*field).0.saturating_sub(1)));
+        let mut times = FieldTimes { rest, changed: self.changed.keys().map(earlier).collect() };
+        if let Some(version) = self.program() {
+            times.set_program(version);
+        }
+        times
+    }
+
     /// Returns the later time of each field.
     pub(super) fn join(&self, other: &FieldTimes) -> FieldTimes {
         let rest = self.rest.max(other.rest);

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::save::explain_replaced;
-use crate::schema::merge::{Stamp, record_hash};
+use crate::schema::merge::{EditedFields, Stamp, has_read_part, record_hash};
 use crate::schema::{evolution, unreadable_value};
 
 impl JsonRecords {
@@ -156,6 +156,17 @@ impl JsonRecords {
         (source != key).then(|| record_hash(record_type.vtable.name, &source))
     }
 
+    /// Returns the mark with which a put of `value` undoes a removal. `None` if `before` may be a template for a new record.
+    async fn undo_mark(&self, record_type: RecordType<'_>, key: &[u8], before: &Value, value: &[u8]) -> Option<Bytes> {
+        let vtable = record_type.vtable;
+        let (read_key, read) = self.checked(record_type, before, Some(before)).await.ok()?;
+        let was_read = match vtable.merged {
+            Some(fields) => has_read_part(fields, &read) == Ok(true),
+            None => vtable.separate.is_some(),
+        };
+        (was_read && read_key == key).then(|| EditedFields::between(vtable, &read, value).to_mark())
+    }
+
     /// Stores a record as an update, so that a change to merged fields alone replaces no concurrent write to the others. With
     /// `merge_fields`, the plain fields that are as in `before` keep their stored values.
     pub(super) async fn put_changed_fields(
@@ -173,6 +184,7 @@ impl JsonRecords {
 
         let origin = self.origin()?;
         let versions = [before, record];
+        let mut may_send_mark = true;
         loop {
             let stored = self.stored(record_type, key.to_vec()).await?;
             let mut record = record.clone();
@@ -187,6 +199,12 @@ impl JsonRecords {
             }
 
             let (_, mut value) = self.checked(record_type, &record, Some(before)).await?;
+            let mut replaced = stored.clone();
+            // A member of 0.1.3 compares a mark with the record, and changes nothing.
+            if stored.is_none() && std::mem::take(&mut may_send_mark) {
+                replaced = self.undo_mark(record_type, key, before, &value).await;
+            }
+
             if stored.is_none()
                 && let Some(source) = self.other_key(record_type, key, before).await
             {
@@ -195,7 +213,9 @@ impl JsonRecords {
                 value = self.stamp_of(record_type, key, before, stored.as_ref()).await.attach(&value);
             }
             let write = Write::Put { record: record_type.id, value };
-            if let Some(applied) = origin.write_eventual(self.request, stored, write).await.map_err(explain_replaced)? {
+            if let Some(applied) =
+                origin.write_eventual(self.request, replaced, write).await.map_err(explain_replaced)?
+            {
                 return Ok(Receipt::local(applied));
             }
         }

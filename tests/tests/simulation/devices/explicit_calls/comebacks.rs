@@ -131,6 +131,92 @@ fn a_save_after_a_removal_keeps_a_rename_although_the_node_has_restarted() {
     });
 }
 
+/// Edits one field of a record that was renamed and removed since its read.
+async fn check_late_edit<S: netabase::Schema>(
+    record: serde_json::Value,
+    field: &str,
+    value: serde_json::Value,
+) -> Result<()> {
+    for (is_put, restarts) in [(true, false), (true, true), (false, true)] {
+        let cluster = Cluster::<S>::start(1).await?;
+        let node = cluster.node(0).json()?;
+        let key = &node.key_of("note", &record).await?;
+        let device = Device::default();
+        let mut phone = cluster.start_device(&device, "").await?;
+        phone.subscribe(1_u64).await?;
+
+        node.put_record("note", &record).await?;
+        node.update_record("note", key, &json!({"owner": "bob"})).await?;
+        spread().await;
+        node.remove_record("note", key).await?;
+        spread().await;
+        if restarts {
+            phone.shutdown().await?;
+            phone = cluster.start_device(&device, "").await?;
+        }
+
+        let app = phone.json()?;
+        let mut edited = record.clone();
+        edited[field] = value.clone();
+        if is_put {
+            app.put_changed_record("note", &record, &edited).await?;
+        } else {
+            app.save_changes("note", &record, &edited).await?;
+        }
+        spread().await;
+        edited["owner"] = json!("bob");
+        for db in [&node, &app] {
+            assert_eq!(db.get_record("note", key).await?.as_ref(), Some(&edited), "{is_put} {restarts}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_late_edit_keeps_a_rename_although_the_device_has_restarted() {
+    simulate(async |_| {
+        let record = json!({"id": 1, "owner": "ada", "body": "tea"});
+        check_late_edit::<Note>(json!(note("ada", "tea")), "due", json!(8)).await?;
+        check_late_edit::<Item>(record.clone(), "body", json!("tea, milk")).await?;
+        check_late_edit::<Page>(record, "body", json!("tea, milk")).await
+    });
+}
+
+#[test]
+fn a_put_with_an_empty_template_brings_nothing_back() {
+    simulate(async |_| {
+        let cluster = Cluster::<Note>::start(1).await?;
+        let node = &cluster.node(0);
+        node.put_record(Note { due: None, ..note("ada", "tea") }).await?;
+        node.remove_record::<Note>(KEY).await?;
+        node.json()?.put_changed_record("note", &json!(note("", "")), &json!(note("bob", "milk"))).await?;
+        assert_eq!(read(node).await?, note("bob", "milk"));
+        Ok(())
+    });
+}
+
+#[test]
+fn forget_history_drops_the_plain_fields_of_a_removed_record() {
+    simulate(async |_| {
+        for (forgets, owner) in [(false, "bob"), (true, "ada")] {
+            let mut cluster = Cluster::<Item>::start(1).await?;
+            let item = |owner: &str, body: &str| Item { id: 1, owner: owner.into(), body: body.into() };
+            cluster.node(0).put_record(item("bob", "tea")).await?;
+            cluster.node(0).remove_record::<Item>(1).await?;
+            if forgets {
+                cluster.node(0).forget_history().await?;
+            }
+            cluster.crash(0).await;
+            cluster.restart(0).await?;
+
+            let node = cluster.node(0);
+            node.save_changes(&item("ada", "tea"), &item("ada", "milk")).await?;
+            assert_eq!(node.get_record::<Item>(1).await?.expect("it has returned").owner, owner);
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn the_save_of_an_old_app_after_a_removal_keeps_the_new_field() {
     simulate(async |_| {
@@ -175,7 +261,7 @@ fn an_old_app_cannot_finish_a_move_that_would_lose_a_value() {
                 let removal = old.remove_record::<OldNote>((1, id)).await;
                 spread().await;
 
-                if due.is_some() || !memo.is_empty() || kind == "copy" {
+                if due.is_some() || !memo.is_empty() {
                     assert_eq!(node.get_record::<Note>((1, id)).await?, Some(original), "{kind}");
                     if kind == "device" {
                         let refused = old.refused_writes::<OldNote>().await?.pop().expect("the removal");

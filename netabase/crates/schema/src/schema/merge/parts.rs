@@ -68,6 +68,17 @@ pub fn has_later_fields(fields: NewMergedFields, contribution: &[u8]) -> bool {
     decode::<Vec<Bytes>>(contribution).is_ok_and(|parts| parts.len() > fields().len())
 }
 
+/// Returns whether one of those parts has a change. The kinds of their fields are unknown.
+pub fn changes_later_fields(fields: NewMergedFields, contribution: &[u8]) -> bool {
+    let has_change = |part: &Bytes| {
+        // A counter is one number. In a text or a set without changes, only zeros follow the first one.
+        let mut rest = &part[..];
+        let first: u64 = codec::decode_from(&mut rest).unwrap_or(u64::MAX);
+        if rest.is_empty() { first != 0 } else { rest.iter().any(|byte| *byte != 0) }
+    };
+    decode::<Vec<Bytes>>(contribution).is_ok_and(|parts| parts.iter().skip(fields().len()).any(has_change))
+}
+
 /// Decodes the value of a field. An empty part has the default.
 pub(super) fn decode_field<F: Merge>(part: &[u8]) -> Result<F, String> {
     if part.is_empty() { Ok(F::default()) } else { decode(part) }

@@ -30,7 +30,7 @@ use crate::schema::{RecordId, RecordVtable, ValueVersion};
 
 /// A write of this copy that continues a removed record.
 pub(super) struct Comeback {
-    /// It has the last values of the unedited fields.
+    /// It has the last values of the unedited fields, if this copy still knows them.
     pub(super) write: Write,
     vtable: &'static RecordVtable,
     remains: Remains,
@@ -47,6 +47,13 @@ impl Comeback {
         let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(None) };
         let Some(remains) = parts.writes.remains().get(draft, record, &key)? else { return Ok(None) };
 
+        let edited = fields.names(vtable).map(|names| Vec::from_iter(names.into_iter().map(FieldId::named)));
+        if !remains.has_values() {
+            let is_same_record =
+                write.value().is_some() && has_read(draft, user, record, &key, write.payload(), &remains)?;
+            return Ok(is_same_record.then(|| Comeback { write: write.clone(), vtable, remains, edited }));
+        }
+
         let last_plain = remains.form.as_ref().unwrap_or(&remains.written);
         let Some(last) = program.with_merged_fields(record, last_plain) else { return Ok(None) };
         if program.needs_other_program(record, Some(last_plain)) || !user.may_read(record, &last) {
@@ -60,7 +67,6 @@ impl Comeback {
             return Ok(None);
         };
 
-        let edited = fields.names(vtable).map(|names| Vec::from_iter(names.into_iter().map(FieldId::named)));
         let sent_plain = sent.slice_ref(vtable.plain(&sent));
         let plain = match &edited {
             None => Some(sent_plain),
@@ -140,7 +146,7 @@ pub(super) fn continued_remains(draft: &CopyDraft<'_>, writes: &Writes, row: &Ro
     if row.content.value().is_none() {
         return Ok(None);
     }
-    Ok(writes.remains().get(draft, row.record, &row.key)?.filter(|remains| remains.are_continued_by(row)))
+    Ok(writes.remains().get(draft, row.record, &row.key)?.filter(|it| it.has_values() && it.are_continued_by(row)))
 }
 
 /// Returns such a write with the changes that only the remains have, if it replaces `stored`. This copy must give it a number of its own.

@@ -1,6 +1,6 @@
 //! Refuses the removal that ends the move of an old app, if the new record lacks values of the old one. Both records then exist.
 //!
-//! A member decides that for a client or a device. A full copy cannot read the newer fields, so it assumes that they have values.
+//! A member decides that for a client or a device. A full copy cannot read the newer fields, so it takes empty ones for defaults.
 
 use super::contributions::Contributions;
 use super::draft::CopyDraft;
@@ -38,7 +38,8 @@ pub(super) fn has_later_values(draft: &CopyDraft<'_>, record: RecordId, key: &[u
     };
 
     let has_whole_form = vtable.in_version(&stored, version).is_some_and(|form| vtable.is_same_record(&form, &stored));
-    if !has_whole_form || program.is_too_new(record, &write) {
+    let unread = write.original.as_ref().filter(|_| program.is_too_new(record, &write));
+    if !has_whole_form || unread.is_some_and(|written| !filled_bytes(written).eq(filled_bytes(vtable.plain(&stored)))) {
         return Ok(true);
     }
 
@@ -49,5 +50,10 @@ pub(super) fn has_later_values(draft: &CopyDraft<'_>, record: RecordId, key: &[u
         return Ok(merge::fills_later_fields(fields, earlier, &stored) == Ok(true));
     }
     let contributions = Contributions::load(draft.rows(), record, key)?;
-    Ok(contributions.counting(generation).any(|(_, _, it)| merge::has_later_fields(fields, &it.changes)))
+    Ok(contributions.counting(generation).any(|(_, _, it)| merge::changes_later_fields(fields, &it.changes)))
+}
+
+/// Skips the version, and the zeros that encode `None`, `false`, 0, and an empty text or list.
+fn filled_bytes(plain: &[u8]) -> impl Iterator<Item = &u8> {
+    plain.iter().skip(1).filter(|byte| **byte != 0)
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Copies do not exchange remains, and may drop them at any time. Whatever a copy takes from them becomes a write of its own.
-//! - Only a member has them on its disk, since `forget_history` reaches no other copy.
+//! - Only a member has their keys and values on its disk, since `forget_history` reaches no other copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -33,7 +33,7 @@ pub(super) struct Remains {
     key: Bytes,
     removed_at: HybridTime,
     pub(super) generation: Option<Generation>,
-    /// The plain fields as they were written.
+    /// The plain fields as they were written. Empty if only the times are left.
     pub(super) written: Bytes,
     /// What an old app has shown in their place.
     pub(super) form: Option<Bytes>,
@@ -45,6 +45,24 @@ pub(super) struct Remains {
 }
 
 impl Remains {
+    pub(super) fn has_values(&self) -> bool {
+        !self.written.is_empty()
+    }
+
+    /// A write with these times may have outdated values. So they are just early enough to lose against the last ones.
+    fn without_values(&self) -> Remains {
+        // Without a generation, the time of its creation identifies the record.
+        let rest = self.times.rest().0.saturating_sub(self.generation.is_some().into());
+        Remains {
+            key: Bytes::new(),
+            written: Bytes::new(),
+            form: self.form.as_ref().map(|_| Bytes::new()),
+            times: self.times.just_before(HybridTime(rest)),
+            is_unsent: false,
+            ..*self
+        }
+    }
+
     /// Returns whether this write belongs to the removed record, and not to a new one under its key.
     pub(super) fn are_continued_by(&self, row: &Row) -> bool {
         let has_same_creation = row.field_times.as_ref().is_some_and(|times| times.rest() == self.times.rest());
@@ -73,7 +91,6 @@ pub(super) struct KeptRemains {
 struct Entry {
     removed_at: HybridTime,
     encoded: Bytes,
-    is_on_disk: bool,
 }
 
 impl KeptRemains {
@@ -84,7 +101,7 @@ impl KeptRemains {
             let Some(hash) = layout::split_number_value(&row_key[1..]) else { continue };
             // A damaged row is dropped first.
             let removed_at = codec::decode::<Remains>(&encoded).map(|it| it.removed_at).unwrap_or_default();
-            kept.insert(hash, Entry { removed_at, encoded, is_on_disk: true });
+            kept.insert(hash, Entry { removed_at, encoded });
         }
         Ok(kept)
     }
@@ -101,7 +118,7 @@ impl KeptRemains {
     /// Returns the key of a removed record with one of these hashes.
     pub(super) fn key_among(&self, hashes: RangeInclusive<u64>) -> Option<Bytes> {
         let (_, entry) = self.entries.range(hashes).next()?;
-        codec::decode::<Remains>(&entry.encoded).ok().map(|remains| remains.key)
+        codec::decode::<Remains>(&entry.encoded).ok().filter(Remains::has_values).map(|remains| remains.key)
     }
 
     /// Must be called before a tombstone replaces a write.
@@ -145,7 +162,7 @@ impl KeptRemains {
 
     /// Only the app may repeat a write that its device has handed back.
     pub(super) fn on_refusal(&mut self, draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<()> {
-        let Some(remains) = self.last_of(draft, record, key) else { return Ok(()) };
+        let Some(remains) = self.last_of(draft, record, key).filter(|it| it.is_unsent) else { return Ok(()) };
         self.keep(draft, CopyRole::Device, &Remains { is_unsent: false, ..remains })
     }
 
@@ -163,19 +180,19 @@ impl KeptRemains {
             return None;
         }
         let entry = self.entries.get(&draft.program().record_hash(record, key)?)?;
-        codec::decode::<Remains>(&entry.encoded).ok().filter(|remains| remains.record == record && remains.key == key)
+        let remains = codec::decode::<Remains>(&entry.encoded).ok()?;
+        (remains.record == record && (remains.key == key || !remains.has_values())).then_some(remains)
     }
 
     fn keep(&mut self, draft: &mut CopyDraft<'_>, role: CopyRole, remains: &Remains) -> Result<()> {
         let Some(hash) = draft.program().record_hash(remains.record, &remains.key) else { return Ok(()) };
-        let encoded = Bytes::from(codec::encode(remains).map_err(|_| damaged())?);
-        self.remove(draft, hash);
+        let encode = |remains: &Remains| codec::encode(remains).map(Bytes::from).map_err(|_| damaged());
+        let encoded = encode(remains)?;
+        let stored = if role == CopyRole::Member { encoded.clone() } else { encode(&remains.without_values())? };
 
-        let is_on_disk = role == CopyRole::Member;
-        if is_on_disk {
-            draft.set_row(layout::remains_key(hash), Some(encoded.clone()));
-        }
-        self.insert(hash, Entry { removed_at: remains.removed_at, encoded, is_on_disk });
+        self.remove(draft, hash);
+        draft.set_row(layout::remains_key(hash), Some(stored));
+        self.insert(hash, Entry { removed_at: remains.removed_at, encoded });
         self.drop_until(draft, HybridTime::default());
         Ok(())
     }
@@ -190,9 +207,7 @@ impl KeptRemains {
         let Some(entry) = self.entries.remove(&hash) else { return };
         self.bytes -= ENTRY_BYTES + entry.encoded.len();
         self.by_age.remove(&(entry.removed_at, hash));
-        if entry.is_on_disk {
-            draft.set_row(layout::remains_key(hash), None);
-        }
+        draft.set_row(layout::remains_key(hash), None);
     }
 }
 

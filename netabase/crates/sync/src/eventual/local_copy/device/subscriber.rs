@@ -59,7 +59,8 @@ impl Subscriber {
         let Some(key) = self.cleared.first().and_then(|_| draft.program().key_of(put)) else { return Ok(None) };
         let is_cleared =
             draft.program().scope_of(put.record(), &key).is_some_and(|scope| self.cleared.contains(&scope));
-        if !is_cleared || draft.current(put.record(), &key)?.is_some() {
+        let has_merged_fields = draft.program().merged_fields(put.record()).is_some();
+        if !is_cleared || !has_merged_fields || draft.current(put.record(), &key)?.is_some() {
             return Ok(None);
         }
 
