@@ -63,7 +63,7 @@ fn idle_peers_rest_with_a_current_status() {
             let before = network.fabric.traffic().messages;
             sleep(MINUTE).await;
             let messages = network.fabric.traffic().messages - before;
-            assert!(messages <= 6 * 6, "{messages} messages are more than three comparisons per node");
+            assert!(messages <= 6 * 4, "{messages} messages are more than two comparisons per node");
         }
         shut_down(network).await
     });

@@ -93,7 +93,9 @@ impl ExchangeParts {
         loop {
             time::sleep(FETCH_INTERVAL).await;
             let mut peers = self.peers.connected(&self.network);
-            if compared_at.elapsed() < rest_after(compared_at.saturating_duration_since(changed_at.get())) {
+            // A node answers as many comparisons as it sends. With twice the rest, it has the traffic of a device.
+            let rest = 2 * rest_after(compared_at.saturating_duration_since(changed_at.get()));
+            if compared_at.elapsed() < rest {
                 // An earlier release announces nothing.
                 peers.retain(|peer| self.network.level_with(*peer) < Some(Level::FIFTH));
                 if let Some(peer) = peers.get((entropy::fraction() * peers.len() as f64) as usize) {
