@@ -127,13 +127,14 @@ fn a_write_overtakes_the_fetch_from_a_slow_peer() {
             link(&network, |low, _| low == 0);
             sleep(10 * SECOND).await;
 
-            fast.put_record(card(0)).await?;
+            // These need several pages.
+            fast.put_records([100, 101, 0].map(|id| Card { picture: vec![7; 5_000], ..card(id) })).await?;
             arrives(hub, 0, 2 * SECOND).await?;
             assert!(hub.get_record::<Card>((1, cards)).await?.is_none(), "the slow fetch is over already");
 
             sleep(MINUTE).await;
             for node in &network.nodes {
-                assert_eq!(node.count(Card::all()).await?, cards + 1);
+                assert_eq!(node.count(Card::all()).await?, cards + 3);
                 assert_eq!(node.content_hash().await?, hub.content_hash().await?);
             }
             shut_down(network).await

@@ -15,7 +15,6 @@ use crate::level::Level;
 use crate::tasks::time::{self, Instant};
 
 /// Beyond these, the fetch waits for the session. That may be bringing the same rows, and has checkpoints.
-const WRITES_MAX: u64 = 1_024;
 const BYTES_MAX: usize = 2 << 20;
 const TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -75,8 +74,7 @@ impl ExchangeParts {
             Answer::Behind => return Err(FetchError::Behind),
             _ => return Err(FetchError::Invalid),
         };
-        let writes = vector.count().saturating_sub(vector.count_common(&vectors.above));
-        if writes > WRITES_MAX || page.start.as_ref().is_none_or(|start| start.is_complete) {
+        if page.start.as_ref().is_none_or(|start| start.is_complete) {
             return Ok(None);
         }
 
