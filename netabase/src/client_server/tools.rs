@@ -67,6 +67,7 @@ impl Tools {
             ToolRequest::Stalls => send(reply, Ok(self.stalls())),
             ToolRequest::RoundTrips => send(reply, Ok(self.parts.network.round_trips())),
             ToolRequest::LostFiles => send(reply, self.lost_files()),
+            ToolRequest::FirstSync => send(reply, Ok(self.parts.gate.first_sync().is_complete())),
             ToolRequest::Backups => send(reply, self.scheduled_backups()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client, &*node, request, reply).await,
