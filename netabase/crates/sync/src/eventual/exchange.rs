@@ -346,7 +346,8 @@ impl ExchangeParts {
     }
 
     pub(super) async fn are_same(&self, peer: PeerId, own_vector: &Vector) -> Result<bool, FetchError> {
-        let pushing = self.pushing.part_of(own_vector, Instant::now());
+        let is_awaited = self.peers.full_copy.as_ref().is_some_and(|copy| copy.is_awaited());
+        let pushing = if is_awaited { Vector::default() } else { self.pushing.part_of(own_vector, Instant::now()) };
         let compared = own_vector.without(&pushing);
         let request = if pushing != Vector::default() && self.network.level_with(peer) >= Some(Level::SECOND) {
             Request::CompareWithout { vector: compared.hash(), pushing }

@@ -1,6 +1,6 @@
 //! What a client with a copy of all records knows about the members, and when it asks them again.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use super::row::{Row, Vector};
@@ -23,6 +23,10 @@ pub(super) struct FullCopy(Mutex<Known>);
 pub(super) struct Known {
     /// The writes that some member has.
     pub(super) theirs: Vector,
+    /// The writes of the member that has answered last. It may have lost some of `theirs`.
+    pub(super) latest: Vector,
+    /// Lives while a call of `synced` waits.
+    callers: Weak<()>,
     /// When the last complete fetch began.
     pub(super) fetched_at: Option<Instant>,
     pub(super) is_behind: bool,
@@ -35,6 +39,18 @@ pub(super) struct Known {
 impl FullCopy {
     pub(super) fn known(&self) -> Known {
         lock(&self.0).clone()
+    }
+
+    /// Until the result is dropped, comparisons also cover the writers that are pushing.
+    pub(super) fn begin_wait(&self) -> Arc<()> {
+        let mut known = lock(&self.0);
+        let caller = known.callers.upgrade().unwrap_or_default();
+        known.callers = Arc::downgrade(&caller);
+        caller
+    }
+
+    pub(super) fn is_awaited(&self) -> bool {
+        lock(&self.0).callers.strong_count() > 0
     }
 
     pub(super) fn wake(&self) {
@@ -52,7 +68,9 @@ impl FullCopy {
     }
 
     pub(super) fn on_vector(&self, theirs: &Vector) {
-        lock(&self.0).theirs.raise_all(theirs);
+        let mut known = lock(&self.0);
+        known.theirs.raise_all(theirs);
+        known.latest.clone_from(theirs);
     }
 
     pub(super) fn on_push(&self, rows: &[Row]) {
