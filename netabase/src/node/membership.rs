@@ -81,6 +81,7 @@ impl Node {
     }
 
     async fn remove_and_wait(&self, member: PeerId) -> Result<()> {
+        self.check_records_remain(member).await?;
         self.ask_leader(LeaderRequest::CheckLeave(member)).await?;
         let id = member_id(&member);
         self.change(MembershipChange::Remove { member: id.clone() }).await?;
