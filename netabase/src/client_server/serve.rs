@@ -167,6 +167,9 @@ impl Router {
                 Ok(Request::Tool(ToolRequest::Stalls)) => return send(reply, Ok(self.tools.stalls())),
                 Ok(Request::Tool(ToolRequest::RoundTrips)) => return send(reply, Ok(self.parts.network.round_trips())),
                 Ok(Request::Tool(ToolRequest::Backups)) => return send(reply, self.tools.scheduled_backups()),
+                Ok(Request::Tool(ToolRequest::FirstSync)) => {
+                    return send(reply, Ok(self.parts.gate.first_sync().is_complete()));
+                }
                 Ok(Request::Tool(ToolRequest::LostFiles)) => return send(reply, self.tools.lost_files()),
                 _ => {}
             }

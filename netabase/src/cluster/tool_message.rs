@@ -23,7 +23,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups` and `LostFiles`.
+    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups`, `LostFiles` and `FirstSync`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -53,6 +53,8 @@ pub(crate) enum ToolRequest {
     HistoryStart { record: RecordId },
     /// The names of the files that were deleted or replaced: `Vec<String>`. From protocol level 5 on.
     LostFiles,
+    /// Whether the first sync of the node is complete: `bool`. From protocol level 5 on.
+    FirstSync,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

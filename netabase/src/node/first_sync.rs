@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - The node needs a complete fetch from each other node, since some of them may be new, too.
-//! - It skips the nodes that are gone, but only after one complete fetch.
+//! - It skips the nodes that are gone, but only after a complete fetch from a node whose own first sync is complete.
 //! - A restart does not end the wait: a meta row of `eventual.redb` records it.
 
 use std::collections::BTreeSet;
@@ -10,15 +10,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use libp2p::PeerId;
 use tokio::sync::watch;
 
+use super::thread::Node;
 use crate::cluster::Round;
+use crate::cluster::client_message::{Request, ServerError};
+use crate::cluster::tool_message::ToolRequest;
 use crate::consensus::{LocalStatus, Replica};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::eventual::{ClusterNodes, ExchangedRecords};
-use crate::network::Network;
+use crate::level::Level;
+use crate::network::{Channel, Network};
 use crate::rights::FirstSync;
+use crate::schema::codec;
 use crate::storage::Store;
 use crate::tasks::time::{self, Instant};
 
@@ -31,6 +37,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const ABSENCE_MAX: Duration = Duration::from_secs(3);
 /// If it is connected, or has left in the middle of a fetch, it counts as gone after this time without any records.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+const ASK_INTERVAL: Duration = Duration::from_millis(500);
+const ASK_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// How long the removal of a node waits for the first sync of the others.
+const REMOVAL_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) fn begin(eventual: &mut Store) -> Result<()> {
     eventual.set_meta(META_NAME, PENDING)
@@ -38,6 +48,64 @@ pub(super) fn begin(eventual: &mut Store) -> Result<()> {
 
 pub(super) fn load(eventual: &Store) -> Result<FirstSync> {
     Ok(FirstSync::new(eventual.meta(META_NAME)? != Some(PENDING)))
+}
+
+/// What a node says about its first sync.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    Complete,
+    Pending,
+    Missing,
+}
+
+async fn ask(network: &Network, node: PeerId) -> Answer {
+    // An earlier release serves its records from its start.
+    if network.level_with(node).is_some_and(|level| level < Level::FIFTH) {
+        return Answer::Complete;
+    }
+    let Ok(request) = codec::encode(&Request::Tool(ToolRequest::FirstSync)) else { return Answer::Missing };
+    let Ok(answer) = network.request_until_silent(node, Channel::Client, request.into(), ASK_SILENCE_MAX).await else {
+        return Answer::Missing;
+    };
+    match codec::decode::<Result<bool, ServerError>>(&answer) {
+        Ok(Ok(true)) => Answer::Complete,
+        Ok(Ok(false)) => Answer::Pending,
+        _ => Answer::Missing,
+    }
+}
+
+impl Node {
+    /// Fails if this member is the only running node with all eventually consistent records, and others still fetch them.
+    pub(super) async fn check_records_remain(&self, member: PeerId) -> Result<()> {
+        let mut others = self.replica()?.list();
+        if self.eventual()?.is_none() || !others.contains(&member) {
+            return Ok(());
+        }
+        others.retain(|node| *node != member);
+
+        let began = Instant::now();
+        loop {
+            let asks: Vec<_> = others.iter().map(|node| self.first_sync_of(*node)).collect();
+            let answers = join_all(asks).await;
+            let are_fetching = answers.contains(&Answer::Pending) && !answers.contains(&Answer::Complete);
+            if !are_fetching || self.first_sync_of(member).await != Answer::Complete {
+                return Ok(());
+            }
+            if began.elapsed() >= REMOVAL_WAIT {
+                let reason = "the other nodes have not finished their first sync, so eventually consistent records would be \
+                              lost: keep this member running, and retry later";
+                return Err(Error::InvalidCall { call: "remove_member", reason: reason.to_owned() });
+            }
+            time::sleep(ASK_INTERVAL).await;
+        }
+    }
+
+    async fn first_sync_of(&self, node: PeerId) -> Answer {
+        if node != self.peer_id {
+            return ask(&self.network, node).await;
+        }
+        if self.first_sync.is_complete() { Answer::Complete } else { Answer::Pending }
+    }
 }
 
 /// The members with which a node exchanges records. Clients with a full copy are among them only after the first sync.
@@ -116,20 +184,43 @@ impl FirstSyncTask {
             let is_interrupted = progress.is_some_and(|progress| progress.done < progress.total);
             let are_absent = now - connected_at >= ABSENCE_MAX && !is_interrupted;
             let are_silent = now - received_at >= SILENCE_MAX;
-            if !fetched.is_empty() && (are_absent || are_silent) {
+            if (are_absent || are_silent) && self.may_skip_others(&fetched).await {
                 tracing::warn!(nodes = ?awaited, "the first sync skips nodes that send no records: check them");
                 return;
             }
             if are_silent {
                 tracing::warn!(
                     nodes = ?awaited,
-                    "no other node sends its eventually consistent records, so this one serves none: start or repair one \
-                     of them. If all are lost, use `recover_alone`"
+                    "no other node sends all eventually consistent records, so this one serves none: start or repair one \
+                     of them. If they are lost, remove them, or use `recover_alone`"
                 );
                 received_at = now;
             }
-            time::sleep(POLL_INTERVAL).await;
+            time::sleep(if are_absent { ASK_INTERVAL } else { POLL_INTERVAL }).await;
         }
+    }
+
+    /// Returns whether this node has the records of one whose own first sync is complete.
+    async fn may_skip_others(&self, fetched: &BTreeSet<PeerId>) -> bool {
+        // If this program has the first such type of the cluster, the other nodes exchange no records.
+        let is_active = |(record, _)| self.replica.versions().active(record).is_some();
+        if !self.eventual.records.catalog().records().any(is_active) {
+            return true;
+        }
+
+        for node in fetched {
+            if ask(&self.network, *node).await == Answer::Complete {
+                // The earlier fetch may have preceded the end of its first sync.
+                let since = Instant::now();
+                while !self.eventual.has_fetched_all(since, &self.network)
+                    && (since.elapsed() < ABSENCE_MAX || self.network.has_moved_within(*node, ABSENCE_MAX))
+                {
+                    time::sleep(POLL_INTERVAL).await;
+                }
+                return self.network.is_connected(*node);
+            }
+        }
+        false
     }
 
     /// Returns `None` while the roster of this node may be an early one.

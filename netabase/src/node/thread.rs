@@ -74,7 +74,6 @@ pub(crate) struct Node {
     pub(crate) write_rules: WriteRules,
     #[cfg(feature = "http")]
     pub(crate) client_rules: Option<Arc<crate::rights::Rules>>,
-    #[cfg(any(feature = "console", feature = "http"))]
     pub(crate) first_sync: crate::rights::FirstSync,
     removal_turns: Arc<Turns>,
     pub(crate) catalog: Catalog,
@@ -136,7 +135,6 @@ impl Node {
             backups: ScheduledBackups::default(),
             submitter: shared.submitter,
             reads: shared.reads,
-            #[cfg(any(feature = "console", feature = "http"))]
             first_sync: shared.first_sync,
             removal_turns: shared.removal_turns,
             hub,

@@ -107,6 +107,24 @@ fn a_node_without_a_source_serves_only_agreed_records_also_after_a_restart() {
 }
 
 #[test]
+fn new_nodes_neither_remove_their_only_source_nor_take_each_other_for_one() {
+    simulate(async |mut random| {
+        let mut cluster = slow_cluster(1, &mut random).await?;
+        cluster.join(0, Role::Learner).await?;
+        cluster.join(0, Role::Learner).await?;
+        let refused = cluster.node(0).remove_member(cluster.peer_id(0)).await;
+        assert!(refused.as_ref().is_err_and(|error| error.to_string().contains("first sync")), "{refused:?}");
+
+        cluster.crash(0).await;
+        cluster.calm();
+        sleep(MINUTE).await;
+        assert_eq!(status(&cluster.node(1), "GET", "/count/note", "").await?, 503);
+        cluster.restart(0).await?;
+        until_served(&cluster.node(1)).await
+    });
+}
+
+#[test]
 fn a_node_that_has_lost_its_records_waits_for_them_but_not_for_a_member_that_is_gone() {
     for has_lost_directory in [false, true] {
         simulate(async |mut random| {

@@ -1,5 +1,7 @@
 //! What one call of `synced` waits for. Later writes, of this copy or of others, do not prolong the wait.
 
+use std::sync::Arc;
+
 use super::local_copy::load_vector;
 use super::row::Vector;
 use super::scopes::DeviceGoal;
@@ -13,7 +15,7 @@ pub struct SyncGoal(Goal);
 
 #[derive(Debug)]
 enum Goal {
-    FullCopy { began: Instant, own: Vector, sent_at: Option<Instant> },
+    FullCopy { began: Instant, own: Vector, sent_at: Option<Instant>, _wait: Option<Arc<()>> },
     Device(DeviceGoal),
 }
 
@@ -22,7 +24,12 @@ impl SyncGoal {
         let view = copy.records.view();
         Ok(SyncGoal(match &copy.device_states {
             Some(states) => Goal::Device(DeviceGoal::new(states, &view)?),
-            None => Goal::FullCopy { began: Instant::now(), own: load_vector(&view)?, sent_at: None },
+            None => Goal::FullCopy {
+                _wait: copy.peers.full_copy.as_ref().map(|copy| copy.begin_wait()),
+                began: Instant::now(),
+                own: load_vector(&view)?,
+                sent_at: None,
+            },
         }))
     }
 
@@ -30,10 +37,10 @@ impl SyncGoal {
     pub fn remaining(&mut self, copy: &ExchangedRecords) -> Result<u64> {
         match &mut self.0 {
             Goal::Device(goal) => goal.remaining(&copy.records),
-            Goal::FullCopy { began, own, sent_at } => {
+            Goal::FullCopy { began, own, sent_at, .. } => {
                 let known = copy.peers.full_copy.as_ref().map(|copy| copy.known()).unwrap_or_default();
-                let unsent = own.count() - own.count_common(&known.theirs);
-                if unsent == 0 {
+                let unsent = if sent_at.is_some() { 0 } else { own.count() - own.count_common(&known.latest) };
+                if unsent == 0 && known.fetched_at > Some(*began) {
                     sent_at.get_or_insert_with(Instant::now);
                 }
 

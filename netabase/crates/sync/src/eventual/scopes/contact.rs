@@ -27,8 +27,10 @@ const MEMBER_LACKS_WRITES: &str = "the member lacks writes that this device has:
                                    hands those of others to the app after 5 minutes";
 const MEMBER_CANNOT_CONVERT: &str = "a newer program has written records that neither this app nor its member can read: update \
                                      the nodes. The other records still sync";
-const WAITS_FOR_UPGRADE: &str = "a write needs a version of its record type that the cluster does not accept yet: update the \
+pub(super) const WAITS_FOR_UPGRADE: &str = "a write needs a version of its record type that the cluster does not accept yet: update the \
                                  nodes, and finish their upgrade. The other records still sync";
+pub(super) const STAYS_UNDECIDED: &str = "the member cannot decide a write yet: if it has a new field, update the nodes, and \
+                                          finish their upgrade. Otherwise wait. The other records still sync";
 
 /// What a step of a device has done.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -128,8 +130,8 @@ pub(super) struct Contact {
     doubted_since_ms: Option<u64>,
     /// Whether the member has sent a write that this app cannot read, without its earlier form.
     pub(super) lacks_forms: bool,
-    /// Whether an unsent write has a version that the member does not accept yet.
-    pub(super) waits_for_upgrade: bool,
+    /// Why one of the unsent writes cannot go.
+    pub(super) upload_obstacle: Option<&'static str>,
 }
 
 /// The end of the last complete download.
@@ -280,7 +282,7 @@ impl Contact {
             (_, Some((at, Some(reason)))) if *at > now => ScopeState::Blocked { reason: reason.clone() },
             _ if self.current_behind().is_some() => ScopeState::Blocked { reason: MEMBER_LACKS_WRITES.to_owned() },
             _ if self.lacks_forms => ScopeState::Blocked { reason: MEMBER_CANNOT_CONVERT.to_owned() },
-            _ if self.waits_for_upgrade => ScopeState::Blocked { reason: WAITS_FOR_UPGRADE.to_owned() },
+            _ if self.upload_obstacle.is_some() => ScopeState::Blocked { reason: self.upload_obstacle?.to_owned() },
             _ if is_complete => ScopeState::Synced,
             _ => ScopeState::Syncing,
         })
@@ -311,6 +313,11 @@ impl Undecided {
     pub(super) fn end_pass(&mut self) -> bool {
         self.since = self.since.filter(|_| !self.records.is_empty());
         !std::mem::take(&mut self.records).is_empty()
+    }
+
+    /// Returns whether the member has had time to get the writes on which these records may build.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        self.since.is_some_and(|since| now - since >= PATIENCE_WITH_MEMBER)
     }
 
     /// Returns whether the member must decide, even if it lacks writes.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ScopeId;
-use super::contact::{Contact, Contacts, Turn, Undecided};
+use super::contact::{Contact, Contacts, STAYS_UNDECIDED, Turn, Undecided, WAITS_FOR_UPGRADE};
 use super::goal::Goals;
 use super::member::{Member, MemberLink, invalid};
 use super::message::{Answer, Answered, Decided, Decision, Request, Slot, Standing, Upload};
@@ -38,7 +38,7 @@ struct Prepared {
     round: u64,
     /// The records of which they have all unsent rows.
     whole: BTreeSet<(RecordId, Bytes)>,
-    /// Whether a scope has begun or ended to wait for an upgrade.
+    /// Whether a scope has another obstacle than before.
     has_new_state: bool,
 }
 
@@ -150,9 +150,6 @@ impl<'u> Uploads<'u> {
             let next =
                 Subscription::upload(&view, scope, undecided.records(), bytes_left, member.time_max(), must_wait)?;
             let contact = contacts.get_mut(scope).ok_or_else(invalid)?;
-            prepared.has_new_state |= contact.waits_for_upgrade != next.has_waiting;
-            contact.waits_for_upgrade = next.has_waiting;
-
             match next.upload {
                 Some(mut upload) => {
                     if undecided.insists(now) || contact.gives_up(now) {
@@ -167,6 +164,11 @@ impl<'u> Uploads<'u> {
                 }
                 None => {}
             }
+
+            let overdue = undecided.is_overdue(now).then_some(STAYS_UNDECIDED);
+            let obstacle = if next.has_waiting { Some(WAITS_FOR_UPGRADE) } else { overdue };
+            prepared.has_new_state |= contact.upload_obstacle != obstacle;
+            contact.upload_obstacle = obstacle;
         }
         Ok(prepared)
     }
