@@ -152,6 +152,7 @@ impl FirstSyncTask {
 
     async fn wait_for_fetches(&self) {
         let mut fetched = BTreeSet::new();
+        let mut listed = BTreeSet::new();
         let mut progress = None;
         let mut connected_at = Instant::now();
         let mut received_at = connected_at;
@@ -164,10 +165,15 @@ impl FirstSyncTask {
                 continue;
             };
 
+            listed.extend(awaited.iter().copied());
             let fetched_before = fetched.len();
             fetched.extend(awaited.iter().copied().filter(|peer| self.eventual.has_fetched_from(*peer)));
             awaited.retain(|peer| !fetched.contains(peer));
             if awaited.is_empty() {
+                // A node was removed. The others may have got its records after their fetches.
+                if listed != fetched {
+                    self.fetch_again(&fetched).await;
+                }
                 return;
             }
 
@@ -211,16 +217,21 @@ impl FirstSyncTask {
         for node in fetched {
             if ask(&self.network, *node).await == Answer::Complete {
                 // The earlier fetch may have preceded the end of its first sync.
-                let since = Instant::now();
-                while !self.eventual.has_fetched_all(since, &self.network)
-                    && (since.elapsed() < ABSENCE_MAX || self.network.has_moved_within(*node, ABSENCE_MAX))
-                {
-                    time::sleep(POLL_INTERVAL).await;
-                }
+                self.fetch_again(fetched).await;
                 return self.network.is_connected(*node);
             }
         }
         false
+    }
+
+    /// Waits for the next fetch from each connected node, unless these nodes send nothing.
+    async fn fetch_again(&self, nodes: &BTreeSet<PeerId>) {
+        let since = Instant::now();
+        let is_receiving = || nodes.iter().any(|node| self.network.has_moved_within(*node, ABSENCE_MAX));
+        while !self.eventual.has_fetched_all(since, &self.network) && (since.elapsed() < ABSENCE_MAX || is_receiving())
+        {
+            time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Returns `None` while the roster of this node may be an early one.

@@ -65,9 +65,12 @@ impl BackedUpNode {
         Ok(self.eventual()?.is_some_and(|eventual| !eventual.has_fetched_all(started, &network)))
     }
 
-    /// Fails unless a member has every write on which its cluster has agreed.
+    /// Fails unless a member has every write on which its cluster has agreed, and its first sync is complete.
     pub(super) async fn confirm_current(&self) -> Result<()> {
         let BackedUpNode::Member(node) = self else { return Ok(()) };
+        let first_sync = running(node)?.first_sync.clone();
+        first_sync.wait_briefly().await?;
+
         let reads = running(node)?.reads.clone();
         reads.wait().await.unwrap_or(Err(Error::ShutDown))
     }
