@@ -59,6 +59,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::InvalidCall`] if the file already exists.
     /// - [`Error::Storage`] if the file cannot be written, the records cannot be read, or the writes during the backup
     ///   would fill the disk of the node.
+    /// - [`Error::Network`] if this node is new, and still fetches the eventually consistent records.
     /// - [`Error::NotAuthorized`] on a client.
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
@@ -108,7 +109,10 @@ impl<S: Schema> Netabase<S> {
         self.origin.check_node("backup")?;
         let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {
-            Some(member) => member.backup_parts()?,
+            Some(member) => {
+                member.first_sync.wait_briefly().await?;
+                member.backup_parts()?
+            }
             None => origin.as_private_node().ok_or(Error::ShutDown)?.backup_parts()?,
         };
         let round = parts.round();

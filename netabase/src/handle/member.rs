@@ -138,8 +138,8 @@ impl<S: Schema> Netabase<S> {
     /// If you drop the future, the change may still happen. It is safe to repeat the call.
     ///
     /// # Errors
-    /// - [`Error::InvalidCall`] if it is not a member, or if the cluster could not continue without it. Nothing was
-    ///   changed, and the message says what to do.
+    /// - [`Error::InvalidCall`] if it is not a member, if the cluster could not continue without it, or if its
+    ///   eventually consistent records are still on their way to another node. Nothing was changed, and the message says what to do.
     /// - [`Error::Timeout`] if the removal takes too long. It still happens as soon as possible.
     /// - [`Error::NotAuthorized`] on a client.
     ///

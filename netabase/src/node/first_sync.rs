@@ -10,16 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use libp2p::PeerId;
 use tokio::sync::watch;
 
-use super::thread::Node;
 use crate::cluster::Round;
 use crate::cluster::client_message::{Request, ServerError};
 use crate::cluster::tool_message::ToolRequest;
 use crate::consensus::{LocalStatus, Replica};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::eventual::{ClusterNodes, ExchangedRecords};
 use crate::level::Level;
 use crate::network::{Channel, Network};
@@ -32,15 +30,13 @@ const META_NAME: &str = "first sync";
 const PENDING: Bytes = Bytes::from_static(&[1]);
 const COMPLETE: Bytes = Bytes::from_static(&[0]);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A node counts as gone after this time without a connection.
 const ABSENCE_MAX: Duration = Duration::from_secs(3);
 /// If it is connected, or has left in the middle of a fetch, it counts as gone after this time without any records.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-const ASK_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const ASK_INTERVAL: Duration = Duration::from_millis(500);
 const ASK_SILENCE_MAX: Duration = Duration::from_secs(2);
-/// How long the removal of a node waits for the first sync of the others.
-const REMOVAL_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) fn begin(eventual: &mut Store) -> Result<()> {
     eventual.set_meta(META_NAME, PENDING)
@@ -52,13 +48,13 @@ pub(super) fn load(eventual: &Store) -> Result<FirstSync> {
 
 /// What a node says about its first sync.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
+pub(super) enum Answer {
     Complete,
     Pending,
     Missing,
 }
 
-async fn ask(network: &Network, node: PeerId) -> Answer {
+pub(super) async fn ask(network: &Network, node: PeerId) -> Answer {
     // An earlier release serves its records from its start.
     if network.level_with(node).is_some_and(|level| level < Level::FIFTH) {
         return Answer::Complete;
@@ -71,40 +67,6 @@ async fn ask(network: &Network, node: PeerId) -> Answer {
         Ok(Ok(true)) => Answer::Complete,
         Ok(Ok(false)) => Answer::Pending,
         _ => Answer::Missing,
-    }
-}
-
-impl Node {
-    /// Fails if this member is the only running node with all eventually consistent records, and others still fetch them.
-    pub(super) async fn check_records_remain(&self, member: PeerId) -> Result<()> {
-        let mut others = self.replica()?.list();
-        if self.eventual()?.is_none() || !others.contains(&member) {
-            return Ok(());
-        }
-        others.retain(|node| *node != member);
-
-        let began = Instant::now();
-        loop {
-            let asks: Vec<_> = others.iter().map(|node| self.first_sync_of(*node)).collect();
-            let answers = join_all(asks).await;
-            let are_fetching = answers.contains(&Answer::Pending) && !answers.contains(&Answer::Complete);
-            if !are_fetching || self.first_sync_of(member).await != Answer::Complete {
-                return Ok(());
-            }
-            if began.elapsed() >= REMOVAL_WAIT {
-                let reason = "the other nodes have not finished their first sync, so eventually consistent records would be \
-                              lost: keep this member running, and retry later";
-                return Err(Error::InvalidCall { call: "remove_member", reason: reason.to_owned() });
-            }
-            time::sleep(ASK_INTERVAL).await;
-        }
-    }
-
-    async fn first_sync_of(&self, node: PeerId) -> Answer {
-        if node != self.peer_id {
-            return ask(&self.network, node).await;
-        }
-        if self.first_sync.is_complete() { Answer::Complete } else { Answer::Pending }
     }
 }
 
@@ -167,7 +129,7 @@ impl FirstSyncTask {
 
             listed.extend(awaited.iter().copied());
             let fetched_before = fetched.len();
-            fetched.extend(awaited.iter().copied().filter(|peer| self.eventual.has_fetched_from(*peer)));
+            fetched.extend(awaited.iter().copied().filter(|peer| self.eventual.fetched_at(*peer).is_some()));
             awaited.retain(|peer| !fetched.contains(peer));
             if awaited.is_empty() {
                 // A node was removed. The others may have got its records after their fetches.

@@ -49,6 +49,8 @@ pub(crate) mod fuzz;
 #[cfg(feature = "paxos")]
 mod join;
 #[cfg(feature = "paxos")]
+mod leaving;
+#[cfg(feature = "paxos")]
 mod lost_votes;
 #[cfg(feature = "paxos")]
 mod manage;

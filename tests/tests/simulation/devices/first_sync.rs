@@ -84,7 +84,8 @@ fn a_node_without_a_source_serves_only_agreed_records_also_after_a_restart() {
 
         assert_eq!(client.count(Grant::all()).await?, 0);
         let read = client.count(Note::all()).await.map(drop);
-        for refused in [read, copy.synced().await] {
+        let backup = cluster.node(1).backup_to(Vec::new()).await.map(drop);
+        for refused in [read, backup, copy.synced().await] {
             assert!(refused.as_ref().is_err_and(|error| error.to_string().contains("first sync")), "{refused:?}");
         }
 
@@ -122,6 +123,24 @@ fn new_nodes_neither_remove_their_only_source_nor_take_each_other_for_one() {
         cluster.restart(0).await?;
         until_served(&cluster.node(1)).await
     });
+}
+
+#[test]
+fn a_removal_waits_for_the_last_writes_of_the_node() {
+    for caller in [0, 1] {
+        simulate(async |mut random| {
+            let cluster = Cluster::<Boards>::start(2).await?;
+            wait_until(async || matches!(status(&cluster.node(1), "GET", "/readyz", "").await, Ok(200))).await;
+            cluster.limit_bandwidth(Some(20_000));
+            for id in 0..NOTES {
+                cluster.node(0).put_record(Note::of(TEAM, id, &letters(5_000, &mut random))).await?;
+            }
+
+            cluster.node(caller).remove_member(cluster.peer_id(0)).await?;
+            assert_eq!(cluster.node(1).count(Note::all()).await?, NOTES);
+            Ok(())
+        });
+    }
 }
 
 #[test]

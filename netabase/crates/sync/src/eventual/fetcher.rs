@@ -101,7 +101,7 @@ impl ExchangeParts {
                 }
                 () = time::sleep(START_INTERVAL), if self.peers.is_cluster() && started.elapsed() < START_TIME => {
                     let mut unfetched = self.peers.connected(&self.network);
-                    unfetched.retain(|peer| !self.peers.is_fetched(*peer));
+                    unfetched.retain(|peer| self.peers.fetched_at(*peer).is_none());
                     if unfetched.is_empty() {
                         continue;
                     }

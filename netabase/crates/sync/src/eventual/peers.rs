@@ -135,8 +135,8 @@ impl Peers {
         fetched.extend(self.is_node(peer).then_some((peer, began)));
     }
 
-    pub(super) fn is_fetched(&self, peer: PeerId) -> bool {
-        lock(&self.fetched).contains_key(&peer)
+    pub(super) fn fetched_at(&self, peer: PeerId) -> Option<Instant> {
+        lock(&self.fetched).get(&peer).copied()
     }
 
     pub(super) fn are_fetched(&self, since: Instant, network: &Network) -> bool {
@@ -165,6 +165,10 @@ impl Peers {
         };
         let others = known.into_iter().filter(|peer| *peer != network.peer_id());
         others.map(|peer| (peer, received.get(&peer).map(|received| writes.saturating_sub(*received)))).collect()
+    }
+
+    pub(super) fn received_by(&self, peer: PeerId) -> u64 {
+        self.received().get(&peer).copied().unwrap_or(0)
     }
 
     fn received(&self) -> MutexGuard<'_, BTreeMap<PeerId, u64>> {

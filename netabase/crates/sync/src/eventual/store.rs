@@ -118,9 +118,19 @@ impl ExchangedRecords {
         self.peers.are_fetched(since, network)
     }
 
-    /// Returns whether this copy has completed a fetch from this connected node.
-    pub fn has_fetched_from(&self, peer: PeerId) -> bool {
-        self.peers.is_fetched(peer)
+    /// Returns a time up to which this copy has all writes of this connected node.
+    pub fn fetched_at(&self, peer: PeerId) -> Option<Instant> {
+        self.peers.fetched_at(peer)
+    }
+
+    /// Returns the number of all writes that this copy has stored, whoever has made them.
+    pub fn writes(&self) -> Result<u64> {
+        Ok(load_vector(&self.records.durable_view())?.count())
+    }
+
+    /// Returns how many of those writes a node had when it last asked.
+    pub fn writes_received_by(&self, peer: PeerId) -> u64 {
+        self.peers.received_by(peer)
     }
 
     /// Returns the progress of the last fetch that had several pages.
