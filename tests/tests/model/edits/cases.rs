@@ -190,3 +190,29 @@ fn a_move_of_a_record_that_waits_for_its_undo_loses_no_text() {
         Checked::Ok(())
     });
 }
+
+/// Regression: the remover had never seen the author of " soap", so that word showed in the retried card.
+#[test]
+fn a_retry_shows_no_scrap_of_a_later_record_under_its_key() {
+    Simulation::seeds(1).run(async |_| {
+        let mut world = world_with_list(&[Kind::Node(0), Kind::Device, Kind::Device]).await?;
+        let [node, retrier, remover] = [0, 1, 2].map(|app| world.apps[app].db.clone());
+        world.disconnect(1);
+        node.remove_record::<Card>((TEAM, 0)).await?;
+        retrier.update_record::<Card>((TEAM, 0), |card| card.body.push_str(" milk")).await?;
+        world.settle().await?;
+
+        remover.put_record(Card { body: "Chores:".into(), ..Card::new(0) }).await?;
+        world.settle().await?;
+        world.disconnect(2);
+        remover.remove_record::<Card>((TEAM, 0)).await?;
+        node.update_record::<Card>((TEAM, 0), |card| card.body.push_str(" soap")).await?;
+        world.settle().await?;
+
+        for write in retrier.refused_writes::<Card>().await? {
+            retrier.retry_refused_write(write.id).await?;
+        }
+        assert_eq!(world.settle().await?[0].body, "Shopping: milk");
+        Checked::Ok(())
+    });
+}

@@ -125,6 +125,10 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
     let stored = Contributions::load(parts.draft.rows(), record, &key)?;
     let Some(mut fate) = revival(&parts.draft, &stored, kept, next_generation, time) else { return Ok(write) };
 
+    if let Some(tombstone) = current.as_ref().filter(|write| write.generation.is_none()) {
+        fate.join(&rest_of_other_records(&stored, kept, tombstone.timestamp.time));
+    }
+
     // During a doubt, this device may still have a contribution that the members have lost.
     let is_doubted =
         doubted_since_ms(parts.draft.rows(), program.scope_of(record, &key).ok_or_else(damaged)?)?.is_some();
@@ -158,6 +162,18 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
         store_as_own(parts, Row { field_times, ..row }, current.as_ref())?;
     }
     Ok(Write::Put { record, value: program.with_merged_fields(record, &plain).ok_or_else(damaged)? })
+}
+
+/// The key may have had another record since the refusal. Ends the changes to it that had not reached its remover: they would show in
+/// the retried record without the text around them.
+fn rest_of_other_records(stored: &Contributions, kept: &[Kept], tombstone: HybridTime) -> Fate {
+    let newest_kept = shown_generations(kept).map(|(generation, _)| generation.time).max();
+    let mut removals = stored.rest_of_removal(tombstone).removals;
+    for removal in removals.values_mut() {
+        removal.ended.retain(|(time, _)| newest_kept.is_some_and(|newest| *time > newest));
+    }
+    removals.retain(|_, removal| !removal.ended.is_empty());
+    Fate { removals, ..Fate::default() }
 }
 
 fn shown_generations(kept: &[Kept]) -> impl Iterator<Item = (Generation, WriterId)> {
