@@ -193,7 +193,8 @@ impl Run {
                 self.undo(call, db).await?;
             }
             (Action::Undo, _) => self.undo(call, db).await?,
-            (Action::Move, Some(card)) => {
+            // While the last keys of a typist are under way, a move would rightly copy half a word.
+            (Action::Move, Some(card)) if card.counts_each_edit_once() => {
                 let moved = Card { id: FIRST_MOVED + step, ..card.clone() };
                 db.insert_record(moved.clone()).await?;
                 // Among three peers, the write of one can arrive before that of another on which it builds.
@@ -303,7 +304,7 @@ impl Run {
             self.ledger.note_stored_again(editor.card.id);
             self.editors.insert(app, editor);
         }
-        // The last keys must arrive, or a move would rightly copy half a word.
+        // Most often, the last keys arrive in this time.
         sleep(Duration::from_secs(3)).await;
         Ok(())
     }
