@@ -73,6 +73,9 @@ impl Accepted {
             if shown.is_some_and(|shown| verdict.counts(shown, generation, author))
                 && sequence >= verdict.stand_in(author)
             {
+                if sent_write.is_none() && self.hidden.is_empty() && stored.has_replaced(parts, &verdict, generation)? {
+                    return Err(WriteRefusal::Removed.into());
+                }
                 self.contributions.push(row);
             } else if own_verdict.ended_at(generation, author).is_some() {
                 ended.push(row);
@@ -162,6 +165,18 @@ pub(super) struct Stored<'s> {
 }
 
 impl Stored<'_> {
+    /// Returns whether all of this generation was removed, and the key has a new record. An edit by an author whom the remover had not
+    /// seen would appear in that record without the text around it.
+    fn has_replaced(&self, parts: &Parts<'_>, verdict: &Verdict, generation: Generation) -> Result<bool> {
+        let Some(shown) = self.write.and_then(|write| write.generation) else { return Ok(false) };
+        if shown.time <= generation.time || verdict.ended_sources().all(|(time, _)| time != generation.time) {
+            return Ok(false);
+        }
+
+        let contributions = Contributions::load(parts.draft.rows(), self.record, self.key)?;
+        Ok(contributions.counting(shown).all(|(_, _, it)| it.generation.time != generation.time))
+    }
+
     /// Returns whether the record exists, and the user may add these contributions to it.
     fn allows_edit(&self, parts: &Parts<'_>, user: &User, rows: &[Row]) -> Result<bool> {
         let fields = parts.draft.program().merged_fields(self.record);
