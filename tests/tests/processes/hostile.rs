@@ -216,8 +216,9 @@ fn a_client_that_opens_too_many_streams_is_disconnected() -> Result<(), TestErro
             }
             drop(bare);
             let Ok(peer) = Hostile::connect(&client, &address).await else { continue };
-            while peer.open(CLIENT).await.is_ok() {
-                opened += 1;
+            // With one stream per round trip, a busy node would keep this peer below the allowed rate.
+            while let Ok(streams) = futures::future::try_join_all((0..8).map(|_| peer.open(CLIENT))).await {
+                opened += streams.len();
             }
         }
         std::future::pending().await
