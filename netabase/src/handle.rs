@@ -273,7 +273,7 @@ impl<S: Schema> Netabase<S> {
         }
         #[cfg(feature = "dht")]
         if let Some(dht) = self.origin.network().dht() {
-            dht.save().await;
+            dht.close().await;
         }
         self.origin.shut_down().await
     }

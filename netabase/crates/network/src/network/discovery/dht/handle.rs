@@ -17,7 +17,7 @@ use crate::{
     network::dialer::FoundPeers,
 };
 
-const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Publishes and fetches records in the DHT. Cheap to clone, and does not keep the DHT node running.
 #[derive(Clone, Debug)]
@@ -185,10 +185,11 @@ impl DhtHandle {
         is_accepted.await.map_err(|_| Error::ShutDown)
     }
 
-    /// Writes the records of others to their file, for a shutdown. A busy node may not get to that in time.
-    pub async fn save(&self) {
-        let (done, saved) = oneshot::channel();
-        let _ = time::timeout(SAVE_TIMEOUT, futures::future::join(self.request(Request::Save { done }), saved)).await;
+    /// Writes the records of others to their file and frees the ports, for a shutdown. A busy node may not get to that in time.
+    pub async fn close(&self) {
+        let (done, closed) = oneshot::channel();
+        let _ =
+            time::timeout(CLOSE_TIMEOUT, futures::future::join(self.request(Request::Close { done }), closed)).await;
     }
 
     pub async fn stop_providing(&self, name: [u8; 32]) -> Result<()> {
@@ -266,7 +267,7 @@ pub(super) enum Request {
     StopProviding {
         name: [u8; 32],
     },
-    Save {
+    Close {
         done: oneshot::Sender<()>,
     },
     FindProviders {

@@ -9,7 +9,9 @@ use std::{
 
 use futures::StreamExt;
 use libp2p::{
-    Multiaddr, PeerId, Swarm, identify,
+    Multiaddr, PeerId, Swarm,
+    core::transport::ListenerId,
+    identify,
     kad::{self, InboundRequest, ProviderRecord},
     multiaddr::Protocol,
     request_response,
@@ -69,6 +71,7 @@ pub(super) struct DhtNode {
     dht_addresses: watch::Sender<Vec<Multiaddr>>,
     /// The addresses on which this node does not listen yet.
     unbound: Vec<Multiaddr>,
+    listeners: Vec<ListenerId>,
     bootstrap: Vec<(PeerId, Multiaddr)>,
     bootstrap_errors: HashMap<PeerId, Vec<AddressError>>,
     /// The time from which this node works without others. `None` unless it is a bootstrap node.
@@ -118,6 +121,7 @@ impl DhtNode {
             warn_at: Some(now + ALONE_PAUSE_MAX),
             own_contact: Publisher::of_node(&config.keypair).filter(|_| listens).map(OwnContact::new),
             unbound: config.listen,
+            listeners: Vec::new(),
             bootstrap: config.bootstrap,
             bootstrap_errors: HashMap::new(),
             saved_nodes: config.saved_nodes,
@@ -246,10 +250,18 @@ impl DhtNode {
     /// Listens on the addresses on which it does not listen yet.
     fn listen(&mut self) -> Result<()> {
         while let Some(address) = self.unbound.last() {
-            self.swarm.listen_on(address.clone()).map_err(|error| bind_error(address, &error))?;
+            self.listeners.push(self.swarm.listen_on(address.clone()).map_err(|error| bind_error(address, &error))?);
             self.unbound.pop();
         }
         Ok(())
+    }
+
+    /// This thread ends after a shutdown has returned, which is too late for a restart on the same ports.
+    pub(super) fn stop_listening(&mut self) {
+        self.unbound.clear();
+        for listener in self.listeners.drain(..) {
+            self.swarm.remove_listener(listener);
+        }
     }
 
     fn update_addresses(&mut self) {

@@ -87,7 +87,8 @@ impl DhtNode {
                 let value = self.kad().store_mut().values.get(key).cloned();
                 drop(done.send(value.filter(|value| value.is_current(clock::now_ms()))));
             }
-            Request::Save { done } => {
+            Request::Close { done } => {
+                self.stop_listening();
                 self.save_store(clock::now_ms());
                 let _ = done.send(());
             }
