@@ -262,19 +262,28 @@ impl<S: Schema> Netabase<S> {
     ///   same applies to [`Error::Quarantined`](crate::Error::Quarantined),
     ///   [`Error::Superseded`](crate::Error::Superseded) and [`Error::SchemaMismatch`](crate::Error::SchemaMismatch).
     pub async fn shutdown(self) -> Result<()> {
-        // In a task, so that the files are also closed if the caller is cancelled.
-        crate::tasks::spawn(self.shut_down()).await.unwrap_or(Err(crate::Error::ShutDown))
+        shut_down(
+            self.origin,
+            #[cfg(feature = "dht")]
+            self.publishing,
+        )
+        .await
     }
+}
 
-    async fn shut_down(self) -> Result<()> {
+/// The box of the answer keeps the code of the task in this crate.
+fn shut_down(origin: Origin, #[cfg(feature = "dht")] publishing: Option<published::Progress>) -> Answer<()> {
+    // In a task, so that the files are also closed if the caller is cancelled.
+    let task = crate::tasks::spawn(async move {
         #[cfg(feature = "dht")]
-        if let Some(publishing) = &self.publishing {
+        if let Some(publishing) = &publishing {
             publishing.finish_changes().await;
         }
         #[cfg(feature = "dht")]
-        if let Some(dht) = self.origin.network().dht() {
+        if let Some(dht) = origin.network().dht() {
             dht.close().await;
         }
-        self.origin.shut_down().await
-    }
+        origin.shut_down().await
+    });
+    Answer::pending(async move { task.await.unwrap_or(Err(crate::Error::ShutDown)) })
 }

@@ -85,8 +85,10 @@ impl<T> Answer<T> {
         T: 'static,
     {
         match self.0 {
-            Inner::Ready(result) => Answer(Inner::Ready(result.map(|result| result.and_then(convert)))),
-            Inner::Pending(future) => Answer::pending(async move { future.await.and_then(convert) }),
+            Inner::Ready(Some(Ok(value))) => Answer::ready(convert(value)),
+            Inner::Ready(Some(Err(error))) => Answer::ready(Err(error)),
+            Inner::Ready(None) => Answer(Inner::Ready(None)),
+            Inner::Pending(future) => Answer::pending(async move { convert(future.await?) }),
         }
     }
 }

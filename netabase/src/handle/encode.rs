@@ -19,10 +19,18 @@ pub(super) fn encode_update<S: Schema, R: RecordOf<S>>(
     record: &R,
     stored: Option<&[u8]>,
 ) -> Result<Bytes> {
-    let copy = merge::to_write(record);
-    let value = encode_checked::<S, R>(origin, copy.as_ref().unwrap_or(record), stored)?;
+    // With `const`, a record type gets only the code of its own branch.
+    let value = if const { R::__VTABLE.merged.is_some() } {
+        encode_checked::<S, R>(origin, merge::to_write(record).as_ref().unwrap_or(record), stored)
+    } else {
+        encode_checked::<S, R>(origin, record, stored)
+    };
+    complete_update(origin, &R::__VTABLE, value?, stored)
+}
+
+fn complete_update(origin: &Origin, vtable: &RecordVtable, value: Bytes, stored: Option<&[u8]>) -> Result<Bytes> {
     let Some(stored) = stored else { return Ok(value) };
-    within_limit(origin, &R::__VTABLE, evolution::complete_update(&R::__VTABLE, value, stored))
+    within_limit(origin, vtable, evolution::complete_update(vtable, value, stored))
 }
 
 /// Like `encode`, without marking the texts of the record as written.
@@ -31,13 +39,12 @@ pub(super) fn encode_unmarked<S: Schema, R: RecordOf<S>>(origin: &Origin, record
 }
 
 fn encode_checked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R, stored: Option<&[u8]>) -> Result<Bytes> {
-    let value = match R::__VTABLE.before {
-        None => record.__encode()?.into(),
-        Some(_) => {
-            let active = origin.active(RecordId::of_member::<S, R>())?;
-            check_moved_fields(record, active, stored)?;
-            in_phase(origin, &R::__VTABLE, R::__NAME, active, |upgrade| evolution::encode_for_writing(record, upgrade))?
-        }
+    let value = if const { R::__VTABLE.before.is_some() } {
+        let active = origin.active(RecordId::of_member::<S, R>())?;
+        check_moved_fields(record, active, stored)?;
+        in_phase(origin, &R::__VTABLE, R::__NAME, active, |upgrade| evolution::encode_for_writing(record, upgrade))?
+    } else {
+        record.__encode()?.into()
     };
     within_limit(origin, &R::__VTABLE, value)
 }

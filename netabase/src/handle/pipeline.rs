@@ -2,23 +2,25 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
 use tokio::sync::mpsc;
 use tokio::task::coop;
 
-use super::Receipt;
 use super::encode::{encode, encode_unmarked};
 use super::origin::Origin;
 use super::save::{IfExists, save};
 use super::write::submit;
+use super::{Answer, Receipt};
 use crate::batch_size::batch_size;
 use crate::cluster::Window;
 use crate::collections::HashSet;
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::schema::{Key, RecordId, RecordOf, Schema};
+use crate::read::StoredType;
+use crate::schema::{Key, RecordOf, Schema};
 use crate::tasks::{self, time::Instant};
 
 /// The maximum number of writes of one call that are in flight.
@@ -31,26 +33,37 @@ const _: () = assert!(
 );
 
 /// Stores the records one after the other, without waiting for each one.
-pub(super) async fn put_all<S: Schema, R: RecordOf<S>>(
-    origin: &Origin,
-    records: impl Iterator<Item = R> + Send,
-) -> Result<Receipt> {
+pub(super) fn put_all<S: Schema, R: RecordOf<S>>(
+    origin: Origin,
+    mut records: Box<dyn Iterator<Item = R> + Send>,
+) -> Answer<Receipt> {
     if const { R::__VTABLE.merged.is_some() } {
-        let sized = records
-            .map(|record| Ok((record.key().to_bytes(), encode_unmarked::<S, R>(origin, &record)?.len(), record)));
-        return run_all(sized, IN_FLIGHT_MAX, Window::new(), |record| {
-            save::<S, R>(origin.clone(), record, IfExists::Merge)
-        })
-        .await;
+        let encoding = origin.clone();
+        let sized = std::iter::from_fn(move || {
+            let record = records.next()?;
+            Some(
+                encode_unmarked::<S, R>(&encoding, &record).map(|value| (record.key().to_bytes(), value.len(), record)),
+            )
+        });
+        let put = move |record| save::<S, R>(origin.clone(), record, IfExists::Merge);
+        return Answer::pending(run_all(sized, IN_FLIGHT_MAX, Window::new(), put));
     }
 
-    let record_id = RecordId::of_member::<S, R>();
-    let writes = records.map(|record| {
-        let value = encode::<S, R>(origin, &record)?;
-        Ok((record.key().to_bytes(), value.len(), value))
+    let next: EncodeNext = Box::new(move |origin| {
+        let record = records.next()?;
+        Some(encode::<S, R>(origin, &record).map(|value| (record.key().to_bytes(), value.len(), value)))
     });
-    let put = |value| submit(origin.clone(), &R::__VTABLE, None, Write::Put { record: record_id, value });
-    run_all(writes, IN_FLIGHT_MAX, Window::new(), put).await
+    put_encoded(origin, StoredType::of::<S, R>(), next)
+}
+
+/// Returns the key, the size and the value of the next record.
+type EncodeNext = Box<dyn FnMut(&Origin) -> Option<Result<(Vec<u8>, usize, Bytes)>> + Send>;
+
+fn put_encoded(origin: Origin, stored: StoredType, mut next: EncodeNext) -> Answer<Receipt> {
+    let encoding = origin.clone();
+    let writes = std::iter::from_fn(move || next(&encoding));
+    let put = move |value| submit(origin.clone(), stored.vtable, None, Write::Put { record: stored.id, value });
+    Answer::pending(run_all(writes, IN_FLIGHT_MAX, Window::new(), put))
 }
 
 /// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.

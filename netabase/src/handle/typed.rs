@@ -1,5 +1,9 @@
 //! Typed reads over [`Reads`]. They only encode and decode.
 
+use std::any::Any;
+
+use bytes::Bytes;
+
 use super::Answer;
 use super::backend::Reads;
 use crate::error::Result;
@@ -10,6 +14,14 @@ use crate::tasks;
 
 /// More records are decoded on another thread.
 const DECODED_AT_ONCE_MAX: usize = 8_192;
+
+/// Carries records through code that is compiled once, and not for each record type in the user's crate.
+pub(super) type Untyped = Box<dyn Any + Send>;
+
+pub(super) fn downcast<T: 'static>(untyped: Untyped) -> T {
+    let Ok(value) = untyped.downcast() else { unreachable!("each call gets back the type that it has boxed") };
+    *value
+}
 
 pub(super) fn get<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, key: &R::Key) -> Answer<Option<R>> {
     reads.get(StoredType::of::<S, R>(), key.to_bytes()).and_then(decode_found)
@@ -24,11 +36,17 @@ pub(super) fn get_all<S: Schema, R: RecordOf<S>>(
 }
 
 pub(super) fn query<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, query: &Query<R>) -> Answer<Vec<R>> {
-    reads.query(query.plan::<S>(), &R::__VTABLE).then(|values| {
+    let values = reads.query(query.plan::<S>(), &R::__VTABLE);
+    let decoded = decode_result(values, |values| Ok(Box::new(decode_values::<R>(values)?)));
+    decoded.and_then(|records| Ok(downcast(records)))
+}
+
+fn decode_result(values: Answer<Vec<Bytes>>, decode: fn(Vec<Bytes>) -> Result<Untyped>) -> Answer<Untyped> {
+    values.then(move |values| {
         if values.len() <= DECODED_AT_ONCE_MAX {
-            return Answer::ready(decode_values(values));
+            return Answer::ready(decode(values));
         }
-        Answer::pending(async move { tasks::spawn_blocking(move || decode_values(values)).await? })
+        Answer::pending(async move { tasks::spawn_blocking(move || decode(values)).await? })
     })
 }
 

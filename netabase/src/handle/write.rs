@@ -81,8 +81,8 @@ impl<S: Schema> Netabase<S> {
         if const { R::__VTABLE.merged.is_some() } {
             return save::<S, R>(self.origin.clone(), record, IfExists::Merge);
         }
-        let record_id = RecordId::of_member::<S, R>();
-        self.write::<R>(encode::<S, R>(&self.origin, &record).map(|value| Write::Put { record: record_id, value }))
+        let value = encode::<S, R>(&self.origin, &record);
+        submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Put { record, value })
     }
 
     /// Stores a record if there is none with the same key.
@@ -113,8 +113,8 @@ impl<S: Schema> Netabase<S> {
         if const { R::__VTABLE.merged.is_some() } {
             return save::<S, R>(self.origin.clone(), record, IfExists::Fail);
         }
-        let record_id = RecordId::of_member::<S, R>();
-        self.write::<R>(encode::<S, R>(&self.origin, &record).map(|value| Write::Insert { record: record_id, value }))
+        let value = encode::<S, R>(&self.origin, &record);
+        submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Insert { record, value })
     }
 
     /// Removes the record with this key. [`Receipt::existed`] tells whether there was one.
@@ -142,11 +142,7 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::StillReferenced`] if a record that would remain refers to a removed one without `clear`, and otherwise as for
     /// [`put_record`](Self::put_record).
     pub fn remove_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Receipt> {
-        let key = Bytes::from(key.into_key().to_bytes());
-        self.write::<R>(
-            check_size(&self.origin, R::NAME, key.len())
-                .map(|()| Write::Remove { record: RecordId::of_member::<S, R>(), key }),
-        )
+        remove(&self.origin, StoredType::of::<S, R>(), key.into_key().to_bytes())
     }
 
     /// Stores many records, much faster than one call for each of them.
@@ -186,8 +182,7 @@ impl<S: Schema> Netabase<S> {
         I: IntoIterator<Item = R>,
         I::IntoIter: Send + 'static,
     {
-        let (origin, records) = (self.origin.clone(), records.into_iter());
-        Answer::pending(async move { put_all::<S, R>(&origin, records).await })
+        put_all::<S, R>(self.origin.clone(), Box::new(records.into_iter()))
     }
 
     /// Changes the record with this key and returns the new record, or `None` if there is none.
@@ -232,22 +227,41 @@ impl<S: Schema> Netabase<S> {
         key: impl IntoKey<R::Key>,
         change: impl Fn(&mut R) + Send + Sync + 'static,
     ) -> Answer<Option<(Receipt, R)>> {
-        let (db, key) = (self.clone(), key.into_key());
-        Answer::pending(async move {
-            #[cfg(feature = "client")]
-            if !R::__VTABLE.eventual {
-                let change = move |record: Option<R>| record.map(|record| apply_change(record, &change)).transpose();
-                return db.update_in_turn(&key, change).await;
-            }
-            update_eventual::<S, R>(&db.origin, &key, &change).await
-        })
+        self.update::<R>(key.into_key(), Box::new(change))
     }
 
-    fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
-        match write {
-            Ok(write) => submit(self.origin.clone(), &R::__VTABLE, None, write),
-            Err(error) => Answer::ready(Err(error)),
+    /// With a boxed closure, all updates of a record type share this code.
+    fn update<R: RecordOf<S>>(
+        &self,
+        key: R::Key,
+        change: Box<dyn Fn(&mut R) + Send + Sync>,
+    ) -> Answer<Option<(Receipt, R)>> {
+        #[cfg(feature = "client")]
+        if const { !R::__VTABLE.eventual } {
+            return self.update_in_turn::<R>(&key, move |record| match record {
+                Some(record) => Ok(Some(apply_change(record, &change)?)),
+                None => Ok(None),
+            });
         }
+        let origin = self.origin.clone();
+        Answer::pending(async move { update_eventual::<S, R>(&origin, &key, &change).await })
+    }
+}
+
+fn remove(origin: &Origin, stored: StoredType, key: Vec<u8>) -> Answer<Receipt> {
+    let key = check_size(origin, stored.vtable.name, key.len()).map(|()| key.into());
+    submit_encoded(origin, stored, key, |record, key| Write::Remove { record, key })
+}
+
+fn submit_encoded(
+    origin: &Origin,
+    stored: StoredType,
+    encoded: Result<Bytes>,
+    write: fn(RecordId, Bytes) -> Write,
+) -> Answer<Receipt> {
+    match encoded {
+        Ok(encoded) => submit(origin.clone(), stored.vtable, None, write(stored.id, encoded)),
+        Err(error) => Answer::ready(Err(error)),
     }
 }
 

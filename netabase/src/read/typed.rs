@@ -8,12 +8,18 @@ use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordId, R
 use crate::storage::{RowsExt, groups};
 
 pub(crate) fn decode_found<R: Record>(value: Option<Bytes>) -> Result<Option<R>> {
-    value.map(|value| R::__decode(&value)).transpose()
+    let Some(value) = value else { return Ok(None) };
+    Ok(Some(R::__decode(&value)?))
 }
 
 /// Frees each value once it is decoded, so that a large result is not in memory twice.
 pub(crate) fn decode_values<R: Record>(values: Vec<Bytes>) -> Result<Vec<R>> {
-    values.into_iter().map(|value| R::__decode(&value)).collect()
+    // `collect` would add some dozens of functions to the user's crate for each record type.
+    let mut records = Vec::with_capacity(values.len());
+    for value in values {
+        records.push(R::__decode(&value)?);
+    }
+    Ok(records)
 }
 
 pub(crate) fn get<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, key: &R::Key) -> Result<Option<R>> {
@@ -29,7 +35,11 @@ pub(crate) fn get_all<S: Schema, R: RecordOf<S>>(
 }
 
 pub(crate) fn query<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, query: &Query<R>) -> Result<Vec<R>> {
-    rows.select(&query.plan::<S>(), &R::__VTABLE)?.map(|row| R::__decode(&row?.value)).collect()
+    let mut records = Vec::new();
+    for row in rows.select(&query.plan::<S>(), &R::__VTABLE)? {
+        records.push(R::__decode(&row?.value)?);
+    }
+    Ok(records)
 }
 
 pub(crate) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(

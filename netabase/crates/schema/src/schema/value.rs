@@ -28,9 +28,9 @@ pub(super) use self::format::{AnyRecord, attempt};
 pub use self::format::{Declared, ValueFormat};
 pub use self::serde_code::{Formats, Mirror, Reader, RecordDeserialize, RecordSerialize, Writer};
 use super::codec::Encoding;
-use super::index::check_rows_of;
+use super::index::{IndexKeys, check_rows_of};
 use super::outline::Outline;
-use super::record::{Record, unknown_version};
+use super::record::{Record, RecordVtable, unknown_version};
 use crate::error::Error;
 
 const OTHER_KEYS: &str = "its key or an indexed field differs from what it is stored under";
@@ -38,20 +38,30 @@ const OTHER_KEYS: &str = "its key or an indexed field differs from what it is st
 /// Returns the stored value of a record, for the generated `__encode`.
 #[doc(hidden)]
 pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, Error> {
+    encode_any(&R::__VTABLE, record, &|| record.__computed_keys())
+}
+
+fn encode_any(
+    vtable: &RecordVtable,
+    record: &dyn AnyRecord,
+    computed_keys: &dyn Fn() -> Vec<IndexKeys>,
+) -> Result<Vec<u8>, Error> {
     let write = || {
-        let (format, indexes) = (R::__format()?, R::__VTABLE.indexes);
+        let format = (vtable.format)()?;
+        let indexes = vtable.indexes;
         let mut value = format.write(record)?;
         if format.has_computed_keys || indexes.iter().any(|index| index.many.is_some()) {
-            let (mut rows, computed) = (record.rows(), record.__computed_keys());
+            let mut rows = record.rows();
+            let computed = computed_keys();
             if format.has_computed_keys {
                 computed::append(&mut value, Some(&computed));
             }
             computed::fill(indexes, &mut rows.index_keys, computed)?;
-            check_rows_of(&R::__VTABLE, &rows.index_keys, rows.key.len())?;
+            check_rows_of(vtable, &rows.index_keys, rows.key.len())?;
         }
         Ok(value)
     };
-    write().map_err(|reason| codec_error(R::NAME, reason))
+    write().map_err(|reason| codec_error(vtable.name, reason))
 }
 
 /// Encodes a record without the nested fields that later versions have added. `None` if it has a variant of a later version.

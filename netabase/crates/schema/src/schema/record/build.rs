@@ -74,18 +74,33 @@ pub const fn retired(vtable: RecordVtable) -> RecordVtable {
 }
 
 fn rows<R: Record>(value: &[u8]) -> Result<RecordRows, String> {
-    let (format, vtable) = (R::__format()?, &R::__VTABLE);
+    rows_of(&R::__VTABLE, value, |value| Ok(R::__decode(value)?.rows()), decode_all_rows::<R>)
+}
+
+fn decode_all_rows<R: Record>(value: &[u8]) -> Result<RecordRows, Error> {
+    Ok(all_rows(&R::__decode(value)?))
+}
+
+type DecodeRows = fn(&[u8]) -> Result<RecordRows, Error>;
+
+fn rows_of(
+    vtable: &RecordVtable,
+    value: &[u8],
+    without_computed: DecodeRows,
+    with_computed: DecodeRows,
+) -> Result<RecordRows, String> {
+    let format = (vtable.format)()?;
     let rows = if is_version(value, format.version) {
         let mut rows = match format.encoding {
             Encoding::Json => format.split(vtable.plain(value))?.0.ok_or("the value has no keys")?,
-            Encoding::Bincode => catch_panic(value, |value| Ok(R::__decode(value)?.rows()))?,
+            Encoding::Bincode => catch_panic(value, without_computed)?,
         };
         if format.has_computed_keys {
             computed::fill(vtable.indexes, &mut rows.index_keys, computed::stored(vtable.plain(value))?)?;
         }
         rows
     } else {
-        catch_panic(value, |value| Ok(all_rows(&R::__decode(value)?)))?
+        catch_panic(value, with_computed)?
     };
     check_rows_of(vtable, &rows.index_keys, rows.key.len())?;
     Ok(rows)
@@ -100,7 +115,7 @@ pub(in crate::schema) fn all_rows<R: Record>(record: &R) -> RecordRows {
 }
 
 fn converted_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
-    catch_panic(value, |value| Ok(all_rows(&R::__decode(value)?).index_keys))
+    Ok(catch_panic(value, decode_all_rows::<R>)?.index_keys)
 }
 
 fn filter_keys<R: Record>(value: &[u8]) -> Result<Vec<IndexKeys>, String> {
@@ -122,7 +137,11 @@ pub fn visit_texts<R: Record>(value: &[u8], visit: &mut dyn FnMut(&str), texts: 
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {
     let converted = catch_panic(value, |value| R::__decode(value)?.__encode())?;
-    Ok(if R::__VTABLE.merged.is_some() { Stamp::of(value).attach(&converted.into()).into() } else { converted })
+    Ok(if const { R::__VTABLE.merged.is_some() } {
+        Stamp::of(value).attach(&converted.into()).into()
+    } else {
+        converted
+    })
 }
 
 fn convert_back<R: Record>(value: &[u8], version: u8) -> Option<Vec<u8>> {
