@@ -208,6 +208,10 @@ impl Shared {
     /// Fails if the protocol level of the member is too low for the plan.
     pub(super) fn check_plan(&self, plan: &Plan) -> Result<()> {
         plan.check_parts()?;
+        if plan.group_order.is_some() && !self.member_supports(Level::FIFTH) {
+            let reason = "the member lacks `order_groups_by`: update the nodes first".to_owned();
+            return Err(Error::InvalidCall { call: "query", reason });
+        }
         if plan.needs_fourth_level() && !self.member_supports(Level::FOURTH) {
             let reason = "the member lacks totals, `then_by` and `referred_by`: update the nodes first".to_owned();
             return Err(Error::InvalidCall { call: "query", reason });

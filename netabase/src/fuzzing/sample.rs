@@ -250,6 +250,7 @@ fn read(view: &View) {
                 then_by: Vec::new(),
                 totals: None,
                 reading: None,
+                group_order: None,
             };
             if let Ok(rows) = view.select(&plan, vtable) {
                 rows.flatten().for_each(|row| drop((vtable.rows)(&row.value)));

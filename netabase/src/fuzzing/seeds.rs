@@ -203,6 +203,7 @@ fn plan(index: Option<&str>) -> Plan {
         then_by: Vec::new(),
         totals: None,
         reading: None,
+        group_order: None,
     }
 }
 

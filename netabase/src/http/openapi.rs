@@ -156,8 +156,10 @@ fn totals_routes(record_type: &JsonType) -> Vec<(String, Value)> {
         .with(order())
         .with(window("Leave out this many records", "Only this many records count"))
         .returns_json("200", totals);
+    let group_orders = json!({"type": "string", "enum": ["count", "sum", "min", "max"]});
     let of_groups = route("group", "Read the totals for each value of another field")
         .with([required("by", "The index or filter with the groups")])
+        .with([parameter("query", "order_groups_by", group_orders, "Sort by this total, and then by the value")])
         .with(window("Leave out this many groups", "Return at most this many groups"))
         .returns_json("200", Components::object([("groups", array(group))]));
     vec![

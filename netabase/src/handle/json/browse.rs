@@ -5,13 +5,13 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::query::{form_or_key, stored_name};
-use super::{JsonQuery, JsonRecords, RecordType, invalid};
+use super::{JsonQuery, JsonRecords, RecordType};
 #[cfg(doc)]
 use crate::Netabase;
 use crate::error::Result;
 use crate::handle::{Page, PageToken, QueryPlan};
 use crate::read::PagePlan;
-use crate::schema::{After, EXPIRY, IndexDescriptor, KeyForm, Plan, ValueVersion, key_from_text, key_to_json};
+use crate::schema::{After, EXPIRY, IndexDescriptor, Plan, ValueVersion, key_from_text, key_to_json};
 use crate::storage::{Change, ChangePosition};
 
 /// A record type. Returned by [`JsonRecords::types`].
@@ -201,13 +201,7 @@ impl JsonRecords {
     pub async fn count_by(&self, record_type: &str, query: &JsonQuery, fields: usize) -> Result<Vec<(Value, u64)>> {
         let record_type = self.record_type(record_type)?;
         let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
-        let (plan, form) = query.group_plan(self, record_type, version)?;
-        let all = form.tuple();
-        let form = match all.get(..fields) {
-            Some([only]) => (*only).clone(),
-            Some(first @ [_, ..]) => KeyForm::Tuple(first.iter().copied().cloned().collect()),
-            _ => return Err(invalid(format!("groups can have 1 to {} fields here, not {fields}", all.len()))),
-        };
+        let (plan, form) = query.group_plan(self, record_type, version, fields)?;
         let groups = self.source(record_type).groups(plan, vtable, form.clone()).await?;
         let value =
             |group: &[u8]| key_to_json(&form, group).map_err(|error| record_type.codec_error(error.to_string()));

@@ -14,7 +14,7 @@ impl JsonRecords {
     ///
     /// | Name | Value |
     /// |---|---|
-    /// | `index`, `equals`, `starts_with`, `from`, `above`, `below`, `through`, `leading`, `order_by`, `offset` | as for these methods of [`JsonQuery`] |
+    /// | `index`, `equals`, `starts_with`, `from`, `above`, `below`, `through`, `leading`, `order_by`, `order_groups_by`, `offset` | as for these methods of [`JsonQuery`] |
     /// | `where`, any number of times | a condition on an index or a filter: `NAME=VALUE`, also with `!=`, `<`, `<=`, `>` and `>=`. `NAME` alone needs any value, and `!NAME` none. Or any condition as a [`JsonQuery`] in JSON: `{"or": [{"equals": 1}, {"from": 7}]}` |
     /// | `then_by` | names with commas between them. A `-` before one sorts in descending order: `due,-stars` |
     ///
@@ -40,6 +40,10 @@ impl JsonRecords {
                     Some(name) => query.then_by(name, SortDirection::Descending),
                     None => query.then_by(name, SortDirection::Ascending),
                 }),
+                "order_groups_by" => {
+                    let unknown = |_| invalid("`order_groups_by` must be count, sum, min or max".to_owned());
+                    query.order_groups_by(serde_json::from_value(text.into()).map_err(unknown)?)
+                }
                 "offset" => {
                     query.offset(text.parse().map_err(|_| invalid("`offset` must be a number of records".to_owned()))?)
                 }
@@ -52,7 +56,7 @@ impl JsonRecords {
                 "through" => query.through(value(text)?),
                 _ => {
                     let known = "index, equals, starts_with, from, above, below, through, leading, where, order_by, \
-                                 then_by or offset";
+                                 then_by, order_groups_by or offset";
                     return Err(invalid(format!("`{name}` does not select records: use {known}")));
                 }
             };

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(super) use self::plan::{form_or_key, index_named, stored_name};
-use crate::schema::SortDirection;
+use crate::schema::{GroupOrder, SortDirection};
 
 /// Which records to read, in which order, and how many. All fields are optional, also in JSON: `{"index": "city", "equals":
 /// "Paris", "limit": 10}`.
@@ -53,6 +53,8 @@ pub struct JsonQuery {
     then_by: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     referred_by: Option<Box<Referrers>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    order_groups_by: Option<GroupOrder>,
     /// An option that was `null` in JSON, and therefore excludes nothing.
     #[serde(skip)]
     null_option: Option<&'static str>,
@@ -185,6 +187,12 @@ impl JsonQuery {
         self
     }
 
+    /// Sorts groups by a total, as [`Query::order_groups_by`](crate::Query::order_groups_by) does. In JSON: `"order_groups_by": "sum"`.
+    pub fn order_groups_by(mut self, total: GroupOrder) -> Self {
+        self.order_groups_by = Some(total);
+        self
+    }
+
     /// Leaves out the first records.
     pub fn offset(mut self, records: usize) -> Self {
         self.offset = Some(records);
@@ -229,6 +237,7 @@ impl JsonQuery {
             let mut conditions = std::mem::take(self);
             self.reverse = std::mem::take(&mut conditions.reverse);
             self.order_by = conditions.order_by.take();
+            self.order_groups_by = conditions.order_groups_by.take();
             self.then_by = std::mem::take(&mut conditions.then_by);
             (self.limit, self.offset, self.after) =
                 (conditions.limit.take(), conditions.offset.take(), conditions.after.take());

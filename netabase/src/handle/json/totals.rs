@@ -75,7 +75,11 @@ impl JsonRecords {
 
         let totalled =
             Totalled { of: Some(of), summand: Summand::of(&form(of)), by: by.map(|by| (Some(by), form(by))) };
-        let plan = query.plan(self, record_type, version)?.with_totals(totalled, form);
+        let plan = match by {
+            Some(_) => query.plan_by(self, record_type, version, by)?,
+            None => query.plan(self, record_type, version)?,
+        };
+        let plan = plan.with_totals(totalled, form);
         Ok(TotalsRead { plan, vtable: record_type.vtable, values: form(of), groups: by.map(form) })
     }
 }

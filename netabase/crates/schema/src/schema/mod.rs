@@ -19,6 +19,7 @@ pub mod evolution;
 mod expiry;
 mod fingerprint;
 mod generated;
+mod group_order;
 mod ids;
 mod index;
 #[cfg(feature = "json")]
@@ -68,6 +69,7 @@ pub use self::evolution::{ValueVersion, VersionGap, encode_without_loss, invisib
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
 pub use self::generated::{Generated, Generator, with_key};
+pub use self::group_order::{GroupOrder, order_is_for_records};
 pub use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
 #[cfg(feature = "json")]

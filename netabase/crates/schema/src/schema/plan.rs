@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Bounds, Condition, IndexId, KeyForm, RecordId, Summand, ThenBy};
+use super::{Bounds, Condition, GroupOrder, IndexId, KeyForm, RecordId, Summand, ThenBy};
 use crate::error::{Error, Result};
 
 /// The records to read, as bounds on the encoded key, or on the index key if `index` is set. The node may find them through other rows.
@@ -38,6 +38,8 @@ pub struct Plan {
     pub totals: Option<Box<Totalled>>,
     /// A random number that the pages of one stream or snapshot share. The node then sorts once for all of them.
     pub reading: Option<u64>,
+    /// Only for a read of groups: what sorts them before their values do. From protocol level 5 on.
+    pub group_order: Option<GroupOrder>,
 }
 
 /// The indexes or filters of a read of totals. `None` stands for the key.
@@ -77,6 +79,7 @@ impl Plan {
             then_by: Vec::new(),
             totals: None,
             reading: None,
+            group_order: None,
         }
     }
 
@@ -126,7 +129,16 @@ impl Plan {
     /// Returns the plan without its order, its start and its end.
     #[must_use]
     pub fn whole(&self) -> Plan {
-        Plan { limit: None, reverse: false, after: None, order: None, offset: 0, then_by: Vec::new(), ..self.clone() }
+        Plan {
+            limit: None,
+            reverse: false,
+            after: None,
+            order: None,
+            offset: 0,
+            then_by: Vec::new(),
+            group_order: None,
+            ..self.clone()
+        }
     }
 
     /// Fails if a part of the query cannot take effect.
@@ -222,22 +234,32 @@ enum Rest {
         totals: Option<Box<Totalled>>,
         reading: Option<u64>,
     },
+    Ranked {
+        earlier: (Option<After>, Vec<Condition>, Option<u8>, Option<IndexId>, u64),
+        extended: (Vec<ThenBy>, Option<Box<Totalled>>, Option<u64>),
+        group_order: GroupOrder,
+    },
 }
 
 impl From<Plan> for SentPlan {
     fn from(plan: Plan) -> Self {
         let Plan { record, index, lower, upper, limit, reverse, after, conditions, version, order, offset, .. } = plan;
-        let Plan { then_by, totals, reading, .. } = plan;
+        let Plan { then_by, totals, reading, group_order, .. } = plan;
         let limit = limit.map(|limit| if limit == usize::MAX { u64::MAX } else { limit as u64 });
         let offset = offset as u64;
-        let rest = match version {
+        let rest = match (version, group_order) {
+            (_, Some(group_order)) => Rest::Ranked {
+                earlier: (after, conditions, version, order, offset),
+                extended: (then_by, totals, reading),
+                group_order,
+            },
             _ if !then_by.is_empty() || totals.is_some() || reading.is_some() => {
                 Rest::Extended { earlier: (after, conditions, version, order, offset), then_by, totals, reading }
             }
             _ if order.is_some() || offset > 0 => Rest::Arranged { after, conditions, version, order, offset },
-            Some(version) => Rest::Versioned(after, conditions, version),
-            None if conditions.is_empty() => after.map_or(Rest::None, Rest::After),
-            None => Rest::Conditions(after, conditions),
+            (Some(version), _) => Rest::Versioned(after, conditions, version),
+            (None, _) if conditions.is_empty() => after.map_or(Rest::None, Rest::After),
+            (None, _) => Rest::Conditions(after, conditions),
         };
         SentPlan(record, index, Bounds { lower, upper }, limit, reverse, rest)
     }
@@ -258,6 +280,11 @@ impl From<SentPlan> for Plan {
             }
             Rest::Extended { earlier: (after, conditions, version, order, offset), then_by, totals, reading } => {
                 Plan { after, conditions, version, order, offset: saturated(offset), then_by, totals, reading, ..plan }
+            }
+            Rest::Ranked { earlier: (after, conditions, version, order, offset), extended, group_order } => {
+                let (then_by, totals, reading) = extended;
+                let plan = Plan { then_by, totals, reading, group_order: Some(group_order), ..plan };
+                Plan { after, conditions, version, order, offset: saturated(offset), ..plan }
             }
         }
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 pub use self::totals::{EncodedGroups, TotalsPlan};
 use super::condition::{Condition, ReferrerType, Target};
+use super::group_order::{GroupOrder, order_is_for_records};
 use super::key::{Key, KeyForm, decode_all};
 use super::migration::DeclaredIn;
 use super::plan::{After, Plan};
@@ -35,6 +36,7 @@ pub struct Query<R: Record> {
     is_union: bool,
     order: Option<Order>,
     then_by: Vec<ThenBy>,
+    group_order: Option<GroupOrder>,
     offset: usize,
     /// The Rust types of the records that `load` returns, too.
     included: Vec<(TypeId, &'static str)>,
@@ -49,6 +51,19 @@ pub struct Query<R: Record> {
 enum Order {
     Key,
     Index(IndexId),
+}
+
+impl Order {
+    fn index(self) -> Option<IndexId> {
+        if let Order::Index(id) = self { Some(id) } else { None }
+    }
+
+    /// Fails if this order seems to choose the groups of a call, which are those of `by`.
+    ///
+    /// Otherwise the call returns all groups, and they are right. Released programs pass the query of a sorted list.
+    fn check_for_groups(self, call: &'static str, by: Option<IndexId>, seems_to_choose: bool) -> Result<()> {
+        if self.index() != by && seems_to_choose { Err(order_is_for_records(call)) } else { Ok(()) }
+    }
 }
 
 /// What a query starts after.
@@ -67,6 +82,7 @@ impl<R: Record> Query<R> {
             is_union: false,
             order: None,
             then_by: Vec::new(),
+            group_order: None,
             offset: 0,
             included: Vec::new(),
             limit: None,
@@ -128,7 +144,11 @@ impl<R: Record> Query<R> {
     }
 
     fn cuts(&self) -> Cuts {
-        Cuts { has_limit: self.limit.is_some(), has_start: self.offset > 0 || self.start.is_some() }
+        Cuts {
+            has_limit: self.limit.is_some(),
+            has_start: self.offset > 0 || self.start.is_some(),
+            has_group_order: self.group_order.is_some(),
+        }
     }
 
     fn refused(self, reason: &str) -> Self {
@@ -137,7 +157,7 @@ impl<R: Record> Query<R> {
 
     /// Returns the index or the filter that the result of a `by_…` function stands for, or `None` for the key.
     fn as_field(&self) -> Result<Option<IndexId>, &'static str> {
-        if self.reverse || self.order.is_some() || self.cuts() != Cuts::default() {
+        if self.reverse || self.order.is_some() || !self.then_by.is_empty() || self.cuts() != Cuts::default() {
             return Err("a function that names a field cannot reverse, sort or limit: pass the `by_…` function itself");
         }
         Ok(self.search.index.or(self.scanned))
@@ -167,6 +187,15 @@ impl<R: Record> Query<R> {
                 .push(ThenBy { index, is_opposite: self.reverse != (direction == SortDirection::Descending) }),
             Err(reason) => return self.refused(reason),
         }
+        self
+    }
+
+    /// Sorts the groups of `count_by` or `totals_by` by one of their totals, and then by their values. The ten greatest sums are
+    /// `.order_groups_by(GroupOrder::Sum).reverse().limit(10)`.
+    ///
+    /// The node adds up all groups, and returns only those within the `offset` and the `limit`. Other calls refuse such a query.
+    pub fn order_groups_by(mut self, total: GroupOrder) -> Self {
+        self.group_order = Some(total);
         self
     }
 
@@ -238,7 +267,7 @@ impl<R: Record> Query<R> {
             then_by: self.then_by.clone(),
             offset: self.offset,
             reverse: self.reverse,
-            ..search.into_plan(record, |id| form_in(vtable, id))
+            ..search.for_records(self.cuts()).into_plan(record, |id| form_in(vtable, id))
         };
         plan.after = self.start.as_ref().and_then(|start| start.position_in(&plan, vtable));
         // No row comes after a record that is not in the index.
@@ -388,6 +417,12 @@ impl<R: Record> QueryInternal<R> for Query<R> {
             return Err(Error::InvalidCall { call: "count_by", reason });
         }
 
+        // The same holds for an order.
+        if let Some(order) = self.order {
+            let seems_to_choose = self.cuts() != Cuts::default() || Self::form(order.index()).begins_with(&K::form());
+            order.check_for_groups("count_by", self.search.grouped_by(), seems_to_choose)?;
+        }
+
         if Self::form(self.search.grouped_by()).begins_with(&K::form()) {
             return Ok(K::form());
         }
@@ -418,7 +453,8 @@ impl<R: Record> QueryInternal<R> for Query<R> {
         R: RecordOf<S>,
     {
         let listed = self.search.grouped_by().filter(|_| self.search.index.is_none());
-        Query { order: listed.map(Order::Index), then_by: Vec::new(), ..self.clone() }.plan::<S>()
+        let records = Query { order: listed.map(Order::Index), then_by: Vec::new(), group_order: None, ..self.clone() };
+        Plan { group_order: self.group_order, ..records.plan::<S>() }
     }
 
     fn links<S: Schema>(&self) -> Result<Vec<Link>> {
@@ -474,6 +510,7 @@ impl<R: Record> fmt::Debug for Query<R> {
             .field("upper", &Bytes(&self.search.bounds.upper))
             .field("conditions", &self.search.conditions.len())
             .field("order", &self.order)
+            .field("group_order", &self.group_order)
             .field("offset", &self.offset)
             .field("limit", &self.limit)
             .field("reverse", &self.reverse)

@@ -28,6 +28,7 @@ pub struct Cuts {
     pub has_limit: bool,
     /// An offset, or a position to start after.
     pub has_start: bool,
+    pub has_group_order: bool,
 }
 
 impl Search {
@@ -78,12 +79,21 @@ impl Search {
         self
     }
 
+    /// Prepares a query with these cuts for a use in which it has no groups.
+    #[must_use]
+    pub fn for_records(self, cuts: Cuts) -> Search {
+        if !cuts.has_group_order {
+            return self;
+        }
+        self.refused("`order_groups_by` is only for the outer query of `count_by` and `totals_by`: remove it here")
+    }
+
     /// Prepares a query with these cuts as a condition of another one.
     #[must_use]
     pub fn for_condition(mut self, cuts: Cuts) -> Search {
         self.ignores_limit |= cuts.has_limit;
         if !cuts.has_start {
-            return self;
+            return self.for_records(cuts);
         }
         self.refused(
             "a query in `and`, `and_not` or `or` cannot have an offset or a start: move that to the outer query",
@@ -175,12 +185,12 @@ impl Search {
         form: impl Fn(IndexId) -> Option<KeyForm>,
     ) -> Target {
         let ignores_limit = self.ignores_limit;
-        let plan = Search::new(None, Bounds::everything()).and(self).into_plan(record, form);
+        let plan = Search::new(None, Bounds::everything()).and(self).for_records(cuts).into_plan(record, form);
         Target {
             record: Some(record),
             version,
             conditions: plan.conditions,
-            is_cut: cuts != Cuts::default(),
+            is_cut: cuts.has_limit || cuts.has_start,
             ignores_limit,
         }
     }

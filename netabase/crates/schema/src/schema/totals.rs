@@ -22,7 +22,7 @@ pub struct Totals<V> {
 }
 
 impl<V: Summable> Totals<V> {
-    /// Returns the sum of the values, which is zero if there are none.
+    /// Returns the sum of the values, which is zero if there are none. A `Decimal` is rounded once, if it has too many digits.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the sum does not fit into its type.

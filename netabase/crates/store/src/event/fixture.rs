@@ -76,6 +76,7 @@ pub(super) fn plan(record: RecordId) -> Plan {
         then_by: Vec::new(),
         totals: None,
         reading: None,
+        group_order: None,
     }
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
 use super::{JsonQuery, Referrers};
+use crate::schema::GroupOrder;
 
 /// Reads take `null` for an open end or for no list, as released programs expect. Removals refuse it.
 const OPEN: [&str; 5] = ["from", "above", "below", "through", "or"];
@@ -62,6 +63,7 @@ struct Options {
     offset: Option<usize>,
     then_by: Vec<String>,
     referred_by: Option<Box<Referrers>>,
+    order_groups_by: Option<GroupOrder>,
     #[serde(skip)]
     null_option: Option<&'static str>,
 }

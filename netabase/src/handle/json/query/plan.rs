@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::schema::{
     After, Bounds, Cuts, IndexDescriptor, IndexId, KeyForm, Plan, Question, Search, Selection, Selector, Target,
-    ThenBy, VersionDescriptor, is_same_word, key_from_json, successor, text_prefix,
+    ThenBy, VersionDescriptor, is_same_word, key_from_json, order_is_for_records, successor, text_prefix,
 };
 
 impl JsonQuery {
@@ -37,7 +37,7 @@ impl JsonQuery {
     }
 
     fn arranged(&self, search: Search, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
-        let mut plan = search.into_plan(record_type.id, |id| form_in(version, id).cloned());
+        let mut plan = search.for_records(self.cuts()).into_plan(record_type.id, |id| form_in(version, id).cloned());
         for name in &self.then_by {
             let descending = name.strip_prefix('-');
             let index = Some(index_named(record_type, version, descending.unwrap_or(name))?);
@@ -57,13 +57,29 @@ impl JsonQuery {
         Ok(plan)
     }
 
-    /// Returns the plan for its groups, and the layout of the keys that they divide.
-    pub(in crate::handle::json) fn group_plan<'v>(
+    /// Returns the plan for its groups in the index or filter `by`. It refuses the same orders as a typed query.
+    pub(in crate::handle::json) fn plan_by(
         &self,
         records: &JsonRecords,
         record_type: RecordType<'_>,
-        version: &'v VersionDescriptor,
-    ) -> Result<(Plan, &'v KeyForm)> {
+        version: &VersionDescriptor,
+        by: Option<IndexId>,
+    ) -> Result<Plan> {
+        let plan = JsonQuery { order_groups_by: None, ..self.clone() }.plan(records, record_type, version)?;
+        if self.order_by.is_some() && plan.sorted_by() != by && self.cuts() != Cuts::default() {
+            return Err(order_is_for_records("query"));
+        }
+        Ok(Plan { group_order: self.order_groups_by, ..plan })
+    }
+
+    /// Returns the plan for its groups in the first `fields` of its index, and the layout of these.
+    pub(in crate::handle::json) fn group_plan(
+        &self,
+        records: &JsonRecords,
+        record_type: RecordType<'_>,
+        version: &VersionDescriptor,
+        fields: usize,
+    ) -> Result<(Plan, KeyForm)> {
         let index = self.search(records, record_type, version)?.grouped_by();
         if index.is_none() && (self.index.is_some() || self.or.is_some()) {
             return Err(invalid(
@@ -71,11 +87,19 @@ impl JsonQuery {
             ));
         }
 
-        let plan = self.plan(records, record_type, version)?;
-        Ok((
-            Plan { order: index.filter(|_| plan.index.is_none()), then_by: Vec::new(), ..plan },
-            form_or_key(version, index),
-        ))
+        let all = form_or_key(version, index).tuple();
+        let form = match all.get(..fields) {
+            Some([only]) => (*only).clone(),
+            Some(first @ [_, ..]) => KeyForm::Tuple(first.iter().copied().cloned().collect()),
+            _ => return Err(invalid(format!("groups can have 1 to {} fields here, not {fields}", all.len()))),
+        };
+
+        // The caller could take the groups for those of the order.
+        let plan = self.plan_by(records, record_type, version, index)?;
+        if plan.order.is_some() && plan.order != index && form_or_key(version, plan.order).begins_with(&form) {
+            return Err(order_is_for_records("count_by"));
+        }
+        Ok((Plan { order: index.filter(|_| plan.index.is_none()), then_by: Vec::new(), ..plan }, form))
     }
 
     fn search(
@@ -148,7 +172,11 @@ impl JsonQuery {
     }
 
     fn cuts(&self) -> Cuts {
-        Cuts { has_limit: self.limit.is_some(), has_start: self.offset > Some(0) || self.after.is_some() }
+        Cuts {
+            has_group_order: self.order_groups_by.is_some(),
+            has_limit: self.limit.is_some(),
+            has_start: self.offset > Some(0) || self.after.is_some(),
+        }
     }
 
     /// Selects the records of this version whose index refers to the records of this query.

@@ -21,8 +21,13 @@ impl Summable for Decimal {
     type Sum = Decimal;
 
     fn __sum(sum: Sum) -> Option<Decimal> {
-        if let Sum::Decimal(whole, fraction) = sum { decimal((whole, fraction)) } else { None }
+        if let Sum::Decimal(whole, fraction) = sum { rounded(whole, fraction) } else { None }
     }
+}
+
+/// The exact sum may have more digits than a `Decimal`. Its addition drops the last ones of the fraction.
+fn rounded(whole: i128, fraction: i128) -> Option<Decimal> {
+    decimal((whole, fraction)).or_else(|| decimal((whole, 0))?.checked_add(decimal((0, fraction))?))
 }
 
 fn parts(decimal: &Decimal) -> (i128, i128) {

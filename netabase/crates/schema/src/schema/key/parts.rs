@@ -46,7 +46,7 @@ impl KeyForm {
     }
 
     /// Whether each key of this layout begins with one of the other layout.
-    pub(crate) fn begins_with(&self, other: &KeyForm) -> bool {
+    pub fn begins_with(&self, other: &KeyForm) -> bool {
         self.bare().leaves().starts_with(&other.bare().leaves())
     }
 

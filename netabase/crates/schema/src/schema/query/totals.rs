@@ -9,7 +9,7 @@ use super::{Query, QueryInternal as _};
 use crate::error::{Error, Result};
 use crate::schema::key::{Key, KeyForm, decode_all};
 use crate::schema::totals::{EncodedTotals, Summand, Totals};
-use crate::schema::{IndexId, Plan, Record, RecordOf, Schema, Totalled};
+use crate::schema::{Cuts, IndexId, Plan, Record, RecordOf, Schema, Totalled};
 
 /// The value of each group with its totals. The value is empty for the records without one.
 pub type EncodedGroups = Vec<(Bytes, EncodedTotals)>;
@@ -50,6 +50,10 @@ impl<K: Key, V: Key> TotalsPlan<Vec<(K, Totals<V>)>> {
         of: impl FnOnce(RangeFull) -> Query<R>,
     ) -> Result<Self> {
         let by = by(..).as_field().map_err(invalid)?;
+        if let Some(order) = query.order {
+            order.check_for_groups("totals", by, query.cuts() != Cuts::default())?;
+        }
+
         let form = match (Query::<R>::form(by), K::form()) {
             (declared, form) if begins_with(&declared, &form) => form,
             (declared, KeyForm::Option(form)) if begins_with(&declared, &form) => *form,
@@ -58,8 +62,9 @@ impl<K: Key, V: Key> TotalsPlan<Vec<(K, Totals<V>)>> {
         let adds_option = form != K::form();
 
         let totalled = Totalled { of: field::<V, R>(of(..))?, summand: Summand::of(&V::form()), by: Some((by, form)) };
+        let records = Query { group_order: None, ..query.clone() };
         Ok(TotalsPlan {
-            plan: plan::<S, R>(query, totalled),
+            plan: Plan { group_order: query.group_order, ..plan::<S, R>(&records, totalled) },
             adds_option,
             decode: |adds_option, groups| {
                 let decode = |(value, totals): (Bytes, EncodedTotals)| {

@@ -50,6 +50,7 @@ fn people(reverse: bool) -> Plan {
         then_by: Vec::new(),
         totals: None,
         reading: None,
+        group_order: None,
     }
 }
 
@@ -282,6 +283,7 @@ fn run(write_rules: &WriteRules, view: View, steps: &[Step]) -> (Vec<String>, Tr
                     then_by: Vec::new(),
                     totals: None,
                     reading: None,
+                    group_order: None,
                 };
                 let (found, _) = read_set.query(&branch, &plan, vtable, Extent::ALL).expect("few rows");
                 seen.push(format!("{found:?}"));

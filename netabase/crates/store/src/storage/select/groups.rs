@@ -34,16 +34,13 @@ pub fn groups<R: RowsExt + ?Sized>(
         return counts(tally);
     }
 
-    // In the order of the groups, a limit ends the pass. A record comes at its first group, so no earlier one can follow.
     let grouping = grouping(plan, &parts, vtable, rows.version_for(plan, vtable)?, form)?;
-    let is_in_order = plan.limit.is_some() && plan.order.is_none();
-    let all = Plan { reverse: plan.reverse, ..plan.whole() };
-    let records = if is_in_order { rows.select(&all, vtable)? } else { Select::in_any_order(rows, &all, vtable)? };
-    for row in records.readable(may_read) {
+    if let Some(page) = tally.with_page(rows, (plan, vtable), &grouping, may_read)? {
+        return counts(page);
+    }
+
+    for row in Select::in_any_order(rows, &plan.whole(), vtable)?.readable(may_read) {
         let row = row?;
-        if is_in_order && tally.ends_before(first_fields(form, row.index_key.as_ref().unwrap_or(&row.key))) {
-            break;
-        }
         tally.add_record(Some(&grouping), (&row.key, &row.value))?;
     }
     counts(tally)
@@ -130,7 +127,7 @@ fn count_each_row<R: RowsExt + ?Sized>(
 }
 
 /// Returns the index key of the current row, or else its key.
-fn sort_key<'s, R: RowsExt + ?Sized>(scan: &'s PlanRows<'_, R>, part: &Plan) -> Result<Option<&'s [u8]>> {
+pub(super) fn sort_key<'s, R: RowsExt + ?Sized>(scan: &'s PlanRows<'_, R>, part: &Plan) -> Result<Option<&'s [u8]>> {
     let Some((row_key, row_value)) = scan.row() else { return Ok(None) };
     Ok(Some(if part.index.is_some() { index_row(row_key, row_value)?.0 } else { record_key(row_key)? }))
 }

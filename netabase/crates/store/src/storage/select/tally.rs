@@ -1,19 +1,25 @@
 //! Adds up records in groups, in any order and in bounded memory.
 
+mod page;
+
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::error::{Error, Result};
 use crate::schema::{
-    EncodedGroups, EncodedTotals, IndexId, Indexed, KeyForm, Plan, Ranges, RecordVtable, Selector, Summand,
+    EncodedGroups, EncodedTotals, GroupOrder, IndexId, Indexed, KeyForm, Plan, Ranges, RecordVtable, Selector, Sum,
+    Summand,
 };
 
 /// The limits of a result.
 const GROUPS_MAX: usize = 10_000;
 const GROUP_BYTES_MAX: usize = 1 << 20;
-/// The most memory for the groups up to the end of the result, including those of its offset.
+/// The most memory for the groups up to the end of the result, including those of its offset. With an order by a total, all count.
 const KEPT_BYTES_MAX: usize = 128 << 20;
+/// Ranked counts drop their worst groups once they have this many more than twice the wanted ones.
+const SPARE_GROUPS: usize = 64;
 
 /// An index or a filter, or else the key.
 #[derive(Clone, Copy)]
@@ -32,6 +38,10 @@ impl<'v> Field<'v> {
 
     pub(super) fn is_key(self) -> bool {
         self.1.is_none()
+    }
+
+    fn index(self) -> Option<Indexed> {
+        self.1
     }
 
     /// The equal elements of a list are one key, so their sum would be wrong.
@@ -64,11 +74,13 @@ pub(super) fn first_fields<'k>(form: &KeyForm, key: &'k [u8]) -> &'k [u8] {
 }
 
 /// The first groups, in the direction of a plan. Its offset and its limit count groups.
+#[derive(Clone)]
 pub(super) struct Tally<'v> {
     summed: Option<Field<'v>>,
     summand: Summand,
     groups: BTreeMap<Vec<u8>, EncodedTotals>,
     bytes: usize,
+    order: Option<GroupOrder>,
     reverse: bool,
     offset: usize,
     /// Includes the offset.
@@ -87,11 +99,14 @@ impl<'v> Tally<'v> {
         if summed.is_some_and(Field::is_list) {
             return Err(several_values());
         }
+        check_order(plan.group_order, summand)?;
+
         Ok(Tally {
             summed,
             summand: summand.unwrap_or(Summand::None),
             groups: BTreeMap::new(),
             bytes: 0,
+            order: plan.group_order,
             reverse: plan.reverse,
             offset: plan.offset,
             wanted: plan.limit.unwrap_or(usize::MAX).saturating_add(plan.offset),
@@ -118,10 +133,16 @@ impl<'v> Tally<'v> {
         if has_group || grouping.within.is_some() { Ok(()) } else { self.add_to(&[], record) }
     }
 
+    /// The groups must come in the direction of the plan, so that all earlier ones are complete.
     pub(super) fn add_count(&mut self, group: &[u8], records: u64) -> Result<()> {
         if records == 0 {
             return Ok(());
         }
+        if self.groups.len().saturating_sub(SPARE_GROUPS) / 2 > self.wanted && !self.groups.contains_key(group) {
+            self.groups = self.take_first().into_iter().collect();
+            self.bytes = self.groups.keys().map(Vec::len).sum();
+        }
+
         self.change(group, |totals| {
             totals.count += records;
             Ok(())
@@ -141,11 +162,18 @@ impl<'v> Tally<'v> {
         })
     }
 
+    /// Returns the number of groups after which no later value can be in the result.
+    fn page_groups(&self) -> Option<usize> {
+        (self.order.is_none() && self.wanted < usize::MAX).then_some(self.wanted)
+    }
+
     /// Returns whether the result ends before this group.
     pub(super) fn ends_before(&self, group: &[u8]) -> bool {
+        if self.order.is_some() || self.groups.len() < self.wanted {
+            return false;
+        }
         let last = if self.reverse { self.groups.first_key_value() } else { self.groups.last_key_value() };
-        self.groups.len() >= self.wanted
-            && last.is_none_or(|(last, _)| if self.reverse { group < &last[..] } else { group > &last[..] })
+        last.is_none_or(|(last, _)| if self.reverse { group < &last[..] } else { group > &last[..] })
     }
 
     fn change(&mut self, group: &[u8], change: impl FnOnce(&mut EncodedTotals) -> Result<()>) -> Result<()> {
@@ -160,27 +188,62 @@ impl<'v> Tally<'v> {
             self.groups.insert(group.to_vec(), totals);
         }
 
-        if self.groups.len() > self.wanted {
+        if self.order.is_none() && self.groups.len() > self.wanted {
             let last = if self.reverse { self.groups.pop_first() } else { self.groups.pop_last() };
             self.bytes -= last.map_or(0, |(group, totals)| bytes_of(&group, &totals));
         }
         if self.bytes + self.groups.len() * size_of::<EncodedTotals>() > KEPT_BYTES_MAX {
             return Err(invalid(
-                "the groups up to its `offset` and `limit` exceed 128 MiB: select a range of their values instead",
+                "the groups that it must compare or leave out exceed 128 MiB: select a range of their values instead",
             ));
         }
-        if self.groups.len().saturating_sub(self.offset) > GROUPS_MAX { Err(too_many()) } else { Ok(()) }
+        if self.groups.len().min(self.wanted).saturating_sub(self.offset) > GROUPS_MAX {
+            Err(too_many())
+        } else {
+            Ok(())
+        }
     }
 
-    pub(super) fn into_groups(self) -> Result<EncodedGroups> {
-        let mut groups = Vec::from_iter(self.groups);
-        if self.reverse {
-            groups.reverse();
+    /// Removes all groups, and returns those up to the end of the result in their order.
+    fn take_first(&mut self) -> Vec<(Vec<u8>, EncodedTotals)> {
+        let mut groups = Vec::from_iter(std::mem::take(&mut self.groups));
+        let compare = |one: &(Vec<u8>, EncodedTotals), other: &(Vec<u8>, EncodedTotals)| {
+            let by_total = self.order.map_or(Ordering::Equal, |order| one.1.compare(&other.1, order));
+            let ascending = by_total.then_with(|| one.0.cmp(&other.0));
+            if self.reverse { ascending.reverse() } else { ascending }
+        };
+
+        if groups.len() > self.wanted {
+            groups.select_nth_unstable_by(self.wanted, compare);
+            groups.truncate(self.wanted);
         }
+        groups.sort_unstable_by(compare);
+        groups
+    }
+
+    pub(super) fn into_groups(mut self) -> Result<EncodedGroups> {
+        if self.order == Some(GroupOrder::Sum) && self.groups.values().any(|totals| totals.sum == Sum::Overflow) {
+            return Err(Sum::overflow("i128"));
+        }
+
+        let groups = self.take_first();
         let groups: EncodedGroups =
             groups.into_iter().skip(self.offset).map(|(group, totals)| (Bytes::from(group), totals)).collect();
         let bytes: usize = groups.iter().map(|(group, totals)| bytes_of(group, totals)).sum();
         if bytes > GROUP_BYTES_MAX { Err(too_many()) } else { Ok(groups) }
+    }
+}
+
+/// `summand` is `None` if the records are only counted.
+fn check_order(order: Option<GroupOrder>, summand: Option<Summand>) -> Result<()> {
+    match (order, summand) {
+        (Some(order), None) if order != GroupOrder::Count => {
+            Err(invalid("`count_by` has no values to sort its groups by: sort by their count, or use `totals_by`"))
+        }
+        (Some(GroupOrder::Sum), Some(Summand::None)) => {
+            Err(invalid("the values are no numbers, so they have no sum: pass another total to `order_groups_by`"))
+        }
+        _ => Ok(()),
     }
 }
 

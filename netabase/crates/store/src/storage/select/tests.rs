@@ -69,6 +69,7 @@ fn plan(index: Option<IndexId>) -> Plan {
         then_by: Vec::new(),
         totals: None,
         reading: None,
+        group_order: None,
     }
 }
 

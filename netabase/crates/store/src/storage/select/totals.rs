@@ -7,7 +7,7 @@ use super::judge::MayRead;
 use super::records::Select;
 use super::tally::{Field, Grouping, Tally, invalid};
 use crate::error::Result;
-use crate::schema::{EncodedGroups, Plan, RecordVtable, Selector};
+use crate::schema::{EncodedGroups, Plan, RecordVtable, Selector, order_is_for_records};
 
 /// Returns the groups that have records. Without groups, all records have one with an empty value.
 pub fn totals<R: RowsExt + ?Sized>(
@@ -17,6 +17,12 @@ pub fn totals<R: RowsExt + ?Sized>(
     may_read: Option<MayRead<'_>>,
 ) -> Result<EncodedGroups> {
     let (mut tally, grouping, needs_keys) = prepare(plan, vtable, rows.version_for(plan, vtable)?)?;
+    if let Some(grouping) = &grouping
+        && let Some(page) = tally.with_page(rows, (plan, vtable), grouping, may_read)?
+    {
+        return page.into_groups();
+    }
+
     let mut records = Select::in_any_order(rows, &records_to_total(plan), vtable)?.readable(may_read);
     records.judge.copies_keys = needs_keys;
     for row in records {
@@ -56,7 +62,7 @@ fn prepare<'v>(
     };
 
     if plan.order.is_some_and(|order| Some(order) != *by) || !plan.then_by.is_empty() {
-        return Err(invalid("groups come in the order of their values: remove `order_by`, and sort the result"));
+        return Err(order_is_for_records("query"));
     }
     let field = Field::find(plan, vtable, active, *by)?;
     Ok((
