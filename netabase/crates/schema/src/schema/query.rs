@@ -249,10 +249,23 @@ impl<R: Record> Query<R> {
         let cuts = self.cuts();
         self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), cuts, |id| form_in(vtable, id))
     }
+}
 
+/// The parts of a query that decide its plan. Without the record type, their code is compiled only once.
+struct PlanParts<'q> {
+    search: &'q Search,
+    order: Option<Order>,
+    then_by: &'q [ThenBy],
+    offset: usize,
+    limit: Option<usize>,
+    reverse: bool,
+    start: Option<&'q Start>,
+    cuts: Cuts,
+}
+
+impl PlanParts<'_> {
     /// Converts the query to byte bounds for the record type with this id.
-    pub(super) fn plan_of(&self, record: RecordId) -> Plan {
-        let vtable = &R::__VTABLE;
+    fn plan_of(&self, record: RecordId, vtable: &'static RecordVtable) -> Plan {
         let has_words = |id| vtable.index(id).is_some_and(|index| index.texts.is_some());
         let (search, order) = match self.order {
             Some(Order::Key) => (self.search.clone().in_key_order(), None),
@@ -264,12 +277,12 @@ impl<R: Record> Query<R> {
 
         let mut plan = Plan {
             order,
-            then_by: self.then_by.clone(),
+            then_by: self.then_by.to_vec(),
             offset: self.offset,
             reverse: self.reverse,
-            ..search.for_records(self.cuts()).into_plan(record, |id| form_in(vtable, id))
+            ..search.for_records(self.cuts).into_plan(record, |id| form_in(vtable, id))
         };
-        plan.after = self.start.as_ref().and_then(|start| start.position_in(&plan, vtable));
+        plan.after = self.start.and_then(|start| start.position_in(&plan, vtable));
         // No row comes after a record that is not in the index.
         plan.limit = if self.start.is_some() && plan.after.is_none() { Some(0) } else { self.limit };
         let needs_version = plan.sorted_by().is_some() || !plan.conditions.is_empty() || vtable.has_retired_fields;
@@ -443,7 +456,10 @@ impl<R: Record> QueryInternal<R> for Query<R> {
     where
         R: DeclaredIn<S>,
     {
-        let mut plan = self.plan_of(RecordId::named(R::__STORED_NAME));
+        let Query { ref search, order, ref then_by, offset, limit, reverse, .. } = *self;
+        let parts =
+            PlanParts { search, order, then_by, offset, limit, reverse, start: self.start.as_ref(), cuts: self.cuts() };
+        let mut plan = parts.plan_of(RecordId::named(R::__STORED_NAME), &R::__VTABLE);
         name_targets(&mut plan.conditions, &R::__VTABLE, S::__RECORDS);
         plan
     }
