@@ -151,8 +151,10 @@ fn apply_clock_and_tuning() -> Tuning {
     netabase::testing::pretend_later_release(said(LATER_LEVELS).parse().unwrap_or(0));
     let beat = said(HEARTBEAT_MS);
     let milliseconds = |text: &str| text.parse().ok().map(Duration::from_millis);
+    // The tests bound the memory of a node, so its cache must not depend on the machine.
+    let tuning = Tuning::default().cache_bytes(64 << 20);
     match beat.split_once(',').and_then(|(every, silence)| Some((milliseconds(every)?, milliseconds(silence)?))) {
-        Some((every, silence)) => Tuning::default().heartbeat(every, silence),
-        None => Tuning::default(),
+        Some((every, silence)) => tuning.heartbeat(every, silence),
+        None => tuning,
     }
 }

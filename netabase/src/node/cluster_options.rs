@@ -21,6 +21,9 @@ use crate::rights::Rules;
 use crate::schema::Catalog;
 use crate::storage::StoreKind;
 
+/// A larger write buffer would make a start after a crash slower.
+const DEFAULT_BUFFER_BYTES_MAX: usize = 64 << 20;
+
 /// Longer than members take to recall a node that does not answer.
 pub(crate) const RECALL_WAIT: Duration = Duration::from_millis(1_500);
 /// The longest pause between two dials of a member. A recall follows such a dial, and must arrive within `RECALL_WAIT`.
@@ -62,7 +65,7 @@ impl Default for ClusterTuning {
             request_timeout: REQUEST_TIMEOUT,
             vote_timeout: Duration::from_secs(1),
             log_bytes_max: 256 << 20,
-            write_buffer_bytes: super::memory::default_buffer_bytes(),
+            write_buffer_bytes: super::memory::default_cache_bytes().min(DEFAULT_BUFFER_BYTES_MAX),
             checkpoint_rounds: CHECKPOINT_ROUNDS,
         }
     }
@@ -90,8 +93,8 @@ impl Tuning {
     }
 
     /// Sets how many bytes of writes a busy node gathers in memory before it moves them from its log to its store: from 1 MiB to
-    /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes). Writes are durable before that. A node that replaces the same records
-    /// again and again moves them after twice this size.
+    /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes), but at most 64 MiB. Writes are durable before that. A node
+    /// that replaces the same records again and again moves them after twice this size.
     ///
     /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory,
     /// and more for writes that are already in progress. Give all nodes a similar size.

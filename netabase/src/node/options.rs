@@ -71,7 +71,7 @@ pub struct Tuning {
 impl Default for Tuning {
     fn default() -> Self {
         Tuning {
-            cache_bytes: super::memory::default_buffer_bytes(),
+            cache_bytes: super::memory::default_cache_bytes(),
             scrub_interval: Duration::from_secs(3_600),
             upgrade_trial: false,
             history: PruningRule::HISTORY,
@@ -85,8 +85,8 @@ impl Tuning {
     /// Sets the size of the cache for records on disk, in bytes. Reads and writes of random records are fastest if the cache
     /// holds all of them.
     ///
-    /// The default is 64 MiB. On Linux with less than 1 GiB of memory, or with such a limit in its cgroup (version 2), it is a
-    /// sixteenth of that, and at least 4 MiB.
+    /// On Linux, the default is a sixteenth of the memory or of the limit of its cgroup, from 4 to 256 MiB. Elsewhere it is 64 MiB.
+    /// The cache takes memory only as it fills.
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;

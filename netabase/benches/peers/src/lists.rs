@@ -1,6 +1,6 @@
 //! `--lists N`: the queries of a list page, in one node of Netabase and in SQLite.
 //!
-//! Both run in this process, with the same articles and indexes, a cache of 64 MiB and one caller.
+//! Both run in this process, with the same articles and indexes, a cache of 256 MiB and one caller.
 
 mod netabase;
 mod sales;

@@ -1,6 +1,6 @@
 //! `--tracker N`: pages of issues in Netabase, SQLite and native_db, a large removal, and many live queries.
 //!
-//! All three run in this process, with the same issues, a cache of 64 MiB and one caller.
+//! All three run in this process, with the same issues, a cache of 256 MiB and one caller.
 
 mod native_db;
 mod netabase;

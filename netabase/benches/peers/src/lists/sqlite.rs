@@ -10,7 +10,7 @@ use super::{FOLLOWED, Fields, Found, PAGE, RANGE, Read};
 use crate::Result;
 
 const SETUP: &str = "
-    PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536;
+    PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144;
     CREATE VIRTUAL TABLE word USING fts5(title, content = '', detail = none, tokenize = 'unicode61 remove_diacritics 2');";
 
 const SCHEMA: &str = "

@@ -11,7 +11,7 @@ use crate::Result;
 const ORDERS_PER_COMMIT: u64 = 10_000;
 
 const SCHEMA: &str = "
-    PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536; PRAGMA foreign_keys = ON;
+    PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144; PRAGMA foreign_keys = ON;
     CREATE TABLE shop (id INTEGER PRIMARY KEY, revenue INTEGER);
     CREATE TABLE customer (id INTEGER PRIMARY KEY, total INTEGER);
     CREATE TABLE orders (id INTEGER PRIMARY KEY, customer INTEGER REFERENCES customer, state INTEGER, price INTEGER, text TEXT);

@@ -25,7 +25,7 @@ pub(super) const GET: &str = "SELECT value FROM blobs WHERE id = $1";
 pub(super) const INSERT_ORDER: &str = "INSERT INTO orders VALUES ($1, $2, $3, $4, $5)";
 
 /// The cache has the size of that of Netabase.
-const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536";
+const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct File(PathBuf);

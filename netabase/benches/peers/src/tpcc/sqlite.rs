@@ -10,7 +10,7 @@ use rusqlite::{Connection, Error, Params, Result, Row, Statement, params_from_it
 use super::input::{Answer, Call};
 use super::tables::{Customer, District, History, Item, NewOrder, Order, OrderLine, Stock, Table, Warehouse};
 
-const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536";
+const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144";
 const INDEXES: &str = "
     CREATE INDEX by_name ON customer (warehouse_id, district_id, last_name, first_name, id);
     CREATE INDEX by_customer ON orders (warehouse_id, district_id, customer_id, id);";

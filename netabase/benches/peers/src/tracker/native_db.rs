@@ -46,7 +46,7 @@ pub(super) struct Issues(Database<'static>);
 
 impl Issues {
     pub(super) fn open(path: &Path) -> Result<Issues> {
-        Ok(Issues(Builder::new().set_cache_size(64 << 20).create(&MODELS, path)?))
+        Ok(Issues(Builder::new().set_cache_size(256 << 20).create(&MODELS, path)?))
     }
 
     pub(super) fn add(&self, ids: Range<u64>) -> Result<()> {

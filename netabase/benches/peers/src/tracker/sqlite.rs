@@ -11,7 +11,7 @@ use super::{Fields, Index, PAGE, Page, label, word};
 use crate::Result;
 
 const SCHEMA: &str = "
-    PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -65536;
+    PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144;
     CREATE TABLE issue (id INTEGER PRIMARY KEY, project INTEGER, priority INTEGER, labels TEXT, title TEXT);
     CREATE INDEX by_project ON issue (project, priority, id);
     CREATE TABLE label (label TEXT, id INTEGER, PRIMARY KEY (label, id)) WITHOUT ROWID;
