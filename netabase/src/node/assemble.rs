@@ -35,7 +35,7 @@ use crate::machine::{Machine, Roster, Step};
 use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
 use crate::rights::{FirstSync, Rules, Turns};
 use crate::schema::Catalog;
-use crate::storage::{Store, StoreError, StoreKind, Surroundings};
+use crate::storage::{Engine, Store, StoreError, StoreKind, Surroundings};
 use crate::sync::lock;
 use crate::{entropy, tasks};
 
@@ -135,15 +135,13 @@ impl NodeParts {
 
     /// Reports an `eventual.redb` that has missed a start, and counts this one. Such a file needs a first sync, too.
     fn check_eventual_store(
-        &self,
+        engine: Option<Arc<dyn Engine>>,
         metadata: &mut NodeMetadata,
         needs_sync: bool,
         damage: &DamageReports,
     ) -> Result<FirstSync> {
-        if self.catalog.only_eventual()?.is_none() {
-            return Ok(FirstSync::new(true));
-        }
-        let mut eventual = Store::open(self.volume.open_eventual_store()?)?;
+        let Some(engine) = engine else { return Ok(FirstSync::new(true)) };
+        let mut eventual = Store::open(engine)?;
         let is_older = eventual_starts::is_older(metadata, Some(&eventual))?;
         if is_older {
             damage.report(format!("{EVENTUAL_IS_OLDER}. {REFETCH_EVENTUAL}"));
@@ -256,7 +254,10 @@ impl NodeParts {
         // The founders of a new cluster have nothing to fetch. If a first start has ended early, its admission is unknown.
         let has_joined = if is_new { admitted > 0 } else { metadata.eventual_starts == 0 && replica.applied() == 0 };
         // After the replay: a start that fails has no status, so it must leave this damage for the next one to report.
-        let first_sync = self.check_eventual_store(&mut metadata, has_joined || rebuilding, damage)?;
+        let has_eventual_types = self.catalog.only_eventual()?.is_some();
+        let eventual_engine = has_eventual_types.then(|| self.volume.open_eventual_store()).transpose()?;
+        let first_sync =
+            Self::check_eventual_store(eventual_engine.clone(), &mut metadata, has_joined || rebuilding, damage)?;
         // If the disk is full or has failed, the member handles that.
         metadata.log_generation = log.next_generation().await.unwrap_or(metadata.log_generation);
         metadata.has_key_file =
@@ -337,7 +338,15 @@ impl NodeParts {
             addresses,
             recovery,
         };
-        Ok(BuiltNode { member, hub, inbox, events, temporary_networks: self.temporary_networks, shared })
+        Ok(BuiltNode {
+            member,
+            hub,
+            inbox,
+            events,
+            temporary_networks: self.temporary_networks,
+            eventual_engine,
+            shared,
+        })
     }
 
     /// Collects the addresses of the other nodes from the options and from the node metadata file.
@@ -386,6 +395,8 @@ pub(super) struct BuiltNode {
     pub(super) inbox: mpsc::Receiver<Report>,
     pub(super) events: mpsc::Receiver<NetworkEvent>,
     pub(super) temporary_networks: TemporaryNetworks,
+    /// `None` without eventually consistent record types. It stays open, since each opening checks the whole file.
+    pub(super) eventual_engine: Option<Arc<dyn Engine>>,
     pub(super) shared: SharedParts,
 }
 

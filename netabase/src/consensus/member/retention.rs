@@ -20,7 +20,7 @@ use crate::consensus::flush_schedule::{FlushSchedule, is_spill_due};
 use crate::consensus::id::Round;
 use crate::consensus::log::Log;
 use crate::error::Result;
-use crate::machine::{Demand, FlushDone, PruningRule, SpillDone};
+use crate::machine::{Demand, FlushDone, PruningRule, Spill, SpillDone};
 use crate::tasks::time::Instant;
 use crate::{entropy, tasks};
 
@@ -131,6 +131,11 @@ impl Retention {
         if self.is_flushing() {
             return;
         }
+        // A start leaves this check to the background. As a spill, it ends before a snapshot can replace the files.
+        let opening = context.replica.machine().store().begin_opening_spill();
+        if let Some(spill) = opening {
+            return self.run_spill(spill);
+        }
         if now >= self.history_due {
             self.prune_history(now, context);
         }
@@ -183,6 +188,10 @@ impl Retention {
     /// Needs no sync of the log: a restart ignores spilled rows until a flush has followed them.
     fn spill(&mut self, context: &EpochContext) {
         let Some(spill) = context.replica.machine().begin_spill() else { return };
+        self.run_spill(spill);
+    }
+
+    fn run_spill(&mut self, spill: Spill) {
         let reporter = self.reporter.clone();
         self.flushing = Some(tasks::spawn_local(async move {
             let done = tasks::spawn_blocking(move || spill.run().map(Written::Spill)).await.ok();

@@ -21,6 +21,7 @@ use crate::node::recall::Recaller;
 use crate::node::retire::Retirement;
 use crate::node::{node_events, recover_alone, space};
 use crate::rights::{Gate, LargeRemovals};
+use crate::storage::Engine;
 use crate::tasks;
 
 /// Resolves when a test kills the node; never resolves when the sender is dropped.
@@ -74,7 +75,7 @@ pub(super) async fn run(
             Err(error)
         }
     };
-    let BuiltNode { member, hub, inbox, events, temporary_networks, shared } = match built {
+    let BuiltNode { member, hub, inbox, events, temporary_networks, eventual_engine, shared } = match built {
         Ok(built) => built,
         Err(error) => return drop(ready.send(Err(error))),
     };
@@ -120,8 +121,7 @@ pub(super) async fn run(
     tasks::spawn_local(crate::node::upkeep::Upkeep { replica: Arc::downgrade(replica), volume: volume.clone() }.run());
     tasks::spawn_local(node_events::publish_events(local_status.clone(), Arc::clone(event_bus)));
     tasks::spawn_local(node_events::publish_refusals(network.clone(), Arc::clone(event_bus)));
-    let open_eventual = |catalog| {
-        let engine = volume.open_eventual_store()?;
+    let open_eventual = |(catalog, engine): (_, Arc<dyn Engine>)| {
         crate::eventual::reset_pending_versions(Arc::clone(&engine), &catalog, &replica.versions(), is_trial)?;
         let history_room = replica.machine().store().history_room().other_side();
         let members = ServedMembers { replica: Arc::clone(replica), first_sync: shared.first_sync.clone() };
@@ -140,7 +140,8 @@ pub(super) async fn run(
         })?;
         Ok((eventual.exchanged()?, StopOnDrop(eventual)))
     };
-    let (exchanged, eventual) = match catalog.only_eventual().and_then(|only| only.map(open_eventual).transpose()) {
+    let opened = catalog.only_eventual().and_then(|only| only.zip(eventual_engine).map(open_eventual).transpose());
+    let (exchanged, eventual) = match opened {
         Ok(opened) => opened.unzip(),
         Err(error) => return drop(ready.send(Err(error))),
     };

@@ -66,7 +66,8 @@ impl Current {
     }
 
     pub(super) fn read(&mut self, view: &View) -> Result<Rows> {
-        if view.oldest_change_of(self.plan.record)? > self.base + 1 || !self.undo(view)? {
+        let lacks_changes = view.applied() > self.base && view.oldest_change_of(self.plan.record)? > self.base + 1;
+        if lacks_changes || !self.undo(view)? {
             let missed = view.applied().saturating_sub(self.base);
             let last = self.last.take();
             *self = Current::new(self.plan.clone(), self.filter.clone(), view.applied(), last);

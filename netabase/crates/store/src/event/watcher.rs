@@ -79,10 +79,12 @@ impl Watcher {
             Start::Now | Start::Current => ChangePosition::after_round(view.applied()),
             Start::Rest { base, .. } => ChangePosition::after_round(*base),
         };
-        let oldest = view.oldest_change_of(plan.record)?;
         // `Start::Rest` is exempt: reading the current records reports [`Error::Lagged`] in this case.
-        if from.round < oldest && !matches!(start, Start::Rest { .. }) {
-            return Err(Error::Compacted { oldest });
+        if matches!(start, Start::At(_)) {
+            let oldest = view.oldest_change_of(plan.record)?;
+            if from.round < oldest {
+                return Err(Error::Compacted { oldest });
+            }
         }
         let (id, inbox) = hub.register(&filter, from)?;
         let current = |base, last| Stage::Current(Box::new(Current::new(plan.clone(), filter.clone(), base, last)));

@@ -80,6 +80,6 @@ pub use self::{
 
 /// How a state is copied to and from other nodes: see `storage::archive`.
 pub use crate::storage::{
-    Demand, FlushDone, PruningRule, ROUND_MAX, RetiredRows, SpillDone, Sum, Surroundings, Unflushed,
+    Demand, FlushDone, PruningRule, ROUND_MAX, RetiredRows, Spill, SpillDone, Sum, Surroundings, Unflushed,
     archive::{ArchiveId as SnapshotId, ArchiveSource, CHUNK_BYTES, RandomAccessFile},
 };

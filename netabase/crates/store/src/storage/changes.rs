@@ -18,6 +18,7 @@ use super::inline_key::InlineKey;
 use super::layout;
 use super::pruning::{Demand, PruningRule, SharedRoom};
 use super::scan::Scan;
+use super::spill::LastRow;
 use super::type_floors::TypeFloors;
 use super::view::{Layers, Pending, Rows, View};
 use crate::schema::RecordId;
@@ -100,13 +101,19 @@ impl ChangeTable {
     /// Opens the table of a store at round `applied`. Reads only the floor and the last row, whatever the size of the
     /// table.
     pub(super) fn open(base: &dyn Snapshot, applied: u64, bytes_max: u64) -> Result<ChangeTable, StoreError> {
+        let base = base.without_unopened_file().unwrap_or(base);
         let floor = Floor::stored(base)?;
         let (lower, upper) = layout::change_bounds();
-        let (round, written) =
+        let (mut round, mut written) =
             match base.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)?.next().transpose()? {
                 Some((key, row)) => (place_of(&key)?.round, written_before(&row)?),
                 None => (0, floor.dropped),
             };
+        if let Some(spilled) = LastRow::stored(base)? {
+            round = round.max(spilled.position.round);
+            written = written.max(spilled.written);
+        }
+
         if round > applied || floor.round > applied + 1 {
             return Err(damaged("a row belongs to a round that the store has not applied"));
         }
@@ -230,6 +237,12 @@ impl ChangeTable {
     /// Removes the oldest rounds before `round` until at least `goal` of all bytes ever written are gone. Returns how
     /// many are gone.
     fn prune(&mut self, goal: u64, round: u64, below: &Layers, rows: &mut Pending) -> Result<u64, Error> {
+        // If the spilled changes turn out to be lost after the start, the engine raises the floor.
+        let stored = Floor::stored(&*below.base).map_err(StoreError::into_error)?;
+        if stored.round > self.floor.round {
+            self.floor = stored;
+        }
+
         let lower = self.floor.key();
         let upper = layout::change_key(ChangePosition::start_of(round));
         let mut last = None;
@@ -333,15 +346,16 @@ impl View {
 
     /// Returns the changes from a position on: at least one row, and more rows until they have `bytes_max` bytes.
     pub fn changes(&self, from: ChangePosition, bytes_max: usize) -> Result<Changes, Error> {
-        let oldest = self.oldest_change()?;
-        if from.round < oldest {
-            return Ok(Changes::Pruned { oldest });
-        }
         let end = ChangePosition::after_round(self.applied());
         let (mut changes, mut bytes) = (Vec::new(), 0);
         if from >= end {
             return Ok(Changes::Page { changes, next: from });
         }
+        let oldest = self.oldest_change()?;
+        if from.round < oldest {
+            return Ok(Changes::Pruned { oldest });
+        }
+
         // The row that holds the position begins there, or earlier in the same round.
         let (round, place) = (layout::change_key(ChangePosition::start_of(from.round)), layout::change_key(from));
         let containing_row = self.scan(Bound::Included(&round), Bound::Included(&place), true)?.next().transpose()?;

@@ -122,6 +122,11 @@ pub trait Snapshot: Send + Sync {
     ) -> Result<BoxedCursor<'a>, StoreError> {
         self.scan(lower, upper, reverse).map(cursor_of)
     }
+
+    /// If the file with the spilled changes is not open yet, returns the other rows. Reading them does not open it.
+    fn without_unopened_file(&self) -> Option<&dyn Snapshot> {
+        None
+    }
 }
 
 /// A row to write. `None` removes it.

@@ -50,7 +50,7 @@ pub const SPACE_RECORD: u8 = 0x01;
 pub const SPACE_SESSION: u8 = 0x03;
 pub const SPACE_REQUEST: u8 = 0x04;
 pub(super) const SPACE_INDEX: u8 = 0x02;
-const SPACE_CHANGE: u8 = 0x05;
+pub(super) const SPACE_CHANGE: u8 = 0x05;
 pub const SPACE_ROSTER: u8 = 0x06;
 const SPACE_VERSION: u8 = 0x07;
 /// The expiry clock, the counters of generated keys, and a large removal.

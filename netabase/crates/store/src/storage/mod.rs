@@ -84,7 +84,7 @@ pub use self::engine::{Engine, Rows as EngineRows, Snapshot, StoreError, Urgency
 pub use self::file_lock::FileLock;
 #[cfg(feature = "fjall")]
 pub use self::fjall::FjallEngine;
-pub use self::flush::{Flush, FlushDone, RetiredRows, SpillDone};
+pub use self::flush::{Flush, FlushDone, RetiredRows, Spill, SpillDone};
 #[cfg(feature = "native")]
 pub use self::journaled::JournaledEngine;
 pub use self::kind::StoreKind;

@@ -12,8 +12,10 @@
 //! - A flush names the last chunk that belongs to it, which was synced before. A start ignores later chunks.
 //! - A chunk is removed only after a flush has stored a floor above it.
 //! - Without the file, a store loses only its oldest changes: its floor rises.
+//! - The file is opened and checked before the first write or read of a change, but not by the start.
 
 mod chunk;
+mod early;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +26,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use self::early::EarlySnapshot;
 use super::change::ChangePosition;
 use super::changes::{self, Floor};
 use super::cursor::{BoxedCursor, cursor_of};
@@ -43,15 +46,25 @@ pub trait SpillFile: Send + Sync + Debug {
 
 /// The last row that was spilled. The meta row [`layout::META_SPILLED`] has that of the last flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct LastRow {
-    position: ChangePosition,
+pub(super) struct LastRow {
+    pub(super) position: ChangePosition,
     /// The bytes that the change table had ever held, with this row.
-    written: u64,
+    pub(super) written: u64,
+}
+
+impl LastRow {
+    pub(super) fn stored(rows: &dyn Snapshot) -> Result<Option<LastRow>, StoreError> {
+        let row = rows.get(&layout::meta_key(layout::META_SPILLED))?;
+        let last = row.map(|row| codec::decode(&row)).transpose();
+        last.map_err(|error| StoreError::Damaged(format!("the position of the last spill: {error}")))
+    }
 }
 
 /// An engine, and the chunks that belong to it.
 #[derive(Debug)]
 pub struct SpillingEngine {
+    /// The only snapshot until the file is open. It must be dropped before the engine.
+    early: Mutex<Option<Arc<EarlySnapshot>>>,
     engine: Arc<dyn Engine>,
     file: Box<dyn SpillFile>,
     state: Mutex<Option<Spilled>>,
@@ -65,22 +78,47 @@ struct Spilled {
 
 impl SpillingEngine {
     pub fn open(engine: Arc<dyn Engine>, file: Box<dyn SpillFile>) -> Result<Arc<dyn Engine>, StoreError> {
-        let snapshot = engine.snapshot()?;
-        let last = snapshot.get(&layout::meta_key(layout::META_SPILLED))?;
-        let last = last.map(|row| codec::decode(&row)).transpose();
-        let last = last.map_err(|error| StoreError::Damaged(format!("the position of the last spill: {error}")))?;
+        let rows = engine.snapshot()?;
+        let has_spilled = LastRow::stored(&*rows)?.is_some();
+        let spilling = Arc::new_cyclic(|spilling| {
+            let early = Arc::new(EarlySnapshot::new(rows, spilling.clone()));
+            SpillingEngine { early: Mutex::new(Some(early)), engine, file, state: Mutex::new(None) }
+        });
+        if !has_spilled {
+            spilling.open_file()?;
+        }
+        Ok(spilling)
+    }
+
+    /// Opens the file, or removes it if it is damaged or not needed. Later calls do nothing.
+    fn open_file(&self) -> Result<(), StoreError> {
+        let mut unopened = lock(&self.early);
+        let Some(early) = &*unopened else { return Ok(()) };
+
+        let rows = self.engine.snapshot()?;
         let mut spilled = None;
-        if let Some(last) = last {
-            spilled = open_chunks(&*file, last, Floor::stored(&*snapshot)?)?;
+        if let Some(last) = LastRow::stored(&*rows)? {
+            spilled = open_chunks(&*self.file, last, Floor::stored(&*rows)?)?;
             if spilled.is_none() {
-                forget_through(&*engine, last)?;
+                forget_through(&*self.engine, last)?;
             }
         }
         if spilled.is_none() {
             // No stored row refers to the file. It may belong to a store that a snapshot has replaced.
-            file.remove()?;
+            self.file.remove()?;
         }
-        Ok(Arc::new(SpillingEngine { engine, file, state: Mutex::new(spilled) }))
+
+        early.on_file_opened(self.snapshot_with(spilled.clone())?);
+        *lock(&self.state) = spilled;
+        *unopened = None;
+        Ok(())
+    }
+
+    fn snapshot_with(&self, spilled: Option<Spilled>) -> Result<Arc<dyn Snapshot>, StoreError> {
+        let rows = self.engine.snapshot()?;
+        let Some(Spilled { chunks, last }) = spilled else { return Ok(rows) };
+        let (first, last) = (Floor::stored(&*rows)?.key(), layout::change_key(last.position));
+        Ok(Arc::new(MergedSnapshot { rows, chunks: chunks.snapshot()?, first, last }))
     }
 
     fn spilled(&self) -> Option<Spilled> {
@@ -136,14 +174,15 @@ fn removals(snapshot: &dyn Snapshot, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -
 
 impl Engine for SpillingEngine {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
-        let rows = self.engine.snapshot()?;
-        let Some(Spilled { chunks, last }) = self.spilled() else { return Ok(rows) };
-        let (first, last) = (Floor::stored(&*rows)?.key(), layout::change_key(last.position));
-        Ok(Arc::new(MergedSnapshot { rows, chunks: chunks.snapshot()?, first, last }))
+        if let Some(early) = lock(&self.early).clone() {
+            return Ok(early);
+        }
+        self.snapshot_with(self.spilled())
     }
 
     /// After a spill, a write must contain the rest of every spilled round, and is always synced.
     fn write(&self, rows: &mut dyn Iterator<Item = NewRow>, sync: bool) -> Result<(), StoreError> {
+        self.open_file()?;
         let Some(Spilled { chunks, last }) = self.spilled() else { return self.engine.write(rows, sync) };
         let last = codec::encode(&last).map_err(|error| StoreError::Failed(error.to_string()))?;
         self.engine.write(&mut rows.chain([(layout::meta_key(layout::META_SPILLED), Some(last.into()))]), true)?;
@@ -157,6 +196,7 @@ impl Engine for SpillingEngine {
     }
 
     fn spill(&self, rows: &[(Bytes, Bytes)]) -> Result<bool, StoreError> {
+        self.open_file()?;
         let Some((key, row)) = rows.last() else { return Ok(false) };
         let last = LastRow { position: changes::place_of(key)?, written: changes::written_before(row)? };
         let (chunks, after) = match self.spilled() {
@@ -182,6 +222,8 @@ impl Engine for SpillingEngine {
     }
 
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
+        // Opening the file may write to the engine, which must not happen during this snapshot.
+        self.open_file()?;
         self.engine.uncached_snapshot()
     }
 
@@ -190,6 +232,7 @@ impl Engine for SpillingEngine {
     }
 
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
+        self.open_file()?;
         let Some(Spilled { chunks, last }) = self.spilled() else { return self.engine.compact(urgency) };
         if urgency == Urgency::Erase {
             let stale =

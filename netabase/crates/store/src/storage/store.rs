@@ -281,6 +281,12 @@ impl Store {
         Some(Spill { engine: self.engine.clone(), rows })
     }
 
+    /// Returns a spill without rows if the file of earlier spills is not open yet. Running it opens and checks that file.
+    pub fn begin_opening_spill(&self) -> Option<Spill> {
+        self.views.read().layers.base.without_unopened_file()?;
+        Some(Spill { engine: self.engine.clone(), rows: Vec::new() })
+    }
+
     /// Lets readers find the spilled rows in the engine.
     pub fn end_spill(&mut self, SpillDone { base, rows }: SpillDone) {
         let mut newest = self.views.write();

@@ -160,13 +160,7 @@ fn spilled_rows_leave_the_memory_and_pruned_chunks_the_file() {
 
 #[test]
 fn without_the_file_only_the_oldest_changes_are_lost() {
-    let disks = Disks::default();
-    let mut store = disks.open();
-    for is_spilled in [false, true, false] {
-        (0..4).for_each(|_| apply(&mut store));
-        if is_spilled { spill(&mut store, 0) } else { flush(&mut store) }.unwrap();
-    }
-    drop(store);
+    let disks = partly_spilled();
     disks.file.remove().unwrap();
     let (mut store, plain) = (disks.open(), plain_views(12).pop().unwrap());
     let changes = |view: &View, round| view.changes(ChangePosition::start_of(round), usize::MAX).unwrap();
@@ -175,4 +169,44 @@ fn without_the_file_only_the_oldest_changes_are_lost() {
     assert!(store.view().history(RECORD, None, None, usize::MAX).unwrap().iter().all(|(place, _)| place.round >= 9));
     (0..40).for_each(|_| apply(&mut store));
     assert!(store.view().oldest_change().unwrap() > 30, "pruning continues");
+}
+
+/// Returns disks with 12 rounds, of which 5 to 8 were spilled.
+fn partly_spilled() -> Disks {
+    let disks = Disks::default();
+    let mut store = disks.open();
+    for is_spilled in [false, true, false] {
+        (0..4).for_each(|_| apply(&mut store));
+        if is_spilled { spill(&mut store, 0) } else { flush(&mut store) }.unwrap();
+    }
+    disks
+}
+
+#[test]
+fn the_file_stays_closed_until_its_changes_are_needed() {
+    let disks = partly_spilled();
+    let mut store = disks.open();
+    let early = store.view();
+    apply(&mut store);
+    assert_eq!(early.scan_prefix(&layout::record_key(RECORD, &[])).unwrap().count(), 4);
+
+    let opening = store.begin_opening_spill().expect("the file is not open yet");
+    store.end_spill(opening.run().unwrap());
+    assert!(store.begin_opening_spill().is_none());
+
+    // The early view keeps the changes that the file loses now.
+    store.trim_history(0, 13).unwrap();
+    flush(&mut store).unwrap();
+    assert_equal(&early, &plain_views(12), &mut Random::new(0), 0);
+}
+
+#[test]
+fn pruning_never_lowers_the_floor_after_a_late_loss() {
+    let disks = partly_spilled();
+    disks.file.remove().unwrap();
+    let mut store = disks.open();
+
+    store.trim_history(0, 3).unwrap();
+    flush(&mut store).unwrap();
+    assert_eq!(store.view().oldest_change().unwrap(), 9);
 }
