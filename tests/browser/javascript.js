@@ -45,6 +45,8 @@ const totals = await db.totals("note", twenties, "writer");
 check(totals.count === 3 && totals.min === "other" && totals.max === "page" && totals.sum === null, "texts have totals, but no sum");
 const byWriter = await db.totalsBy("note", twenties, "writer", "writer");
 check(byWriter.map(([writer, { count }]) => [writer, count]).join() === "other,1,page,2", "totals are grouped");
+const busiest = await db.totalsBy("note", { ...twenties, order_groups_by: "count", reverse: true, limit: 1 }, "writer", "writer");
+check(busiest.map(([writer]) => writer).join() === "page", "groups are sorted by a total");
 check((await idsOf({ or: [{ equals: 20 }, { equals: 23 }] })) === "20,23", "`or` alone selects its entries");
 check((await idsOf({ ...twenties, order_by: "writer", then_by: ["-writer"] })) === "23,20,21", "`then_by` only decides ties");
 check((await idsOf({ ...twenties, order_by: "Writer" })) === "23,20,21", "an index has the spellings of `rename_all`");

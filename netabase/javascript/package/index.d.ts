@@ -85,6 +85,8 @@ export interface Query<N extends Name, I extends keyof Indexes<N> = never> {
     order_by?: keyof Indexes<N>;
     /** Sorts the records that are equal in `order_by`. A `-` before a name sorts in descending order, with or without `reverse`. */
     then_by?: Array<keyof Indexes<N> | `-${keyof Indexes<N> & string}`>;
+    /** Sorts the groups of `totalsBy` by this total, or those of `countBy` by their count. With `reverse`, the greatest comes first. */
+    order_groups_by?: "count" | "sum" | "min" | "max";
     reverse?: boolean;
     offset?: number;
     limit?: number;

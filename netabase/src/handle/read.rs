@@ -189,12 +189,15 @@ impl<S: Schema> Netabase<S> {
         self.origin.records(&R::__VTABLE).count(query.plan::<S>(), &R::__VTABLE)
     }
 
-    /// Counts the records of a query for each value of its index, in the order of the query. Values without records are left out.
+    /// Counts the records of a query for each value of its index, in the order of these values. Values without records are left out.
     ///
     /// `K` is the type of the index, or that of its first fields. Without an index, the groups are those of the key. A `limit`
     /// limits the groups. A record with several values in the index counts once for each.
     ///
     /// After `any_of`, the groups are its values. A filter has no groups. To count within one, pass it to [`Query::and`].
+    ///
+    /// [`Query::order_groups_by`] sorts the groups by their count. An `order_by` with another field neither chooses nor sorts them. It is
+    /// refused if that field also begins with a `K`, or if the query limits, skips or sorts the groups.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -237,7 +240,11 @@ impl<S: Schema> Netabase<S> {
     /// Returns the [`totals`](Self::totals) for each value of the index or filter `by`, in the order of these values.
     ///
     /// `K` is the type that `by` contains, or that of its first fields. If a record may lack a value, make it an `Option`. A record
-    /// with several values counts once for each. `reverse`, `offset` and `limit` apply to the groups.
+    /// with several values counts once for each. `reverse`, `offset` and `limit` apply to the groups, and
+    /// [`Query::order_groups_by`] sorts them by a total.
+    ///
+    /// In the order of an index, the read ends after the groups of the `limit`. If that index is a list, the query must begin with all of
+    /// its values for that: `by_tags(..)`.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the groups are no `K` or more than 10,000, or if the query has a start or another order. Otherwise as
