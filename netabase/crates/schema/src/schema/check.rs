@@ -40,7 +40,7 @@ pub struct Indexed {
     pub has_one_key: bool,
     /// Whether each record has exactly one.
     pub is_dense: bool,
-    field: Option<&'static PlainField>,
+    pub(super) field: Option<&'static PlainField>,
 }
 
 compared_by!(Indexed, |index| index.lookup);
@@ -167,13 +167,6 @@ impl Check {
             Check::Within(index, ranges) => Check::Within(index, ranges.others()),
             check => Check::Not(check.into()),
         }
-    }
-
-    /// Returns `true` only if a record fails this check, and one field of its value shows that without decoding.
-    #[inline]
-    pub fn plainly_rejects(&self, value: &[u8]) -> bool {
-        let Check::Within(Some(index), ranges) = self else { return false };
-        index.with_plain_key(value, |key| key.is_some_and(|key| ranges.contains(key))) == Some(false)
     }
 }
 

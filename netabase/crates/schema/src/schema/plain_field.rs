@@ -25,6 +25,7 @@ pub(super) struct PlainField {
 }
 
 #[derive(Debug)]
+#[repr(u8)]
 enum Leaf {
     /// A `u8`, an `i8` or a `bool`, with the bits in which its key differs.
     Byte {
@@ -45,11 +46,24 @@ enum Leaf {
 enum Skip {
     Bytes(usize),
     Integer,
+    /// These are apart, so that the loop over the others stays short.
+    Counted(Box<Counted>),
+}
+
+/// A value whose first number says what follows.
+#[derive(Debug)]
+enum Counted {
     Text,
     /// An `Option` or an enum: the number of a variant, and its fields.
     OneOf(Vec<Vec<Skip>>),
     /// A length, and that many times these parts.
     List(Vec<Skip>),
+}
+
+impl From<Counted> for Skip {
+    fn from(counted: Counted) -> Skip {
+        Skip::Counted(Box::new(counted))
+    }
 }
 
 impl PlainField {
@@ -74,10 +88,9 @@ impl PlainField {
 
         // A hand-written `Deserialize` may change the value.
         let sample = format.sample.as_ref()?;
-        let mut rest = sample.get(1..)?;
-        skip_all(&plain.before, &mut rest)?;
+        let rest = skip_all(&plain.before, sample.get(1..)?)?;
         let start = &sample[..sample.len() - rest.len()];
-        skip_all(&Skips { shape, forms_left: FORMS_MAX }.of_all([&field.form])?, &mut rest)?;
+        let rest = skip_all(&Skips { shape, forms_left: FORMS_MAX }.of_all([&field.form])?, rest)?;
         for probe in plain.probes() {
             let value = vtable.decodable(&[start, &probe, rest].concat())?;
             plain
@@ -100,11 +113,35 @@ impl PlainField {
         }
     }
 
+    /// Returns the size of the keys, if they fit into a `u64`.
+    pub(super) fn number_bytes(&self) -> Option<usize> {
+        match self.leaf {
+            Leaf::Byte { .. } => Some(1),
+            Leaf::Integer { bytes, .. } if bytes <= size_of::<u64>() => Some(bytes),
+            Leaf::Integer { .. } | Leaf::Text { .. } => None,
+        }
+    }
+
+    /// Returns whether such a field has a key that is wanted as a big-endian number. Returns `None` if the value must be decoded.
+    #[inline(always)]
+    pub(super) fn has_number(&self, value: &[u8], is_wanted: impl FnOnce(u64) -> bool) -> Option<bool> {
+        let mut input = skip_all(&self.before, value.strip_prefix(&[self.version])?)?;
+        if self.is_optional && *input.split_off_first()? == 0 {
+            return Some(false);
+        }
+
+        let number = match self.leaf {
+            Leaf::Byte { flipped } => u64::from(input.first()? ^ flipped),
+            Leaf::Integer { bytes, is_signed } => as_key(integer(&mut input)?, bytes, is_signed) as u64,
+            Leaf::Text { .. } => return None,
+        };
+        Some(is_wanted(number))
+    }
+
     /// Passes the key of the field to `then`, or `None` if it has none. Returns `None` if the value must be decoded.
     #[inline]
     pub(super) fn with_key<T>(&self, value: &[u8], then: impl FnOnce(Option<&[u8]>) -> T) -> Option<T> {
-        let mut input = value.strip_prefix(&[self.version])?;
-        skip_all(&self.before, &mut input)?;
+        let mut input = skip_all(&self.before, value.strip_prefix(&[self.version])?)?;
         if self.is_optional && *input.split_off_first()? == 0 {
             return Some(then(None));
         }
@@ -112,11 +149,7 @@ impl PlainField {
         match &self.leaf {
             Leaf::Byte { flipped } => Some(then(Some(&[input.first()? ^ flipped]))),
             Leaf::Integer { bytes, is_signed } => {
-                let mut number = integer(&mut input)?;
-                if *is_signed {
-                    // bincode has the sign in the lowest bit. A key has it flipped in the highest one.
-                    number = (number >> 1) ^ (number & 1).wrapping_neg() ^ (1 << (8 * bytes - 1));
-                }
+                let number = as_key(integer(&mut input)?, *bytes, *is_signed);
                 Some(then(Some(&number.to_be_bytes()[size_of::<u128>() - bytes..])))
             }
             Leaf::Text { terminator } => {
@@ -171,15 +204,15 @@ impl Skips<'_> {
                 "bool" | "u8" | "i8" => Skip::Bytes(1),
                 "f32" => Skip::Bytes(4),
                 "f64" => Skip::Bytes(8),
-                "string" | "bytes" => Skip::Text,
+                "string" | "bytes" => Counted::Text.into(),
                 _ => integer_bits(name).map(|_| Skip::Integer)?,
             },
-            Form::Option(some) => Skip::OneOf(vec![Vec::new(), self.of(some)?]),
+            Form::Option(some) => Counted::OneOf(vec![Vec::new(), self.of(some)?]).into(),
             Form::Seq(_) | Form::Map(..) => match self.of_all(form.children())? {
                 // Its length could be anything.
                 parts if parts.is_empty() => return None,
-                parts if matches!(parts[..], [Skip::Bytes(1)]) => Skip::Text,
-                parts => Skip::List(parts),
+                parts if matches!(parts[..], [Skip::Bytes(1)]) => Counted::Text.into(),
+                parts => Counted::List(parts).into(),
             },
             Form::Array(length, element) => return self.of_all((0..*length).map(|_| &**element)),
             Form::Tuple(forms) => return self.of_all(forms),
@@ -187,7 +220,7 @@ impl Skips<'_> {
                 Kind::Struct(fields) => return self.of_all(fields.iter().map(|field| &field.form)),
                 Kind::Enum(variants) => {
                     let variants = variants.iter().map(|it| self.of_all(it.fields.iter().map(|field| &field.form)));
-                    Skip::OneOf(variants.collect::<Option<_>>()?)
+                    Counted::OneOf(variants.collect::<Option<_>>()?).into()
                 }
             },
             Form::OneOf(_) | Form::Unseen => return None,
@@ -196,21 +229,40 @@ impl Skips<'_> {
     }
 }
 
-fn skip_all(skips: &[Skip], input: &mut &[u8]) -> Option<()> {
+/// Returns the rest of the input.
+#[inline(always)]
+fn skip_all<'v>(skips: &[Skip], mut input: &'v [u8]) -> Option<&'v [u8]> {
     for skip in skips {
-        match skip {
-            Skip::Bytes(bytes) => _ = input.split_off(..*bytes)?,
-            Skip::Integer => _ = integer(input)?,
-            Skip::Text => _ = text(input)?,
-            Skip::OneOf(variants) => skip_all(variants.get(usize::try_from(integer(input)?).ok()?)?, input)?,
-            Skip::List(parts) => (0..integer(input)?).try_for_each(|_| skip_all(parts, input))?,
-        }
+        input = match skip {
+            Skip::Bytes(bytes) => input.get(*bytes..)?,
+            Skip::Integer => match *input.first()? {
+                ..=250 => &input[1..],
+                255 => return None,
+                first => input.get(1 + (2_usize << (first - 251))..)?,
+            },
+            Skip::Counted(counted) => skip_counted(counted, input)?,
+        };
     }
-    Some(())
+    Some(input)
+}
+
+fn skip_counted<'v>(counted: &Counted, mut input: &'v [u8]) -> Option<&'v [u8]> {
+    let number = usize::try_from(integer(&mut input)?).ok()?;
+    match counted {
+        Counted::Text => input.get(number..),
+        Counted::OneOf(variants) => skip_all(variants.get(number)?, input),
+        Counted::List(parts) => (0..number).try_fold(input, |input, _| skip_all(parts, input)),
+    }
+}
+
+/// bincode has the sign in the lowest bit. In a key, zero is in the middle of the range.
+#[inline(always)]
+fn as_key(number: u128, bytes: usize, is_signed: bool) -> u128 {
+    if is_signed { ((number >> 1) ^ (number & 1).wrapping_neg()).wrapping_add(1 << (8 * bytes - 1)) } else { number }
 }
 
 /// Reads an integer of any size. From 251 on, the first byte says how many follow.
-#[inline]
+#[inline(always)]
 fn integer(input: &mut &[u8]) -> Option<u128> {
     fn take<const BYTES: usize>(input: &mut &[u8]) -> Option<[u8; BYTES]> {
         input.split_off(..BYTES)?.try_into().ok()
@@ -262,18 +314,24 @@ mod tests {
         #[netabase(filter)]
         price: i64,
         #[netabase(filter)]
+        floor: Option<i16>,
+        #[netabase(filter)]
         serial: u128,
     }
 
     proptest! {
         #[test]
-        fn the_shortcut_reads_the_keys_of_the_rust_type(id: u64, items: BTreeMap<String, Vec<(i32, Option<bool>)>>, note in prop::option::of("[a-cé]{0,9}"), change: i8, price: i64, serial: u128) {
+        fn the_shortcut_reads_the_keys_of_the_rust_type(id: u64, items: BTreeMap<String, Vec<(i32, Option<bool>)>>, note in prop::option::of("[a-cé]{0,9}"), change: i8, price: i64, floor: Option<i16>, serial: u128) {
             let payment = if id % 2 == 0 { Payment::Cash } else { Payment::Card { digits: [252; 4], limit: 0.5 } };
-            let order = Order { id, payment, items, note, change, price: price >> (id % 64), serial: serial >> (id % 128) };
+            let order = Order { id, payment, items, note, change, price: price >> (id % 64), floor, serial: serial >> (id % 128) };
             let value = order.__encode().unwrap();
             for (filter, keys) in Order::__VTABLE.filters.iter().zip(order.__filter_keys()) {
                 let field = Lookup::new(&Order::__VTABLE, IndexId::named(filter.name)).plain_field(&Order::__VTABLE).expect(filter.name);
                 prop_assert_eq!(field.with_key(&value, |key| key.map(<[u8]>::to_vec)), Some(keys.first().cloned()));
+                if field.number_bytes().is_some() {
+                    let expected = keys.iter().flatten().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+                    prop_assert_eq!(field.has_number(&value, |number| number == expected), Some(!keys.is_empty()));
+                }
             }
         }
     }

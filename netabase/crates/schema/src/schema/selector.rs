@@ -3,8 +3,12 @@
 //! Invariant: the decision depends on the plan, the record and those to which it refers, not on the rows that were read before. So a record with
 //! several keys counts once, also over several pages.
 
-use std::ops::Bound;
+mod sieve;
 
+use std::ops::Bound;
+use std::sync::OnceLock;
+
+use self::sieve::Sieve;
 use super::check::{Check, Checked, Follow, Indexed, LinkCheck};
 use super::condition::Condition;
 use super::index::{IndexKeys, IndexVtable};
@@ -37,6 +41,8 @@ pub struct Selector {
     /// `None` stands for the key. Each has whether it runs against the direction of the plan.
     then_by: Vec<(Option<Lookup>, bool)>,
     checks: Vec<Check>,
+    /// Only a scan needs them.
+    sieves: OnceLock<Box<[Sieve]>>,
 }
 
 impl Selector {
@@ -92,6 +98,7 @@ impl Selector {
             sort_field,
             then_by,
             checks,
+            sieves: OnceLock::new(),
         })
     }
 
@@ -131,7 +138,14 @@ impl Selector {
 
     #[inline]
     pub fn meets_conditions(&self, key: &[u8], value: &[u8], follow: Follow<'_>) -> Result<bool> {
-        Checked::new(&self.vtable, key, value, follow).meets(&self.checks)
+        Ok(self.checks.is_empty() || Checked::new(&self.vtable, key, value, follow).meets(&self.checks)?)
+    }
+
+    /// Returns a test for the values that fail a condition, as far as one field shows that without decoding.
+    #[inline]
+    pub fn plain_rejection(&self) -> impl Fn(&[u8]) -> bool {
+        let sieves = &self.sieves.get_or_init(|| self.checks.iter().filter_map(Sieve::of).collect())[..];
+        move |value| sieves.iter().any(|sieve| sieve.rejects(value))
     }
 
     pub fn key_of(&self, value: &[u8]) -> Result<Vec<u8>> {
@@ -180,7 +194,28 @@ impl Selector {
         })
     }
 
-    /// The same, but `None` unless the record meets the conditions. Fails if one of them crosses a reference.
+    /// Like `position_in_bounds`, but reuses a buffer. Returns whether the record has a position.
+    pub fn write_position(&self, key: &[u8], value: &[u8], position: &mut Vec<u8>) -> Result<bool> {
+        if self.keeps_keyless
+            && self.then_by.is_empty()
+            && let Some(field) = &self.sort_field
+            && field.with_plain_key(value, |key| key.unwrap_or_default().clone_into(position)).is_some()
+        {
+            return Ok(true);
+        }
+
+        let Some(found) = self.position_in_bounds(key, value)? else { return Ok(false) };
+        *position = found;
+        Ok(true)
+    }
+
+    /// Returns whether a record has a position. With an `order`, each one has.
+    #[inline]
+    pub fn is_in_bounds(&self, key: &[u8], value: &[u8]) -> Result<bool> {
+        Ok(self.keeps_keyless || self.position_in_bounds(key, value)?.is_some())
+    }
+
+    /// Like `position_in_bounds`, but `None` unless the record meets the conditions. Fails if one of them crosses a reference.
     pub fn position(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
         let position = self.position_in_bounds(key, value)?;
         let follow = |_: &LinkCheck, _: &[u8]| {

@@ -120,6 +120,15 @@ impl<'a> Scan<'a> {
         }
     }
 
+    /// Returns the value of the current row. That of an overlay needs no copy.
+    #[inline]
+    pub(super) fn owned_value(&self) -> Option<Bytes> {
+        match self.in_overlay {
+            Some((_, value)) => Some(value.clone()),
+            None => self.row().map(|(_, value)| Bytes::copy_from_slice(value)),
+        }
+    }
+
     #[inline]
     fn advance_base(&mut self) -> Result<(), Error> {
         let advanced = self.base.as_mut().map_or(Ok(()), |base| base.advance());
@@ -138,7 +147,11 @@ impl<'a> Scan<'a> {
     }
 
     /// The next row of the overlays. It may be a removed one.
+    #[inline]
     fn overlay_head(&self) -> Option<(&'a [u8], &'a Option<Bytes>)> {
+        if let [None, None, None] = self.overlays {
+            return None;
+        }
         let heads = self.overlays.iter().flatten().map(|cursor| cursor.head);
         // For equal keys `reduce` keeps the first item, which is from the uppermost layer.
         heads.reduce(|upper, lower| if self.order(lower.0, upper.0) == Ordering::Less { lower } else { upper })

@@ -16,6 +16,7 @@ mod judge;
 mod links;
 mod merged;
 mod mixed;
+mod neighbours;
 mod own_rows;
 mod pages;
 mod planner;
@@ -24,6 +25,7 @@ mod race;
 mod readings;
 mod records;
 mod row_bounds;
+mod sort_buffer;
 mod sorted;
 mod tally;
 mod totals;
@@ -112,13 +114,7 @@ pub trait RowsExt: Rows {
 
     /// Returns the record under `key`, even if it has expired or is doomed.
     fn stored(&self, record: RecordId, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
-        let Some(mut row) = self.get(&layout::record_key(record, key))? else {
-            return Ok(None);
-        };
-        let (round, _) = layout::record_value_parts(&row).ok_or_else(|| damaged("a record row is too short"))?;
-        // Unlike a slice, this allocates nothing.
-        row.advance(layout::ROUND_BYTES);
-        Ok(Some((round, row)))
+        self.get(&layout::record_key(record, key))?.map(round_and_value).transpose()
     }
 
     /// Returns the expiry clock, in milliseconds since 1970: all records that had expired by then are removed.
@@ -233,6 +229,14 @@ pub trait RowsExt: Rows {
 }
 
 impl<R: Rows + ?Sized> RowsExt for R {}
+
+#[inline]
+fn round_and_value(mut row: Bytes) -> Result<(u64, Bytes), Error> {
+    let (round, _) = layout::record_value_parts(&row).ok_or_else(|| damaged("a record row is too short"))?;
+    // Unlike a slice, this allocates nothing.
+    row.advance(layout::ROUND_BYTES);
+    Ok((round, row))
+}
 
 /// Returns the rows that a plan without an `order` names.
 pub(crate) fn own_range<R: Rows + ?Sized>(rows: &R, plan: &Plan, vtable: &RecordVtable) -> Result<ReadRange, Error> {

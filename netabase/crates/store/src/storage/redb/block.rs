@@ -68,23 +68,21 @@ impl Reader {
     }
 
     /// Moves to the next row. Returns how many bytes its key shares with the previous one, and the rest.
-    #[inline]
+    #[inline(always)]
     fn next_head<'b>(&mut self, block: &'b [u8]) -> Option<(usize, &'b [u8])> {
-        let heads = block.get(..self.heads.end)?;
-        let at = &mut self.heads.start;
-        let shared = take_number(heads, at)?;
-        let rest_bytes = take_number(heads, at)?;
-        if let Some(bytes) = take_number(heads, at)?.checked_sub(1) {
+        let (numbers, after) = head_numbers(block.get(self.heads.clone())?)?;
+        let [shared, rest_bytes, value_mark] = numbers;
+        if let Some(bytes) = value_mark.checked_sub(1) {
             self.value = self.value.end..self.value.end.checked_add(bytes).filter(|end| *end <= block.len())?;
         }
 
-        let rest = heads.get(*at..)?.get(..rest_bytes)?;
-        *at += rest_bytes;
+        let (rest, later_heads) = after.split_at_checked(rest_bytes)?;
+        self.heads.start = self.heads.end - later_heads.len();
         Some((shared, rest))
     }
 
     /// Turns the key of the previous row into the next one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn advance(&mut self, block: &[u8], key: &mut Vec<u8>) -> Result<(), StoreError> {
         let (shared, rest) = self.next_head(block).filter(|(shared, _)| *shared <= key.len()).ok_or_else(damaged)?;
         key.truncate(shared);
@@ -105,6 +103,7 @@ impl Reader {
         loop {
             match shared.cmp(&matched) {
                 Ordering::Less => return Ok(Some((shared, rest))),
+                Ordering::Equal if rest.first() < wanted.get(matched) => {}
                 Ordering::Equal => {
                     let more = shared_bytes(rest, &wanted[matched..]);
                     matched += more;
@@ -229,6 +228,24 @@ fn put_number(out: &mut Vec<u8>, mut number: usize) {
         number >>= 7;
     }
     out.push(number as u8);
+}
+
+/// Returns the three numbers of the first head, and the bytes after them. The first two cases spare nearly all rows a loop.
+#[inline(always)]
+fn head_numbers(heads: &[u8]) -> Option<([usize; 3], &[u8])> {
+    match *heads {
+        [shared, rest, value, ref after @ ..] if (shared | rest | value) < 0x80 => {
+            Some(([shared.into(), rest.into(), value.into()], after))
+        }
+        [shared, rest, low, high, ref after @ ..] if (shared | rest | high) < 0x80 => {
+            Some(([shared.into(), rest.into(), usize::from(low & 0x7f) | usize::from(high) << 7], after))
+        }
+        _ => {
+            let at = &mut 0;
+            let numbers = [take_number(heads, at)?, take_number(heads, at)?, take_number(heads, at)?];
+            Some((numbers, heads.get(*at..)?))
+        }
+    }
 }
 
 #[inline]

@@ -10,6 +10,10 @@ use crate::storage::catch_panic::catch_page_panic;
 use crate::storage::cursor::{BoxedCursor, IsSkipped, RowCursor};
 use crate::storage::engine::StoreError;
 
+/// Room for the rows of a short page, so that the lists of a scan in reverse rarely grow.
+const LISTED_ROWS: usize = 32;
+const LISTED_KEYS_BYTES: usize = 1_024;
+
 pub(super) type Stored<'t> = (AccessGuard<'t, Slice>, AccessGuard<'t, Slice>);
 
 pub(super) fn open<'t>(
@@ -150,6 +154,8 @@ impl Backwards<'_> {
 
         let mut key = [&self.start[..shared], rest].concat();
         self.keys.clear();
+        self.keys.reserve(LISTED_KEYS_BYTES);
+        self.rows.reserve(LISTED_ROWS);
         while is_before(&key, end.as_ref()) {
             self.rows.push((self.keys.len()..self.keys.len() + key.len(), reader.value.clone()));
             self.keys.extend_from_slice(&key);

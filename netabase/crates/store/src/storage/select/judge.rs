@@ -1,8 +1,11 @@
 //! Decides whether a stored record belongs to the result of a plan, apart from the bounds.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 
 use super::links::{Followed, follow};
+use super::neighbours::Neighbours;
 use super::probes::Probes;
 use super::{ROWS_PER_SEEK, Row, RowsExt, Step, damaged};
 use crate::error::Result;
@@ -29,6 +32,14 @@ impl Caller<'_> {
     }
 }
 
+/// A stored record that is not copied yet.
+#[derive(Clone, Copy)]
+pub(super) struct LentRecord<'r> {
+    pub(super) key: &'r [u8],
+    pub(super) round: u64,
+    pub(super) value: &'r [u8],
+}
+
 pub(super) struct Judge<'a, R: ?Sized> {
     pub(super) source: &'a R,
     pub(super) record: RecordId,
@@ -44,6 +55,7 @@ pub(super) struct Judge<'a, R: ?Sized> {
     expiry: Option<Box<(Lifetimes, u64)>>,
     reader: Option<EarlierReader>,
     crosses_reference: bool,
+    neighbours: RefCell<Neighbours<'a>>,
 }
 
 impl<'a, R: Rows + ?Sized> Judge<'a, R> {
@@ -64,6 +76,7 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
             expiry,
             reader: EarlierReader::of(plan, vtable),
             crosses_reference: plan.conditions.iter().any(|condition| condition.crosses_reference()),
+            neighbours: RefCell::default(),
             selector,
         })
     }
@@ -93,7 +106,7 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
 
     #[inline]
     pub(super) fn find(&self, key: &[u8]) -> Result<Option<(u64, Bytes)>> {
-        match self.source.stored(self.record, key)? {
+        match self.neighbours.borrow_mut().find(self.source, self.record, key)? {
             Some((round, value)) if self.reader.is_some() => {
                 Ok(Some((round, as_written(self.source, self.record, &self.selector.vtable, key, value)?)))
             }
@@ -142,16 +155,17 @@ impl<'a, R: Rows + ?Sized> Judge<'a, R> {
     /// For a record that other rows than the plan's own have named.
     pub(super) fn is_in_bounds(&self, row: &Row) -> Result<bool> {
         let is_decided = self.skips_records && row.value.is_empty();
-        Ok(is_decided || self.selector.position_in_bounds(&row.key, &row.value)?.is_some())
+        Ok(is_decided || self.selector.is_in_bounds(&row.key, &row.value)?)
     }
 
     /// Returns a test for the rows of records that fail a condition, as far as one field shows that without decoding.
     #[inline]
     pub(super) fn plainly_rejected(&self, over_index: bool) -> impl Fn(&[u8], &[u8]) -> bool {
-        let checks = if over_index || self.needs_written_values() { &[] } else { self.selector.checks() };
+        let has_values = !over_index && !self.needs_written_values();
+        let rejects = has_values.then(|| self.selector.plain_rejection());
         move |_, row_value| {
             let value = row_value.get(layout::ROUND_BYTES..).unwrap_or_default();
-            checks.iter().any(|check| check.plainly_rejects(value))
+            rejects.as_ref().is_some_and(|rejects| rejects(value))
         }
     }
 

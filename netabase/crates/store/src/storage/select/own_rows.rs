@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::judge::Judge;
+use super::judge::{Judge, LentRecord};
 use super::mixed::PlanRows;
 use super::{ROWS_PER_SEEK, Row, Step, damaged};
 use crate::error::Result;
@@ -71,23 +71,30 @@ impl<'a, R: Rows + ?Sized> OwnRows<'a, R> {
 /// Judges the row of a record, and copies it only if it is selected.
 #[inline]
 pub(super) fn step_at_record<R: Rows + ?Sized>(judge: &Judge<'_, R>, row_key: &[u8], row_value: &[u8]) -> Result<Step> {
-    let key = record_key(row_key)?;
     if judge.needs_written_values() {
         judge.source.on_rows(ROWS_PER_SEEK)?;
-        return read_and_judge(judge, key);
+        return read_and_judge(judge, record_key(row_key)?);
     }
 
-    judge.source.on_rows(1)?;
-    let (round, value) = layout::record_value_parts(row_value).ok_or_else(|| damaged("a record row is too short"))?;
-    if !judge.exists(key, value)? || !judge.accepts(key, value)? {
+    let Some(LentRecord { key, round, value }) = judge_as_stored(judge, row_key, row_value)? else {
         return Ok(Step::Skipped);
-    }
-    Ok(Step::Selected(Row {
-        key: judge.copy_of_key(key),
-        index_key: None,
-        round,
-        value: Bytes::copy_from_slice(value),
-    }))
+    };
+    let value = Bytes::copy_from_slice(value);
+    Ok(Step::Selected(Row { key: judge.copy_of_key(key), index_key: None, round, value }))
+}
+
+/// Returns the record in a row if it is selected. Not for a reader that needs written values.
+#[inline]
+pub(super) fn judge_as_stored<'r, R: Rows + ?Sized>(
+    judge: &Judge<'_, R>,
+    row_key: &'r [u8],
+    row_value: &'r [u8],
+) -> Result<Option<LentRecord<'r>>> {
+    judge.source.on_rows(1)?;
+    let key = record_key(row_key)?;
+    let (round, value) = layout::record_value_parts(row_value).ok_or_else(|| damaged("a record row is too short"))?;
+    let is_selected = judge.exists(key, value)? && judge.accepts(key, value)?;
+    Ok(is_selected.then_some(LentRecord { key, round, value }))
 }
 
 /// Judges the record with a key that some row has named.
