@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use netabase::GroupOrder;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -226,6 +227,7 @@ pub(crate) struct Select {
     pub(crate) or: Option<Selection>,
     pub(crate) order_by: Option<&'static str>,
     pub(crate) then_by: Vec<ThenBy>,
+    pub(crate) group_order: Option<GroupOrder>,
     pub(crate) reverse: bool,
     pub(crate) offset: usize,
     pub(crate) limit: Option<usize>,
@@ -239,6 +241,11 @@ pub(crate) struct ThenBy {
 }
 
 impl Select {
+    /// Returns the name of the total that sorts its groups.
+    pub(crate) fn ranking_total(&self) -> Option<String> {
+        self.group_order.map(|total| format!("{total:?}").to_lowercase())
+    }
+
     /// Returns whether the node may read another index than that of `by`.
     pub(crate) fn leaves_choice(&self) -> bool {
         // A query that excludes all of its own values reads no index.

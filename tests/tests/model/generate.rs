@@ -125,7 +125,7 @@ impl<'g> Generator<'g> {
             Kind::CountBy => Op::CountBy(values.select_groups(table)),
             Kind::Totals => Op::Totals(values.select_totals(table), values.summed(table)),
             Kind::TotalsBy => Op::TotalsBy {
-                select: Select { order_by: None, then_by: Vec::new(), ..values.select_totals(table) },
+                select: values.select_grouped_totals(table),
                 by: values.sortable(table),
                 of: values.summed(table),
             },

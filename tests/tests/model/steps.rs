@@ -143,8 +143,12 @@ impl Run {
             kinds.retain(|kind| fits(&self.world, &way, *kind));
             if !kinds.is_empty() {
                 let kind = pick(&mut self.random, &kinds);
-                let call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
+                let mut call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
                     .call(kind, table);
+                // A member of an earlier level cannot sort groups.
+                if let (Op::CountBy(select) | Op::TotalsBy { select, .. }, ..5) = (&mut call.op, way.first_level) {
+                    select.group_order = None;
+                }
                 return Request { way, call };
             }
         }

@@ -1,5 +1,6 @@
 //! Draws keys, records and queries. Each field has few values, so that records collide and queries find something.
 
+use netabase::GroupOrder;
 use netabase::testing::Random;
 use serde_json::json;
 
@@ -147,6 +148,7 @@ impl Values<'_> {
             then_by: (0..later_orders)
                 .map(|_| ThenBy { index: self.sortable(table), descends: self.random.happens(500) })
                 .collect(),
+            group_order: None,
             reverse: self.random.happens(300),
             offset: if self.random.happens(150) { self.random.index(4) } else { 0 },
             limit: self.random.happens(300).then(|| self.random.index(6)),
@@ -154,10 +156,17 @@ impl Values<'_> {
     }
 
     pub(super) fn select_groups(&mut self, table: Table) -> Select {
-        let select = Select { or: None, ..self.select(table) };
+        let group_order = self.random.happens(400).then_some(GroupOrder::Count);
+        let select = Select { or: None, order_by: None, then_by: Vec::new(), group_order, ..self.select(table) };
         let select =
             if select.by.bounds.crosses_reference() { Select { by: Selection::default(), ..select } } else { select };
         if select.by.index == Some("title") { Select { by: Selection::default(), ..select } } else { select }
+    }
+
+    pub(super) fn select_grouped_totals(&mut self, table: Table) -> Select {
+        let orders = [GroupOrder::Count, GroupOrder::Sum, GroupOrder::Min, GroupOrder::Max];
+        let group_order = self.random.happens(500).then(|| pick(self.random, &orders));
+        Select { order_by: None, then_by: Vec::new(), group_order, ..self.select_totals(table) }
     }
 
     /// HTTP has no limit of 0.

@@ -63,7 +63,11 @@ pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value
             for value in all.into_iter().flat_map(|row| selected_values(table, select.by, row)) {
                 *groups.entry(value[0].clone()).or_default() += 1;
             }
-            json!(reverse_and_limit(groups.into_iter().collect(), select))
+            let mut groups = Vec::from_iter(groups);
+            if select.group_order.is_some() {
+                groups.sort_by_key(|(_, records)| *records);
+            }
+            json!(reverse_and_limit(groups, select))
         }
         Op::Totals(select, of) => totals(table, &rows(select), of),
         Op::TotalsBy { select, by, of } => {
@@ -76,7 +80,11 @@ pub(super) fn result(model: &Model, caller: Caller, call: &Call) -> Result<Value
                 }
             }
             let groups = groups.into_iter().map(|(value, rows)| (value, totals(table, &rows, of)));
-            json!(reverse_and_limit(groups.collect(), select))
+            let mut groups = Vec::from_iter(groups);
+            if let Some(total) = select.ranking_total() {
+                groups.sort_by_key(|(_, totals)| totals[&total].as_u64());
+            }
+            json!(reverse_and_limit(groups, select))
         }
         op => unreachable!("{op:?} is not a single read"),
     })

@@ -80,6 +80,9 @@ pub(crate) trait Typed: Record + Serialize + DeserializeOwned {
             // `reverse` comes later, and turns this direction.
             query = query.then_by(Self::by(then.index), direction(then.descends != select.reverse));
         }
+        if let Some(total) = select.group_order {
+            query = query.order_groups_by(total);
+        }
         if let Some(limit) = select.limit {
             query = query.limit(limit);
         }

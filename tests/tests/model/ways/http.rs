@@ -194,6 +194,7 @@ fn limited_parameters(select: &Select) -> String {
 fn parameters(select: &Select) -> String {
     let mut parameters = format!("{}&offset={}", conditions(select), select.offset);
     parameters.extend(select.order_by.map(|index| format!("&order_by={index}")));
+    parameters.extend(select.ranking_total().map(|total| format!("&order_groups_by={total}")));
     for (position, then) in select.then_by.iter().enumerate() {
         parameters.extend([
             if position == 0 { "&then_by=" } else { "," },

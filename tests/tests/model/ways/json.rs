@@ -122,6 +122,9 @@ pub(crate) fn query(select: &Select) -> JsonQuery {
         // Without a condition of its own, a query cannot have an `or`.
         query = query.and(JsonQuery::all()).or(selection(other));
     }
+    if let Some(total) = select.group_order {
+        query = query.order_groups_by(total);
+    }
     if let Some(index) = select.order_by {
         query = query.order_by(index);
     }
