@@ -121,7 +121,9 @@ impl<R: Record> Query<R> {
     /// That of `other` has no effect on a read, nor has its order. A removal refuses that limit, and each call refuses
     /// an offset or a start in `other`.
     pub fn and(self, other: Query<R>) -> Self {
-        self.joined(other, Search::and)
+        let mut both = self.joined(other, Search::and);
+        both.search.join_ranges(&R::__VTABLE);
+        both
     }
 
     /// Returns only the records that another query does not select. Works like [`and`](Self::and).

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::condition::{Condition, ReferrerType, Target};
 use super::plan::Plan;
 use super::selection::Selection;
-use super::{Bounds, IndexId, KeyForm, RecordId, RecordVtable};
+use super::{Bounds, IndexId, Indexed, KeyForm, Lookup, RecordId, RecordVtable};
 
 #[derive(Clone, Debug)]
 pub struct Search {
@@ -133,6 +133,21 @@ impl Search {
         self.ignores_limit |= other.ignores_limit;
         self.conditions.extend(other.into_conditions());
         self
+    }
+
+    /// Moves the conditions on its own index into the range, so that `time >= 5 and time < 9` needs no planner.
+    pub(super) fn join_ranges(&mut self, vtable: &RecordVtable) {
+        let Some(id) = self.index else { return };
+        // With several keys, each condition may be met by another one.
+        let has_one_key = || Indexed::new(Lookup::new(vtable, id), vtable).has_one_key;
+        self.conditions.retain(|condition| match condition {
+            Condition::Has(Some(index), bounds) if *index == id && has_one_key() => {
+                let both = self.bounds.and(bounds);
+                self.bounds = if both.is_empty() { Bounds::nothing() } else { both };
+                false
+            }
+            _ => true,
+        });
     }
 
     #[must_use]

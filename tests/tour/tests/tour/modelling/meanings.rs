@@ -13,6 +13,7 @@ test_with_node_and_client!(
     a_part_without_an_effect_is_refused,
     json_means_what_rust_means,
     conditions_narrow_each_other,
+    two_ranges_of_an_index_are_one,
     a_sorted_stream_shows_no_outdated_record,
 );
 
@@ -89,6 +90,22 @@ async fn conditions_narrow_each_other(kind: HandleKind) -> Result<()> {
         let plan = db.explain(query).await?;
         assert_eq!(plan.rows, rows, "{plan}");
     }
+    cluster.shutdown().await
+}
+
+async fn two_ranges_of_an_index_are_one(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    db.put_records(issues(6)).await?;
+    db.put_record(Issue { labels: vec!["a".into(), "z".into()], ..issue(7, 1) }).await?;
+
+    let from_and_to = |from: u64, to: u64| Issue::by_project(from..).and(Issue::by_project(..to));
+    assert_eq!(ids(&db.query(from_and_to(2, 5).reverse()).await?), [5, 3, 1]);
+    assert_eq!(db.count(from_and_to(2, 1)).await?, 0);
+    let as_one = db.explain(Issue::by_project(2..5)).await?;
+    assert_eq!(db.explain(from_and_to(2, 5)).await?.to_string(), as_one.to_string());
+
+    // In a list, each condition may be met by another element.
+    assert_eq!(ids(&db.query(Issue::by_labels("a").and(Issue::by_labels("z"))).await?), [7]);
     cluster.shutdown().await
 }
 

@@ -9,6 +9,8 @@ use crate::schema::{Bounds, Check, Ranges};
 pub(super) struct Sieve {
     field: &'static PlainField,
     wanted: Wanted,
+    /// Whether a record must have no such key.
+    is_negated: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -20,23 +22,23 @@ enum Wanted {
 
 impl Sieve {
     pub(super) fn of(check: &Check) -> Option<Sieve> {
-        let Check::Within(Some(index), ranges) = check else { return None };
+        let (Check::Within(Some(index), ranges) | Check::Outside(index, ranges)) = check else { return None };
         let field = index.field?;
         let wanted = match field.number_bytes() {
             Some(bytes) => Wanted::Numbers(ranges.iter().filter_map(|bounds| numbers_in(bounds, bytes)).collect()),
             None => Wanted::Keys(ranges.clone()),
         };
-        Some(Sieve { field, wanted })
+        Some(Sieve { field, wanted, is_negated: matches!(check, Check::Outside(..)) })
     }
 
     /// Returns `false` if the value meets the check, or must be decoded.
     #[inline(always)]
     pub(super) fn rejects(&self, value: &[u8]) -> bool {
-        let is_met = match &self.wanted {
+        let has_key = match &self.wanted {
             Wanted::Numbers(ranges) => self.field.has_number(value, |number| contains(ranges, number)),
             Wanted::Keys(ranges) => self.has_key(value, ranges),
         };
-        is_met == Some(false)
+        has_key == Some(self.is_negated)
     }
 
     /// Its buffer would slow down the loop over numbers.

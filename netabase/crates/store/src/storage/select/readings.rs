@@ -107,3 +107,6 @@ impl Resumed<'_> {
         Ok(Step::End)
     }
 }
+
+#[cfg(test)]
+mod tests;
