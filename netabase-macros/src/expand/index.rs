@@ -194,8 +194,11 @@ fn vtable(record: &Record, index: &Index) -> TokenStream {
 fn shortcuts(record: &Record, index: &Index) -> TokenStream {
     let private = record.runtime.private();
     let parts = index.parts();
-    let is_dense = !parts.is_empty() && parts.iter().all(|part| matches!(part.source, Source::Whole));
-    let mut calls = if is_dense { quote!(.dense()) } else { TokenStream::new() };
+    let is_dense =
+        !parts.is_empty() && parts.iter().all(|part| matches!(part.source, Source::Whole | Source::Lowercase));
+    let texts = parts.iter().filter(|part| matches!(part.source, Source::Lowercase)).map(|part| &part.field.ty);
+    let conditions = texts.map(|ty| quote!(.if_one_text(<#ty as #private::Texts>::IS_ONE)));
+    let mut calls = if is_dense { quote!(.dense() #(#conditions)*) } else { TokenStream::new() };
 
     if let [Part { field, source: Source::Whole | Source::IfSome, ty }] = parts
         && field.is_plain

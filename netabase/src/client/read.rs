@@ -403,7 +403,7 @@ impl ReadSnapshot {
     }
 
     async fn query(&mut self, plan: Plan) -> Result<Vec<Bytes>, RequestFailure> {
-        let mut plan = Pages::for_reading(plan);
+        let mut plan = Pages::for_snapshot(plan);
         let mut all = Vec::new();
         loop {
             let Page { applied, values, next } = self.ask(Read::Page { plan: plan.clone() }).await?;

@@ -78,6 +78,12 @@ impl IndexVtable {
         IndexVtable { is_dense: true, ..self }
     }
 
+    /// Takes `dense` back unless a field with `lowercase` is exactly one text.
+    #[must_use]
+    pub const fn if_one_text(self, is_one: bool) -> Self {
+        IndexVtable { is_dense: self.is_dense && is_one, ..self }
+    }
+
     #[must_use]
     pub const fn in_field(self, position: usize, fields: usize) -> Self {
         IndexVtable { field: Some(FieldPosition { position, fields }), ..self }

@@ -51,7 +51,7 @@ mod search;
 mod selection;
 mod selector;
 mod shape;
-mod sort_key;
+pub mod sort_key;
 mod summary;
 mod totals;
 mod value;
@@ -115,7 +115,7 @@ pub use self::selection::{
 pub use self::selector::Selector;
 #[cfg(any(test, feature = "testing"))]
 pub use self::shape::{Form, Shape};
-pub use self::sort_key::{SortDirection, ThenBy};
+pub use self::sort_key::{SortDirection, SortField, ThenBy};
 pub use self::summary::Summary;
 pub use self::totals::{EncodedTotals, Sum, Summable, Summand, Totals};
 pub use self::value::{

@@ -52,7 +52,8 @@ impl Ranges {
     }
 
     /// Returns the keys that are in none of the ranges.
-    pub(super) fn others(&self) -> Ranges {
+    #[must_use]
+    pub fn others(&self) -> Ranges {
         let beyond = |bound: &Bound<Vec<u8>>| match bound {
             Bound::Included(key) => Some(Bound::Excluded(key.clone())),
             Bound::Excluded(key) => Some(Bound::Included(key.clone())),

@@ -16,7 +16,7 @@ use super::key::length_of;
 use super::lookup::{LazyKeys, Lookup};
 use super::plan::Plan;
 use super::record::RecordVtable;
-use super::{Bounds, IndexId, normal_form, sort_key};
+use super::{Bounds, IndexId, SortField, normal_form, sort_key};
 use crate::error::{Error, Result};
 
 /// The most conditions of a query. Each word of a search is one.
@@ -24,6 +24,8 @@ const CONDITIONS_MAX: usize = 64;
 /// Each `or` adds up to three negations to them.
 const NODES_MAX: usize = 4 * CONDITIONS_MAX;
 const THEN_BY_MAX: usize = 8;
+/// Most joined keys fit into this.
+const JOINED_BYTES: usize = 32;
 
 /// A plan with its indexes looked up.
 #[derive(Clone, Debug)]
@@ -38,8 +40,7 @@ pub struct Selector {
     /// Whether a record without a key in the index has an empty one.
     keeps_keyless: bool,
     sort_field: Option<Indexed>,
-    /// `None` stands for the key. Each has whether it runs against the direction of the plan.
-    then_by: Vec<(Option<Lookup>, bool)>,
+    then_by: Vec<SortField>,
     checks: Vec<Check>,
     /// Only a scan needs them.
     sieves: OnceLock<Box<[Sieve]>>,
@@ -79,7 +80,10 @@ impl Selector {
                 "`then_by` can follow an `order_by` with an index or a filter, up to {THEN_BY_MAX} times"
             )));
         }
-        let then_by = plan.then_by.iter().map(|then| Ok((then.index.map(find_order).transpose()?, then.is_opposite)));
+        let then_by = plan.then_by.iter().map(|then| {
+            let index = then.index.map(find_order).transpose()?.map(|lookup| Indexed::new(lookup, vtable));
+            Ok(SortField { index, is_opposite: then.is_opposite })
+        });
         let then_by = then_by.collect::<Result<_>>()?;
 
         let has_repeats =
@@ -100,6 +104,30 @@ impl Selector {
             checks,
             sieves: OnceLock::new(),
         })
+    }
+
+    /// Selects those of its records that meet more checks, in another order. Its first field must not be opposite.
+    #[must_use]
+    pub fn reordered(&self, order: &[SortField], reverse: bool, more: Vec<Check>) -> Selector {
+        let sort_field = order.first().and_then(|field| field.index);
+        let index = sort_field.map(|field| field.lookup);
+        Selector {
+            vtable: self.vtable,
+            index,
+            bounds: Bounds::everything(),
+            reverse,
+            has_repeats: index.and_then(|index| index.declared(&self.vtable)).is_some_and(|it| it.many.is_some()),
+            keeps_keyless: index.is_some(),
+            sort_field,
+            then_by: order.get(1..).unwrap_or_default().to_vec(),
+            checks: normal_form::all(self.all_checks().into_iter().chain(more)),
+            sieves: OnceLock::new(),
+        }
+    }
+
+    /// Returns the fields of `order_by` and `then_by`.
+    pub fn sort_fields(&self) -> impl Iterator<Item = SortField> {
+        [SortField { index: self.sort_field, is_opposite: false }].into_iter().chain(self.then_by.iter().copied())
     }
 
     pub fn checks(&self) -> &[Check] {
@@ -164,7 +192,7 @@ impl Selector {
             return Ok(None);
         }
         if !self.then_by.is_empty() {
-            return self.joined_key(value).map(Some);
+            return self.position_in_bounds(&self.key_of(value)?, value);
         }
         let key = match self.sort_field.and_then(|field| field.with_plain_key(value, |key| key.map(<[u8]>::to_vec))) {
             Some(key) => key,
@@ -173,31 +201,41 @@ impl Selector {
         Ok(key.or_else(|| self.keeps_keyless.then(Vec::new)))
     }
 
-    fn joined_key(&self, value: &[u8]) -> Result<Vec<u8>> {
+    fn write_joined_key(&self, key: &[u8], value: &[u8], joined: &mut Vec<u8>) -> Result<()> {
         let mut keys = LazyKeys::new(&self.vtable, value);
-        let mut fields = Vec::new();
-        for &(index, is_opposite) in [(self.index, false)].iter().chain(&self.then_by) {
-            let keys = match index {
-                Some(index) => keys.get(index).map_err(|reason| self.codec_error(reason))?.clone(),
-                None => vec![self.key_of(value)?],
+        joined.clear();
+        for SortField { index, is_opposite } in self.sort_fields() {
+            let Some(index) = index else {
+                sort_key::append(joined, Some(key), is_opposite);
+                continue;
             };
-            fields.push((keys, is_opposite));
+            if index.with_plain_key(value, |key| sort_key::append(joined, key, is_opposite)).is_none() {
+                let keys = keys.get(index.lookup).map_err(|reason| self.codec_error(reason))?;
+                sort_key::append(joined, sort_key::counted(keys, self.reverse != is_opposite), is_opposite);
+            }
         }
-        Ok(sort_key::joined(fields, self.reverse))
+        Ok(())
     }
 
     /// Returns the index key at which a record is between the bounds, which is empty without an index. Ignores the conditions.
     pub fn position_in_bounds(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
         Ok(match self.index {
             None => self.bounds.contains(key).then(Vec::new),
+            Some(_) if !self.then_by.is_empty() => {
+                let mut joined = Vec::with_capacity(JOINED_BYTES);
+                self.write_joined_key(key, value, &mut joined)?;
+                Some(joined)
+            }
             Some(_) => self.counted_row(value)?.filter(|index_key| self.bounds.contains(index_key)),
         })
     }
 
     /// Like `position_in_bounds`, but reuses a buffer. Returns whether the record has a position.
     pub fn write_position(&self, key: &[u8], value: &[u8], position: &mut Vec<u8>) -> Result<bool> {
+        if !self.then_by.is_empty() {
+            return self.write_joined_key(key, value, position).map(|()| true);
+        }
         if self.keeps_keyless
-            && self.then_by.is_empty()
             && let Some(field) = &self.sort_field
             && field.with_plain_key(value, |key| key.unwrap_or_default().clone_into(position)).is_some()
         {

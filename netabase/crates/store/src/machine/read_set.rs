@@ -11,20 +11,21 @@
 //! - Ranges are those of stored rows, also during an upgrade: an old program checks them, too, and cannot convert a record. If an
 //!   index may have other keys than its stored rows, the whole record type counts (`machine::quiet`).
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+mod found;
+
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
+use self::found::{Attempt, Found};
 use super::versions::Versions;
 use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
 use crate::level::Level;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
 use crate::storage::{
-    Doomed, Followed, Lifetimes, MayRead, MixedIndex, ReadRange, Rows, RowsExt, RowsRead, TransactionView, as_slice,
-    layout, own_range,
+    Doomed, Lifetimes, MayRead, MixedIndex, ReadRange, Rows, RowsExt, TransactionView, as_slice, layout, own_range,
 };
 
 /// The reads of a transaction so far.
@@ -113,67 +114,65 @@ impl ReadSet {
         }
         let is_whole = self.whole_types.contains_key(&plan.record);
 
-        let targets = RefCell::new(BTreeSet::new());
-        let references = RefCell::new(Vec::new());
-        let on_follow = |followed| match followed {
-            Followed::Target(record, key) => _ = targets.borrow_mut().insert((record, key)),
-            Followed::References(range) => references.borrow_mut().push(range),
-        };
-        // No range may end at a skipped row, whose key a client may not know. More skipped rows than this exceed the budget.
-        let skipped_max = if is_whole { usize::MAX } else { (RANGE_ROWS_MAX + HIDDEN_ROWS_MAX) as usize + 1 };
-        let rows = branch.select(plan, vtable)?.readable(extent.may_read).reporting_targets(&on_follow);
-        let mut rows = rows.at_most(extent.records_max).skipping_at_most(skipped_max);
-
-        let mut values = Vec::new();
-        let mut bytes = 0;
-        let mut last = None;
-        for row in rows.by_ref() {
-            let row = row?;
-            last = Some(row.place());
-            bytes += row.value.len();
-            values.push(row.value);
-            if bytes >= extent.bytes_max {
+        let budget = self.budget;
+        let known = self.ranges.len();
+        let mut refusal = None;
+        for attempt in Attempt::all(plan, budget.shown) {
+            let Some(found) = Found::read(branch, plan, vtable, extent, is_whole, attempt)? else { continue };
+            match self.add_found(branch, plan, vtable, mixed.as_ref(), &found) {
+                Ok(()) if plan.limit == Some(found.values.len()) => return Ok((found.values, None)),
+                Ok(()) => return Ok((found.values, found.end)),
+                Err(error @ Error::TransactionTooLarge { .. }) => refusal = Some(error),
+                Err(error) => return Err(error),
+            }
+            self.budget = budget;
+            self.ranges.truncate(known);
+            // Any other choice has a row for each of these records, too.
+            if found.values.len() as u64 > RANGE_ROWS_MAX {
                 break;
             }
         }
-        if rows.cut().is_some() || (targets.borrow().len() + references.borrow().len()) as u64 > RANGE_ROWS_MAX {
+        Err(refusal.unwrap_or_else(too_many_rows))
+    }
+
+    /// Notes what a query has read. If that is too much, it has noted only ranges.
+    fn add_found(
+        &mut self,
+        branch: &TransactionView,
+        plan: &Plan,
+        vtable: &RecordVtable,
+        mixed: Option<&MixedIndex>,
+        found: &Found,
+    ) -> Result<(), Error> {
+        found.other_rows.iter().try_for_each(|range| self.add_range(branch, Range::of(range.clone(), None)))?;
+
+        if !self.whole_types.contains_key(&plan.record) {
+            let hides = Some((branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0), vtable));
+            match found.chosen.as_ref().map(|ranges| self.add_ranges(branch, ranges, hides)) {
+                // The planner may have misjudged how soon the query ends among its own rows.
+                None | Some(Err(Error::TransactionTooLarge { .. })) if plan.order.is_none() => {
+                    let mut own = own_range(branch, plan, vtable)?;
+                    found.end.iter().for_each(|end| own.end_at(end, plan.reverse));
+                    match mixed {
+                        Some(index) => self.add_mixed_range(branch, index, Range::of(own, hides))?,
+                        None => self.add_range(branch, Range::of(own, hides))?,
+                    }
+                }
+                added => added.unwrap_or(Ok(()))?,
+            }
+        }
+        if self.budget.shown < found.spared_rows {
             return Err(too_many_rows());
         }
 
-        let is_over = plan.limit == Some(values.len());
-        // The rows after this one were not read.
-        let end = last.filter(|_| is_over || values.len() == extent.records_max || bytes >= extent.bytes_max);
-        let RowsRead { chosen, of_targets } = rows.rows_read(end.as_ref());
-        of_targets
-            .into_iter()
-            .chain(references.take())
-            .try_for_each(|range| self.add_range(branch, Range::of(range, None)))?;
-        for (record, key) in targets.borrow().iter() {
-            self.add_record(branch, *record, None, key)?;
-        }
-
-        let hides = Some((branch.read_at_ms().filter(|_| vtable.expires()).unwrap_or(0), vtable));
-        let chosen = chosen.filter(|_| plan.order.is_some() || rows.has_chosen());
-        match chosen.filter(|_| !is_whole).map(|ranges| self.add_ranges(branch, ranges, hides)) {
-            // The planner may have misjudged how soon the query ends among its own rows.
-            None | Some(Err(Error::TransactionTooLarge { .. })) if !is_whole && plan.order.is_none() => {
-                let mut own = own_range(branch, plan, vtable)?;
-                end.iter().for_each(|end| own.end_at(end, plan.reverse));
-                match mixed {
-                    Some(index) => self.add_mixed_range(branch, &index, Range::of(own, hides))?,
-                    None => self.add_range(branch, Range::of(own, hides))?,
-                }
-            }
-            added => added.unwrap_or(Ok(()))?,
-        }
-        Ok((values, end.filter(|_| !is_over)))
+        found.targets.iter().try_for_each(|(record, key)| self.add_record(branch, *record, None, key))
     }
 
     /// Notes all of these ranges, or none.
     fn add_ranges(
         &mut self,
         branch: &TransactionView,
-        ranges: Vec<ReadRange>,
+        ranges: &[ReadRange],
         hides: Option<(u64, &RecordVtable)>,
     ) -> Result<(), Error> {
         let budget = self.budget;
@@ -184,7 +183,7 @@ impl ReadSet {
             if self.ranges[..known].iter().any(is_same) {
                 continue;
             }
-            if let Err(error) = self.add_range(branch, Range::of(range, hides)) {
+            if let Err(error) = self.add_range(branch, Range::of(range.clone(), hides)) {
                 self.budget = budget;
                 self.ranges.truncate(known);
                 return Err(error);

@@ -3,6 +3,7 @@
 //! ```text
 //! plan ─▶ planner ─┬─ its own range, in its order ─────────┐
 //!                  ├─ other rows, merged in its order ─────┼─▶ judge ─▶ offset, limit ─▶ records
+//!                  ├─ an index, with its ties sorted ──────┤
 //!                  └─ other rows, sorted in memory ────────┘
 //! ```
 //! Invariant: the records, their order and their positions follow from the plan alone, whichever rows are read.
@@ -28,6 +29,7 @@ mod row_bounds;
 mod sort_buffer;
 mod sorted;
 mod tally;
+mod ties;
 mod totals;
 mod unsorted;
 

@@ -59,6 +59,9 @@ pub fn lowercase(text: &str) -> String {
 pub trait Texts {
     #[doc(hidden)]
     const HAS_MANY: bool = false;
+    /// Whether it is always exactly one text.
+    #[doc(hidden)]
+    const IS_ONE: bool = false;
 
     #[doc(hidden)]
     fn visit(&self, visit: &mut dyn FnMut(&str));
@@ -102,6 +105,8 @@ macro_rules! __word_keys {
 
 #[diagnostic::do_not_recommend]
 impl<T: Text + Key> Texts for T {
+    const IS_ONE: bool = true;
+
     fn visit(&self, visit: &mut dyn FnMut(&str)) {
         if let Ok(text) = String::decode(&mut &self.to_bytes()[..]) {
             visit(&text);
@@ -113,6 +118,8 @@ macro_rules! strings {
     ($($t:ty),*) => { $(
         #[diagnostic::do_not_recommend]
         impl Texts for $t {
+            const IS_ONE: bool = true;
+
             fn visit(&self, visit: &mut dyn FnMut(&str)) {
                 visit(self);
             }

@@ -16,6 +16,7 @@ use crate::schema::{
 const COMBINATIONS_MAX: usize = 10_000;
 /// In a compound index, this comes before the value of an `Option`.
 const SOME: u8 = 1;
+const NONE: u8 = 0;
 
 /// Each of these stands for a cover.
 #[derive(Clone, Default)]
@@ -123,7 +124,7 @@ impl StoredIndexes<'_> {
             }
         }
 
-        let compounds = self.vtable.indexes.iter().filter(|index| !index.is_computed);
+        let compounds = self.vtable.indexes.iter().filter(|index| has_plain_fields(index));
         found.covers.extend(compounds.filter_map(|index| self.compound(index, known)));
         found
     }
@@ -151,7 +152,7 @@ impl StoredIndexes<'_> {
 
         let sort_key = match self.order {
             Order::Field(field) if field.lookup.id() == lookup.id() => Some(SortKey::After(KeyForm::Tuple(Vec::new()))),
-            Order::Field(field) if !index.is_computed && lookup.version() == self.vtable.version => {
+            Order::Field(field) if has_plain_fields(index) && lookup.version() == self.vtable.version => {
                 self.before_last(&form, *field, &ranges).map(SortKey::After)
             }
             order => order.fixed().filter(|_| has_single_keys),
@@ -207,10 +208,17 @@ impl StoredIndexes<'_> {
     /// Returns the ranges that a check gives to a field of a compound index, and that check unless it is an outer one.
     fn values_of(self, field: &(String, KeyForm), known: Known<'_>) -> Option<(CheckSet, Vec<Bounds>)> {
         known.checks.iter().chain(known.outer).enumerate().find_map(|(position, check)| {
-            let Check::Within(Some(index), ranges) = check else { return None };
-            let tag = self.tag_in(field, *index)?;
+            let values = match check {
+                Check::Within(Some(index), ranges) => tagged(self.tag_in(field, *index)?, ranges).collect(),
+                // Unlike the index of an `Option` alone, a compound one has rows for `None`.
+                Check::Outside(index, ranges) if index.has_one_key && self.tag_in(field, *index)? == [SOME] => {
+                    let others = ranges.others();
+                    [Bounds::only(vec![NONE])].into_iter().chain(tagged(&[SOME], &others)).collect()
+                }
+                _ => return None,
+            };
             let check = if position < known.checks.len() { CheckSet::only(position) } else { CheckSet::default() };
-            Some((check, ranges.iter().map(|bounds| bounds.clone().after_fields(tag)).collect()))
+            Some((check, values))
         })
     }
 
@@ -230,9 +238,10 @@ impl StoredIndexes<'_> {
     }
 
     /// If a field of a compound index has the keys of this index or filter, returns what it puts before them.
-    fn tag_in(self, (name, form): &(String, KeyForm), index: Indexed) -> Option<&'static [u8]> {
+    pub(super) fn tag_in(self, (name, form): &(String, KeyForm), index: Indexed) -> Option<&'static [u8]> {
         let is_current = index.lookup.version() == self.vtable.version;
-        let declared = index.lookup.declared(self.vtable).filter(|declared| is_current && !declared.is_computed)?;
+        let declared =
+            index.lookup.declared(self.vtable).filter(|declared| is_current && has_plain_fields(declared))?;
         let alone = match (declared.form)() {
             KeyForm::Fields(mut fields) => fields.pop().filter(|(only, _)| fields.is_empty() && only == name)?.1,
             form => (declared.name == name).then_some(form)?,
@@ -257,6 +266,15 @@ impl Known<'_> {
         }
         Cover { parts: vec![part], meets, fields }
     }
+}
+
+/// Whether the names in the layout of an index say which keys and records it has. That holds for `lowercase` of a `String`.
+fn has_plain_fields(index: &IndexVtable) -> bool {
+    !index.is_computed || index.is_dense
+}
+
+fn tagged(tag: &[u8], ranges: &Ranges) -> impl Iterator<Item = Bounds> {
+    ranges.iter().map(move |bounds| bounds.clone().after_fields(tag))
 }
 
 /// Returns the first check on an index, or on the key, with its ranges.

@@ -92,6 +92,12 @@ impl Cover {
         union
     }
 
+    /// Returns the same rows for a result with another order.
+    pub(super) fn unordered(mut self) -> Cover {
+        self.parts.iter_mut().for_each(|part| part.sort_key = None);
+        self
+    }
+
     /// Returns the number of ranges.
     pub(super) fn len(&self) -> usize {
         self.parts.iter().map(|part| part.ranges.len()).sum()

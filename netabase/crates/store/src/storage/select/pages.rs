@@ -19,6 +19,9 @@ pub const PAGE_BYTES: usize = 1 << 20;
 /// A page ends after it skipped this many rows, even if it has no rows.
 pub(crate) const PAGE_SKIPPED_MAX: usize = 4_096;
 
+/// See [`Pages::for_snapshot`].
+const FEW_PAGES: usize = 4;
+
 pub type PageKeys = (Vec<(After, u64)>, Option<After>);
 
 /// The rest of a plan that is read in pages.
@@ -37,6 +40,12 @@ impl Pages {
         let may_sort = plan.order.is_some() || !plan.conditions.is_empty();
         let has_pages = plan.limit.is_none_or(|limit| limit > batch_size(PAGE_ROWS));
         Plan { reading: (may_sort && has_pages).then(|| u64::from_be_bytes(crate::entropy::bytes())), ..plan }
+    }
+
+    /// The same for pages from one view, in which no record moves. A few pages of `then_by` rather sort only their ties.
+    pub fn for_snapshot(plan: Plan) -> Plan {
+        let is_short = plan.limit.is_some_and(|limit| limit <= FEW_PAGES * batch_size(PAGE_ROWS));
+        if is_short && !plan.then_by.is_empty() { plan } else { Pages::for_reading(plan) }
     }
 
     pub fn of(plan: Plan) -> Pages {

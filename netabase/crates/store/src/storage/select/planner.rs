@@ -10,7 +10,7 @@ use super::candidates::{Candidates, Order, StoredIndexes};
 use super::cover::{CheckSet, Cover, Stretch};
 use super::judge::Judge;
 use super::probes::Probes;
-use super::race::{Course, INDEX_ROW_COST, Race, Winner};
+use super::race::{Course, Goal, INDEX_ROW_COST, Race, TURN_COST, Winner};
 use super::row_bounds::ReadRange;
 use super::sorted::SORTED_MAX;
 use super::unsorted::REMEMBERED_KEYS_MAX;
@@ -142,6 +142,44 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
         Ok(true)
     }
 
+    /// Chooses before the query begins. See `Select::fit`.
+    pub(super) fn fit(&mut self, judge: &Judge<'a, R>, rows_max: usize) -> Result<()> {
+        let mut runners = self.candidates.clone();
+        runners.covers.extend(self.all_records(judge));
+        let goal = Goal::FewRows(rows_max);
+        let mut race = Race::new(judge, self.own.clone(), runners, goal)?;
+
+        let mut winner = race.run(&self.course(judge, goal), rows_max * INDEX_ROW_COST + TURN_COST)?;
+        if winner.is_none() && !self.must_sort {
+            // Only its limit can end the query in time, so it takes the narrowest rows in its order.
+            let leader = self.current().and_then(|current| race.ahead_of(current, self.reverse));
+            self.chosen = leader.or(self.merge.take()).or(self.chosen.take());
+            if self.current().is_none_or(|current| current.fields == 0) {
+                winner = race.into_ordered_references();
+            }
+            self.race = Some(Race::ended());
+        }
+
+        match winner {
+            Some(Winner { cover: Some(cover), target_rows, .. }) => self.settle(cover, target_rows),
+            Some(_) => self.race = Some(Race::ended()),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Chooses these rows for good.
+    pub(super) fn settle(&mut self, cover: Cover, target_rows: Vec<ReadRange>) {
+        self.chosen = Some(cover);
+        self.target_rows = target_rows;
+        self.merge = None;
+        self.race = Some(Race::ended());
+    }
+
+    pub(super) fn covers(&self) -> &[Cover] {
+        &self.candidates.covers
+    }
+
     /// Returns a cover whose rows are those of the result, and no others.
     pub(super) fn exact_cover(&self) -> Option<&Cover> {
         let exact = self.candidates.covers.iter().filter(|cover| cover.meets == self.candidates.all_checks);
@@ -162,8 +200,7 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
     fn run_race(&mut self, judge: &Judge<'a, R>, cost: usize) -> Result<bool> {
         let mut race = self.race.take().map_or_else(|| self.line_up(judge), Ok)?;
         let turns = race.turns();
-        let stretch = Stretch { after: self.start.as_ref(), through: None, reverse: self.reverse };
-        if let Some(winner) = race.run(&Course { judge, indexes: self.indexes(judge), stretch }, cost)? {
+        if let Some(winner) = race.run(&self.course(judge, Goal::Speed), cost)? {
             self.winner =
                 Some(winner).filter(|winner| winner.cover.is_some() && winner.cover.as_ref() != self.current());
         }
@@ -187,20 +224,28 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
         } else if !has_ordered
             && !runners.covers.iter().any(|cover| cover.only_range().is_some_and(|(part, _)| part.index.is_none()))
         {
-            let all = || self.indexes(judge).part(None, Bounds::everything().into()).map(Cover::of);
-            runners.covers.extend(self.chosen.clone().or_else(all));
+            runners.covers.extend(self.chosen.clone().or_else(|| self.all_records(judge)));
         }
 
         if runners.len() + usize::from(own.is_some()) > 1 {
-            return Race::new(judge, own, runners);
+            return Race::new(judge, own, runners, Goal::Speed);
         }
         if self.must_sort {
             self.winner = Some(Winner { cover: runners.covers.pop(), rows: 0, target_rows: Vec::new() });
         }
-        Race::new(judge, None, Candidates::default())
+        Ok(Race::ended())
     }
 
-    fn indexes<'v>(&'v self, judge: &'v Judge<'a, R>) -> StoredIndexes<'v> {
+    fn all_records(&self, judge: &Judge<'a, R>) -> Option<Cover> {
+        self.indexes(judge).part(None, Bounds::everything().into()).map(Cover::of)
+    }
+
+    fn course<'c>(&'c self, judge: &'c Judge<'a, R>, goal: Goal) -> Course<'c, 'a, R> {
+        let stretch = Stretch { after: self.start.as_ref(), through: None, reverse: self.reverse };
+        Course { judge, indexes: self.indexes(judge), stretch, goal }
+    }
+
+    pub(super) fn indexes<'v>(&'v self, judge: &'v Judge<'a, R>) -> StoredIndexes<'v> {
         StoredIndexes { vtable: &judge.selector.vtable, floor: self.floor, order: &self.order }
     }
 }

@@ -17,7 +17,7 @@ use crate::storage::{Rows, Scan};
 /// The price of an index row. It is higher than that of a record's own row, since the query would have to look the record up.
 pub(super) const INDEX_ROW_COST: usize = 4;
 /// How far each runner gets in its turn.
-const TURN_COST: usize = 16 * INDEX_ROW_COST;
+pub(super) const TURN_COST: usize = 16 * INDEX_ROW_COST;
 /// A reference is not followed from more keys at its other end.
 const TARGETS_MAX: usize = 10_000;
 
@@ -59,6 +59,25 @@ pub(super) struct Course<'c, 'a, R: ?Sized> {
     pub(super) judge: &'c Judge<'a, R>,
     pub(super) indexes: StoredIndexes<'c>,
     pub(super) stretch: Stretch<'c>,
+    pub(super) goal: Goal,
+}
+
+/// What the costs of a race measure.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Goal {
+    Speed,
+    /// The rows that a transaction has to note, of which it has this many left. Each costs as much as an index row.
+    FewRows(usize),
+}
+
+impl Goal {
+    fn seek_cost(self) -> usize {
+        if self == Goal::Speed { ROWS_PER_SEEK } else { 0 }
+    }
+
+    fn row_cost(self, range: &ReadRange) -> usize {
+        if self == Goal::Speed && range.index.is_none() { 1 } else { INDEX_ROW_COST }
+    }
 }
 
 impl<'a, R: Rows + ?Sized> Runner<'a, R> {
@@ -98,11 +117,10 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
                 Track::GivenUp => return Ok(false),
             };
 
-            self.cost += ROWS_PER_SEEK;
+            self.cost += course.goal.seek_cost();
             self.ranges += 1;
             if let Some(range) = range {
-                let row_cost = if range.index.is_some() { INDEX_ROW_COST } else { 1 };
-                self.scan = Some((range.scan(source, course.stretch.reverse)?, row_cost));
+                self.scan = Some((range.scan(source, course.stretch.reverse)?, course.goal.row_cost(&range)));
             }
         }
         Ok(false)
@@ -110,7 +128,7 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
 
     fn find_key(&mut self, course: &Course<'_, 'a, R>) -> Result<()> {
         let Track::Link(link, others, keys) = &mut self.track else { return Ok(()) };
-        self.cost += ROWS_PER_SEEK;
+        self.cost += course.goal.seek_cost();
         match others.step()? {
             Step::Selected(_) if others.selected.max(keys.len()) > TARGETS_MAX => self.track = Track::GivenUp,
             Step::Selected(referrer) if link.is_backward => {
@@ -125,6 +143,13 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
                 let read = others.rows_read(None);
                 let all = || vec![ReadRange::of(link.plan.record, None, &Bounds::everything(), None, false)];
                 self.target_rows = [read.chosen.unwrap_or_else(all), read.of_targets].concat();
+                if let Goal::FewRows(rows_max) = course.goal {
+                    let Some(rows) = rows_in(course.judge.source, &self.target_rows, rows_max)? else {
+                        self.track = Track::GivenUp;
+                        return Ok(());
+                    };
+                    self.cost += rows * INDEX_ROW_COST;
+                }
 
                 let index = (!link.is_backward).then_some(link.reference.lookup);
                 let part = course.indexes.part(index, std::mem::take(keys).into());
@@ -165,6 +190,21 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
     }
 }
 
+/// Returns `None` if they are more than `rows_max`.
+fn rows_in<R: Rows + ?Sized>(source: &R, ranges: &[ReadRange], rows_max: usize) -> Result<Option<usize>> {
+    let mut rows = 0;
+    for range in ranges {
+        let mut scan = range.scan(source, false)?;
+        while scan.advance()?.is_some() {
+            rows += 1;
+            if rows > rows_max {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(rows))
+}
+
 pub(super) struct Race<'a, R: ?Sized> {
     runners: Vec<Runner<'a, R>>,
     all_checks: CheckSet,
@@ -173,16 +213,24 @@ pub(super) struct Race<'a, R: ?Sized> {
 
 impl<'a, R: Rows + ?Sized> Race<'a, R> {
     /// A race whose runners all depend on a reference may have no end.
-    pub(super) fn new(judge: &Judge<'a, R>, own: Option<ReadRange>, candidates: Candidates) -> Result<Self> {
+    pub(super) fn new(
+        judge: &Judge<'a, R>,
+        own: Option<ReadRange>,
+        candidates: Candidates,
+        goal: Goal,
+    ) -> Result<Self> {
         let mut tracks = Vec::from_iter(own.map(Track::Own));
         tracks.extend(candidates.covers.into_iter().map(Track::Cover));
         for link in candidates.links {
             let others = Select::new(judge.source, &link.plan, link.selector.clone())?;
-            let others = others.for_caller(judge.caller).at_most(TARGETS_MAX + 1);
+            let mut others = others.for_caller(judge.caller).at_most(TARGETS_MAX + 1);
+            if let Goal::FewRows(rows_max) = goal {
+                others.fit(rows_max)?;
+            }
             tracks.push(Track::Link(link, Box::new(others), Vec::new()));
         }
         for (sides, meets) in candidates.unions {
-            let sides = sides.into_iter().map(|side| Race::new(judge, None, side)).collect::<Result<_>>()?;
+            let sides = sides.into_iter().map(|side| Race::new(judge, None, side, goal)).collect::<Result<_>>()?;
             tracks.push(Track::Union { sides, won: Vec::new(), meets });
         }
 
@@ -193,6 +241,11 @@ impl<'a, R: Rows + ?Sized> Race<'a, R> {
             track => Runner::on(track),
         };
         Ok(Race { runners: tracks.into_iter().map(runner).collect(), all_checks: candidates.all_checks, cost: 0 })
+    }
+
+    /// Returns a race that has ended.
+    pub(super) fn ended() -> Self {
+        Race { runners: Vec::new(), all_checks: CheckSet::default(), cost: 0 }
     }
 
     /// Returns whether this cost pays for another turn.
@@ -223,6 +276,16 @@ impl<'a, R: Rows + ?Sized> Race<'a, R> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns a runner that has not ended, but whose rows follow from references and are in the order of the result.
+    pub(super) fn into_ordered_references(self) -> Option<Winner> {
+        self.runners.into_iter().find_map(|Runner { track, rows, target_rows, .. }| match track {
+            Track::Cover(cover) if cover.is_ordered() && !target_rows.is_empty() => {
+                Some(Winner { cover: Some(cover), rows, target_rows })
+            }
+            _ => None,
+        })
     }
 
     /// Returns the cover that has got furthest in the result, if that is further than `current`.

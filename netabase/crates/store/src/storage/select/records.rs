@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::cover::Stretch;
+use super::cover::{Cover, Stretch};
 use super::explain::Explained;
 use super::judge::{Caller, Judge, MayRead, OnFollow};
 use super::merged::Merged;
@@ -12,6 +12,7 @@ use super::planner::{Planner, Progress};
 use super::readings::Resumed;
 use super::row_bounds::ReadRange;
 use super::sorted::{Needed, Sorted};
+use super::ties::{Next, Ties};
 use super::unsorted::Unsorted;
 use super::{PAGE_SKIPPED_MAX, RUN_ROWS_MAX, Row, RowsExt, Step};
 use crate::batch_size::batch_size;
@@ -29,11 +30,13 @@ pub struct Select<'a, R: ?Sized> {
     pub(super) planner: Option<Box<Planner<'a, R>>>,
     reverse: bool,
     needs_order: bool,
+    /// Otherwise it ends where it would begin to sort.
+    pub(super) may_sort: bool,
     /// See [`Plan::reading`].
     reading: Option<u64>,
     /// How many more records it leaves out, and how many it then returns.
     offset: usize,
-    left: usize,
+    pub(super) left: usize,
     /// The limit of the plan, which may be read in several pages.
     limit: usize,
     pub(super) selected: usize,
@@ -47,6 +50,7 @@ pub(super) enum Feed<'a, R: ?Sized> {
     Own(OwnRows<'a, R>),
     Merged(Merged<'a>),
     Sorted(Sorted),
+    Ties(Box<Ties<'a, R>>),
     Resumed(Resumed<'a>),
     Unsorted(Unsorted<'a>),
     /// The first step begins with the rows that the planner chooses.
@@ -54,10 +58,18 @@ pub(super) enum Feed<'a, R: ?Sized> {
 }
 
 /// The rows whose changes can change a result.
+#[derive(Clone, Default)]
 pub(crate) struct RowsRead {
     /// Those of the plan's type. `None` if it had no choice.
     pub(crate) chosen: Option<Vec<ReadRange>>,
     pub(crate) of_targets: Vec<ReadRange>,
+}
+
+impl RowsRead {
+    pub(super) fn extend(&mut self, other: RowsRead) {
+        self.chosen.get_or_insert_default().extend(other.chosen.into_iter().flatten());
+        self.of_targets.extend(other.of_targets);
+    }
 }
 
 impl<'a, R: Rows + ?Sized> Select<'a, R> {
@@ -93,7 +105,8 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             (_, Some(Planner { chosen: Some(_), .. })) => Feed::Unchosen,
             _ if plan.order.is_none() => own(source.scan_plan(plan, &selector.vtable)?),
             (_, Some(Planner { own: Some(range), .. })) => own(PlanRows::Stored(range.scan(source, plan.reverse)?)),
-            _ => Feed::Unchosen,
+            (_, Some(planner)) => Ties::new(&judge, plan, planner)?.map_or(Feed::Unchosen, Feed::Ties),
+            (_, None) => Feed::Unchosen,
         };
         match &planner {
             Some(planner) if matches!(feed, Feed::Own(_)) => judge.probes = planner.probes(&judge),
@@ -107,6 +120,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             planner,
             reverse: plan.reverse,
             needs_order,
+            may_sort: true,
             reading,
             offset: plan.offset,
             left: limit,
@@ -166,6 +180,33 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         Select { skipped_max: rows, ..self }
     }
 
+    /// Chooses the fewest rows that cover the whole result, if they are at most `rows_max`, and otherwise rows in its order. This
+    /// is slower than choosing while the query runs. Call it just before the first record.
+    pub(crate) fn fit(&mut self, rows_max: usize) -> Result<()> {
+        let Some(planner) = &mut self.planner else { return Ok(()) };
+        planner.fit(&self.judge, rows_max)?;
+        if planner.chosen.is_some() {
+            self.feed = Feed::Unchosen;
+        } else if let Feed::Ties(ties) = &mut self.feed {
+            ties.fit(&self.judge, rows_max)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn follows_ties(&self) -> bool {
+        matches!(self.feed, Feed::Ties(_))
+    }
+
+    /// Returns whether no rows are in its order.
+    pub(super) fn must_sort(&self) -> bool {
+        self.planner.as_ref().is_none_or(|planner| planner.must_sort)
+    }
+
+    /// After a step, returns the planner if the query has ended because it may not sort.
+    pub(super) fn declined_sort(&self) -> Option<&Planner<'a, R>> {
+        if !self.may_sort && matches!(self.feed, Feed::Unchosen) { self.planner.as_deref() } else { None }
+    }
+
     /// The position after which to continue, if the query ended because of that limit. It never ends so within its offset.
     pub fn cut(&self) -> Option<&After> {
         self.cut.as_ref()
@@ -173,7 +214,10 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
 
     /// Returns the rows that cover the result up to this position, or else all of it.
     pub(crate) fn rows_read(&self, last: Option<&After>) -> RowsRead {
-        let Some(planner) = &self.planner else { return RowsRead { chosen: None, of_targets: Vec::new() } };
+        if let Feed::Ties(ties) = &self.feed {
+            return ties.rows_read();
+        }
+        let Some(planner) = &self.planner else { return RowsRead::default() };
         let chosen = match &planner.chosen {
             Some(cover) => {
                 let stretch = Stretch { after: planner.start.as_ref(), through: last, reverse: self.reverse };
@@ -198,6 +242,14 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         if self.planner.is_some() {
             self.by_ref().try_for_each(|row| row.map(drop))?;
         }
+        self.choice(plan)
+    }
+
+    /// Describes the rows that it reads now.
+    pub(super) fn choice(&self, plan: &Plan) -> Result<Explained> {
+        if let Feed::Ties(ties) = &self.feed {
+            return ties.explain();
+        }
         let chosen = self.planner.as_ref().and_then(|planner| planner.chosen.as_ref());
         Explained::new(&self.judge, plan, chosen, matches!(self.feed, Feed::Sorted(_) | Feed::Unchosen))
     }
@@ -205,7 +257,9 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
     /// Looks at one more row. Ignores the offset and the limit.
     #[inline]
     pub(super) fn step(&mut self) -> Result<Step> {
-        if let Some(planner) = &mut self.planner {
+        if !self.follows_ties()
+            && let Some(planner) = &mut self.planner
+        {
             let is_scan = matches!(&self.feed, Feed::Own(own) if !own.over_index);
             let needed = self.left.saturating_add(self.offset);
             let progress = Progress {
@@ -216,7 +270,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
                 needs_order: self.needs_order,
             };
             if planner.chooses(&self.judge, progress)? || matches!(self.feed, Feed::Unchosen) {
-                self.change_feed()?;
+                self.change_feed(self.last_position()?)?;
             }
         }
         self.judge.skips_records = self.offset > 0 && self.rows_decide();
@@ -230,6 +284,11 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             }
             Feed::Merged(merged) => merged.step(&self.judge)?,
             Feed::Sorted(sorted) => sorted.step(&self.judge)?,
+            Feed::Ties(ties) => match ties.next(&self.judge, self.left.saturating_add(self.offset))? {
+                Next::Record(row) => Step::Selected(row),
+                Next::Sort { cover, target_rows, after } => return self.sort_rest(cover, target_rows, after),
+                Next::End => Step::End,
+            },
             Feed::Resumed(resumed) => resumed.step(&self.judge)?,
             Feed::Unsorted(unsorted) => match unsorted.step(&self.judge)? {
                 Step::Selected(row) if !self.judge.is_in_bounds(&row)? => Step::Skipped,
@@ -245,10 +304,18 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         Ok(step)
     }
 
-    /// Continues after the last row, among those that the planner has chosen.
     #[cold]
-    fn change_feed(&mut self) -> Result<()> {
-        let position = self.last_position()?;
+    fn sort_rest(&mut self, cover: Cover, target_rows: Vec<ReadRange>, after: Option<After>) -> Result<Step> {
+        if let Some(planner) = &mut self.planner {
+            planner.settle(cover, target_rows);
+        }
+        self.change_feed(after)?;
+        self.step()
+    }
+
+    /// Continues after a position, among the rows that the planner has chosen.
+    #[cold]
+    fn change_feed(&mut self, position: Option<After>) -> Result<()> {
         let Some((planner, cover)) = self.planner.as_ref().and_then(|it| Some((it, it.chosen.as_ref()?))) else {
             return Ok(());
         };
@@ -270,8 +337,9 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             Feed::Own(OwnRows::new(rows, range.index.is_some(), false))
         } else if cover.is_ordered() && (self.needs_order || cover.has_repeats()) {
             Feed::Merged(Merged::new(&self.judge, cover, stretch)?)
+        } else if !self.may_sort {
+            Feed::Unchosen
         } else if self.needs_order {
-            self.judge.copies_keys = true;
             let records = self.left.saturating_add(self.offset);
             // Otherwise the planner has made sure that they are few enough.
             let records_in_all = if planner.must_sort { self.limit.saturating_add(self.offset) } else { 0 };
@@ -314,7 +382,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         match &self.feed {
             Feed::Own(own) => own.position(),
             Feed::Merged(merged) => Ok(merged.position()),
-            Feed::Sorted(_) | Feed::Resumed(_) | Feed::Unsorted(_) | Feed::Unchosen => Ok(None),
+            Feed::Sorted(_) | Feed::Ties(_) | Feed::Resumed(_) | Feed::Unsorted(_) | Feed::Unchosen => Ok(None),
         }
     }
 
