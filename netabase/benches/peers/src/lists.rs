@@ -5,6 +5,7 @@
 mod netabase;
 mod sales;
 mod sqlite;
+mod tasks;
 
 use std::time::Duration;
 
@@ -140,7 +141,8 @@ pub(crate) async fn run(plan: &Plan) -> Result<()> {
         netabase.longest_pause_during_scan().await?
     );
     netabase.close().await?;
-    sales::run(plan, directory.path()).await
+    sales::run(plan, directory.path()).await?;
+    tasks::run(plan, directory.path()).await
 }
 
 /// Checks that both systems give the same results, and prints their times.

@@ -32,6 +32,20 @@ pub(super) fn tidy_up(connection: &Connection) -> Result<()> {
         .execute_batch("INSERT INTO word (word) VALUES ('optimize'); ANALYZE; PRAGMA wal_checkpoint(TRUNCATE)")?)
 }
 
+/// Returns all values of a result, row by row.
+pub(super) fn numbers(connection: &Connection, sql: &str, parameters: impl Params) -> Result<Vec<u64>> {
+    let mut statement = connection.prepare_cached(sql)?;
+    let columns = statement.column_count();
+    let mut rows = statement.query(parameters)?;
+    let mut numbers = Vec::new();
+    while let Some(row) = rows.next()? {
+        for column in 0..columns {
+            numbers.push(row.get::<_, i64>(column)? as u64);
+        }
+    }
+    Ok(numbers)
+}
+
 pub(super) struct Articles {
     connection: Connection,
     // A limit that is a parameter would make SQLite plan a statement again for each call.

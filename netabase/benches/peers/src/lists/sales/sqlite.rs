@@ -7,7 +7,7 @@ use rusqlite::{Connection, Params, params};
 
 use super::{Fields, PAGE, PRODUCTS, Read, STREAMED, USERS, user_name};
 use crate::Result;
-use crate::lists::sqlite::{connect, tidy_up};
+use crate::lists::sqlite::{connect, numbers, tidy_up};
 
 const SCHEMA: &str = "
     CREATE TABLE user (id INTEGER PRIMARY KEY, name TEXT UNIQUE);
@@ -67,15 +67,16 @@ impl Sales {
             Read::LastPaid => self.select(&format!("ORDER BY paid DESC LIMIT {PAGE}"), []),
             Read::SortedStream => self.select("WHERE id < ? ORDER BY total, id", [STREAMED as i64]),
             Read::ProductsOfBuyer => {
-                self.numbers("SELECT product, COUNT(*) FROM sale WHERE buyer = ? GROUP BY product", [buyer])
+                numbers(&self.0, "SELECT product, COUNT(*) FROM sale WHERE buyer = ? GROUP BY product", [buyer])
             }
-            Read::LateProducts => self.numbers(
+            Read::LateProducts => numbers(
+                &self.0,
                 &format!("SELECT product, COUNT(*) FROM sale GROUP BY product LIMIT {PAGE} OFFSET {}", PRODUCTS / 2),
                 [],
             ),
-            Read::CountOfTag => self.numbers("SELECT COUNT(*) FROM sale WHERE tag = ?", [&sale.tag]),
-            Read::CountOfWord => self.numbers("SELECT COUNT(*) FROM word WHERE word MATCH ?", [&sale.tag]),
-            Read::SumPerProduct => self.numbers("SELECT product, SUM(total) FROM sale GROUP BY product", []),
+            Read::CountOfTag => numbers(&self.0, "SELECT COUNT(*) FROM sale WHERE tag = ?", [&sale.tag]),
+            Read::CountOfWord => numbers(&self.0, "SELECT COUNT(*) FROM word WHERE word MATCH ?", [&sale.tag]),
+            Read::SumPerProduct => numbers(&self.0, "SELECT product, SUM(total) FROM sale GROUP BY product", []),
         }
     }
 
@@ -83,18 +84,5 @@ impl Sales {
         let mut statement = self.0.prepare_cached(&format!("SELECT * FROM sale {clauses}"))?;
         let rows = statement.query_map(parameters, |row| SaleRow::try_from(row).map(|(id, ..)| id as u64))?;
         Ok(rows.collect::<rusqlite::Result<_>>()?)
-    }
-
-    fn numbers(&self, sql: &str, parameters: impl Params) -> Result<Vec<u64>> {
-        let mut statement = self.0.prepare_cached(sql)?;
-        let columns = statement.column_count();
-        let mut rows = statement.query(parameters)?;
-        let mut numbers = Vec::new();
-        while let Some(row) = rows.next()? {
-            for column in 0..columns {
-                numbers.push(row.get::<_, i64>(column)? as u64);
-            }
-        }
-        Ok(numbers)
     }
 }
