@@ -20,7 +20,7 @@ use super::copy::KnownCluster;
 use super::failure::RequestFailure;
 use super::link::{Link, Renewal};
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::client_message::{ServerError, Welcome};
+use crate::cluster::client_message::{LOGIN_FAILED, ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, Invite, MembersFile, NetworkSource};
 use crate::collections::HashSet;
 use crate::collections::SortedMap;
@@ -241,6 +241,10 @@ impl MemberSelector {
                     self.on_permanent_refusal(peer, Arc::new(|| other_consistency(vtable)));
                 }
                 Err(RequestFailure::Lost) => has_timed_out |= began.elapsed() >= self.hello_timeout,
+                Err(RequestFailure::ServerError(ServerError::Elsewhere { reason })) if reason == LOGIN_FAILED => {
+                    let error = move || Error::Network { reason: reason.clone() };
+                    self.shared.submitter.set_unavailable_error(Some(Arc::new(error)));
+                }
                 Err(RequestFailure::NotSent | RequestFailure::ServerError(ServerError::Elsewhere { .. })) => {}
                 Err(failure) => {
                     tracing::warn!(%peer, ?failure, "a member refuses this client");

@@ -189,7 +189,7 @@ impl Authorizer<'_> {
             Command::Execute { session: *session, number: *number, floor: *floor, action }
         };
 
-        let view = self.parts.gate.agreed(&client.access);
+        let view = self.parts.gate.agreed(&client.access)?;
         let mut seen = GuardedTransaction::new(view.clone());
         let mut has_refused_write = false;
         let mut keeps_fields = false;

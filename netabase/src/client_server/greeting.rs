@@ -17,6 +17,7 @@ use super::parts::ClientServerParts;
 use crate::cluster::client_message::{Hello, Permission, ServerError, Welcome};
 use crate::collections::HashMap;
 use crate::level::Level;
+use crate::rights::LoginError;
 use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
 
@@ -66,7 +67,27 @@ impl Clients {
         self.older.borrow_mut().expire(now);
     }
 
-    pub(super) fn hello(&self, peer: PeerId, mut greeting: Greeting) -> Result<Welcome, ServerError> {
+    pub(super) async fn greet(&self, peer: PeerId, greeting: Greeting) -> Result<Welcome, ServerError> {
+        let token = greeting.hello.token.clone();
+        let welcome = self.hello(peer, greeting);
+        if matches!(welcome, Err(ServerError::NotAuthorized { .. })) && !self.is_refusal_final(peer, &token).await {
+            // The client greets again. Logging it in here could replace a later token.
+            return Err(ServerError::Elsewhere { reason: "the member may lack records that the login reads".into() });
+        }
+        welcome
+    }
+
+    /// An app logs its user out after a refusal, so the cause must not be that this member lags.
+    async fn is_refusal_final(&self, peer: PeerId, token: &str) -> bool {
+        let gate = &self.parts.gate;
+        if !gate.login_reads() || matches!(gate.log_in(token, peer), Err(LoginError::Refused)) {
+            return true;
+        }
+        self.parts.confirm().await.is_ok()
+            && matches!(gate.log_in(token, peer), Err(LoginError::Refused | LoginError::RefusedAfterReads))
+    }
+
+    fn hello(&self, peer: PeerId, mut greeting: Greeting) -> Result<Welcome, ServerError> {
         self.greetings.borrow_mut().remove(&peer);
         let welcome = self.answer(peer, &greeting)?;
         if !self.parts.gate.has_rules() {

@@ -131,6 +131,7 @@ mod tests {
             Store::open(Arc::new(MemoryEngine::default())).expect("it is new").views().view(),
             &Access::UNLIMITED,
         )
+        .expect("no login is needed")
     }
 
     fn read_snapshot() -> Lease {

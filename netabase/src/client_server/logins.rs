@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use crate::cluster::client_message::{Permission, ServerError, TokenHash, token_hash};
+use crate::cluster::client_message::{LOGIN_REFUSED, Permission, ServerError, TokenHash, token_hash};
 use crate::collections::HashMap;
-use crate::rights::{Access, Gate};
+use crate::rights::{Access, Gate, LoginError};
 use crate::tasks::time::Instant;
 
 /// How long a client stays logged in after its last greeting. Clients greet their member every half second.
@@ -24,14 +24,18 @@ impl Logins {
 
     /// Checks the token of a greeting.
     pub(super) fn log_in(&mut self, now: Instant, gate: &Gate, client: PeerId, token: &str) -> Result<(), ServerError> {
-        let Some(access) = gate.log_in(token, client) else {
-            self.users.remove(&client);
-            return Err(ServerError::NotAuthorized {
-                reason: "the login was refused: connect with a valid `token`, or renew it with `set_token`".into(),
-            });
+        let hash = token_hash(token);
+        let access = match self.users.remove(&client) {
+            Some((earlier, earlier_hash, _)) if earlier_hash == hash => earlier.renewed(),
+            _ => gate.log_in(token, client),
         };
+        let access = access.map_err(|error| match error {
+            LoginError::Failed(error) => ServerError::from(error),
+            _ => ServerError::NotAuthorized { reason: LOGIN_REFUSED.into() },
+        })?;
+
         if self.has_rules {
-            self.users.insert(client, (access, token_hash(token), now + LOGIN_DURATION));
+            self.users.insert(client, (access, hash, now + LOGIN_DURATION));
         }
         Ok(())
     }

@@ -76,12 +76,16 @@ impl ClientServerParts {
         vtable: &RecordVtable,
         seen: Round,
     ) -> Result<Reader, ServerError> {
-        if vtable.eventual { Ok(self.gate.eventual(access)?) } else { self.reader_since(access, seen).await }
+        if vtable.eventual {
+            self.gate.eventual(access)?.confirmed(vtable, self.confirm()).await
+        } else {
+            self.reader_since(access, seen).await
+        }
     }
 
     /// Returns a view that includes everything that the client has seen.
     pub(super) async fn reader_since(&self, access: &Access, seen: Round) -> Result<Reader, ServerError> {
-        let view = self.gate.agreed(access);
+        let view = self.gate.agreed(access)?;
         if view.applied() >= seen {
             return Ok(view);
         }
@@ -90,7 +94,7 @@ impl ClientServerParts {
         let caught_up = applied.wait_for(|applied| *applied >= seen);
         // The result holds a lock, so it must not outlive this line.
         let is_caught_up = matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await, Ok(Ok(_)));
-        if is_caught_up { Ok(self.gate.agreed(access)) } else { Err(ServerError::Behind) }
+        if is_caught_up { Ok(self.gate.agreed(access)?) } else { Err(ServerError::Behind) }
     }
 
     /// Refuses a value in JSON whose keys are forged, or of which the program of this member would lose a part. A client that

@@ -113,9 +113,9 @@ impl Reads {
     ) -> Result<Reader, ServerError> {
         let Some(lease_ref) = lease_ref else { return self.parts.reader_of(&client.access, vtable, seen).await };
         let newest = if lease_ref.new { Some(self.parts.reader_of(&client.access, vtable, seen).await?) } else { None };
-        let make = || Lease::View(newest.unwrap_or_else(|| self.parts.gate.agreed(&client.access)));
+        let make = || Lease::View(newest.expect("only a new lease is created"));
         match self.leases.borrow_mut().find(Instant::now(), client.peer, client.access.user(), lease_ref, make)? {
-            Lease::View(view) => Ok(view.with_access(&client.access)),
+            Lease::View(view) => Ok(view.with_access(&client.access)?),
             Lease::TransactionRun(_) => Err(ServerError::malformed("the lease belongs to a transaction")),
         }
     }

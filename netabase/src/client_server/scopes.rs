@@ -14,7 +14,7 @@ use super::quota::Quota;
 use super::write::write_error;
 use crate::cluster::client_message::ServerError;
 use crate::eventual::{DeviceUser, Rights, ScopeAccess, ScopeId, UploadRules};
-use crate::rights::ScopeUsage;
+use crate::rights::{Access, ScopeUsage};
 use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
 
@@ -58,8 +58,8 @@ impl Devices {
         let _in_progress = self.requests.take(client.peer, 1)?;
         // A device of 0.1.3 does not say that it has stored its key.
         self.clients.in_use.note(client.peer, &client.access, true);
-        let answer =
-            self.parts.gate.serve_device(&User { devices: self, client }, request).await.map_err(write_error)?;
+        let user = User { devices: self, client, uploader: RefCell::new(client.access.clone()) };
+        let answer = self.parts.gate.serve_device(&user, request).await.map_err(write_error)?;
         self.parts.check_still_admitted(client)?;
         answer.ok_or_else(|| ServerError::malformed("not a request about scopes"))
     }
@@ -68,6 +68,9 @@ impl Devices {
 struct User<'u> {
     devices: &'u Devices,
     client: &'u Client,
+    /// The rights of the request when a scope was last checked. The commit uses them, since a login that fails there would refuse
+    /// the upload for good.
+    uploader: RefCell<Access>,
 }
 
 impl DeviceUser for User<'_> {
@@ -79,8 +82,11 @@ impl DeviceUser for User<'_> {
         let (&Client { peer, permission, .. }, now) = (self.client, Instant::now());
         // The token may have changed while the request waited.
         let access = self.devices.clients.logins.borrow().access(now, peer, permission);
-        let access =
-            access.map_err(|_| "this client is not logged in: renew its token with `set_token`")?.in_scope(scope)?;
+        let access = access.map_err(|_| "this client is not logged in: renew its token with `set_token`")?;
+        let current = |access: &Access| access.current().map_err(|error| error.to_string());
+        self.uploader.replace(current(&self.client.access)?);
+
+        let access = current(&access)?.in_scope(scope)?;
         if let Some(token) = self.devices.clients.logins.borrow().token(peer).filter(|_| access != ScopeAccess::None) {
             self.devices.scope_usage.borrow_mut().count_scope(now, token, ScopeId::of(scope))?;
         }
@@ -110,7 +116,7 @@ impl DeviceUser for User<'_> {
     }
 
     fn rights(&self) -> Rights {
-        self.client.access.rights()
+        self.uploader.borrow().rights()
     }
 
     fn upload_rules(&self, in_scope: ScopeAccess) -> UploadRules {

@@ -206,8 +206,8 @@ impl Router {
             reply.wait_for_answer_capacity().await;
             let is_lasting = matches!(request, Request::LastingHello(_));
             if let Request::Hello(hello) | Request::LastingHello(hello) = request {
-                let welcome =
-                    router.clients.hello(peer, Greeting { hello, from, level: reply.level(), permission, is_lasting });
+                let greeting = Greeting { hello, from, level: reply.level(), permission, is_lasting };
+                let welcome = router.clients.greet(peer, greeting).await;
                 send(reply, welcome.map(|welcome| Welcome { delayed_requests, ..welcome }));
             } else {
                 let access = router.clients.logins.borrow().access(Instant::now(), peer, permission);

@@ -192,7 +192,7 @@ impl Commands {
         client.permission.check_write()?;
         self.parts.confirm().await?;
         if let Roots::Query(plan) = &roots {
-            vtable(&self.parts.catalog, self.parts.gate.agreed(&client.access).versions(), plan, client)?;
+            vtable(&self.parts.catalog, self.parts.gate.agreed(&client.access)?.versions(), plan, client)?;
         }
         if self.parts.replica.versions().level() < Level::THIRD {
             return Err(ServerError::malformed("a large removal needs protocol level 3"));

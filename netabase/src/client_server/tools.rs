@@ -247,7 +247,7 @@ impl Tools {
 
     async fn verify(&self, client: &Client) -> Result<Option<String>, ServerError> {
         let _turn = self.reads.long_reads.take(&client.access).await;
-        let mut stores = vec![(self.parts.gate.agreed(&client.access).into_unlimited()?, self.parts.catalog.clone())];
+        let mut stores = vec![(self.parts.gate.agreed(&client.access)?.into_unlimited()?, self.parts.catalog.clone())];
         if let Some(catalog) = self.parts.gate.eventual_catalog() {
             stores.push((self.parts.gate.eventual(&client.access)?.into_unlimited()?, catalog.clone()));
         }

@@ -61,14 +61,14 @@ impl Transactions {
         let mut leases = self.leases.borrow_mut();
         let make = || {
             self.lease_created.notify_waiters();
-            let view = newest.unwrap_or_else(|| self.parts.gate.agreed(&client.access));
+            let view = newest.expect("only a new lease is created");
             Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view))))
         };
         let Lease::TransactionRun(run) = leases.find(Instant::now(), client.peer, client.access.user(), lease, make)?
         else {
             return Err(ServerError::malformed("the lease belongs to a read snapshot"));
         };
-        run.open_transaction.set_access(&client.access);
+        run.open_transaction.set_access(&client.access)?;
         let first = first as usize;
         // If the answer to a step was lost, the client sends the same writes again.
         let Some(known) = run.refusals.len().checked_sub(first) else {

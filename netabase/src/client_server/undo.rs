@@ -63,7 +63,7 @@ impl<'r> Records<'r> {
 
     fn view(&self) -> Result<View> {
         let gate = &self.parts.gate;
-        if self.are_eventual { gate.eventual(self.access)? } else { gate.agreed(self.access) }.into_unlimited()
+        if self.are_eventual { gate.eventual(self.access)? } else { gate.agreed(self.access)? }.into_unlimited()
     }
 
     async fn with_removals<T: Send + 'static>(

@@ -27,6 +27,7 @@ use crate::cluster::client_message::{
 use crate::error::Error;
 use crate::event::{Event, Start};
 use crate::rights::{Access, Filtered, GuardedWatcher, Selection, WatchRights};
+use crate::schema::RecordId;
 use crate::storage::{Change, ChangePosition};
 use crate::tasks::time::Instant;
 
@@ -105,11 +106,11 @@ impl Watches {
             Start::Now | Start::Current => applied + 1,
         };
         let check_history =
-            || self.parts.gate.agreed(&client.access).versions().check_history(plan.record, first_round);
+            || self.parts.gate.agreed(&client.access)?.versions().check_history(plan.record, first_round);
         check_history()?;
 
         let watcher = self.parts.gate.watch(&plan, vtable, start.clone())?;
-        let empty = Watched { applied: 0, log, events: Vec::new(), next: start, lagged: None };
+        let empty = Watched { applied: 0, log, events: Vec::new(), next: start.clone(), lagged: None };
         let mut watched = match follower.filter(|_| !client.access.is_unlimited()) {
             Some(follower) => {
                 // After a change of the log, the client reports a lag anyway.
@@ -118,10 +119,15 @@ impl Watches {
             }
             None => self.collect_changes(client, None, watcher, empty, wait).await?,
         };
+        if client.access.needs_majority_for(vtable) && !self.stay_readable(client, plan.record, &watched.events).await?
+        {
+            // The next request filters them with the new rights.
+            watched = Watched { events: Vec::new(), next: start, ..watched };
+        }
         // A step may have begun to write this type meanwhile.
         check_history()?;
         convert_changes(
-            self.parts.reader_of(&client.access, vtable, 0).await?.versions(),
+            self.parts.gate.newest(&client.access, vtable)?.versions(),
             client,
             (&plan, vtable),
             &mut watched.events,
@@ -145,7 +151,9 @@ impl Watches {
             None | Some(Earlier::Rights(_)) => false,
             Some(Earlier::NoticeLost) => true,
             Some(Earlier::Unknown) => {
-                follower.token != token || client.access.scoped_type(selection.plan.record).is_some()
+                follower.token != token
+                    || client.access.login_reads()
+                    || client.access.scoped_type(selection.plan.record).is_some()
             }
         };
         let rights = match earlier {
@@ -170,17 +178,36 @@ impl Watches {
         Ok(watched)
     }
 
+    /// Returns whether the user may read these changes after all agreed writes so far.
+    async fn stay_readable(
+        &self,
+        client: &Client,
+        record: RecordId,
+        events: &[WatchedChange],
+    ) -> Result<bool, ServerError> {
+        if events.is_empty() {
+            return Ok(true);
+        }
+        // With this error, the watch waits for the end of the outage.
+        self.parts.confirm().await.map_err(|_| ServerError::Elsewhere { reason: Error::NoQuorum.to_string() })?;
+
+        let access = self.current_access(client)?.current()?;
+        let mut values =
+            events.iter().flat_map(|event| event.before.iter().map(|(_, value)| value).chain(&event.after));
+        Ok(values.all(|value| access.shown(record, Some(value.clone())).is_some()))
+    }
+
     fn current_access(&self, client: &Client) -> Result<Access, ServerError> {
         self.clients.logins.borrow().access(Instant::now(), client.peer, client.permission)
     }
 
     async fn current_rights(&self, client: &Client, selection: &Selection) -> Result<WatchRights, ServerError> {
-        let view = self.parts.reader_of(&self.current_access(client)?, selection.vtable, 0).await?;
+        let view = self.parts.gate.newest(&self.current_access(client)?, selection.vtable)?;
         Ok(WatchRights::new(view, selection).await)
     }
 
     async fn have_rights_changed(&self, client: &Client, followed: &mut Followed) -> Result<bool, ServerError> {
-        let view = self.parts.reader_of(&self.current_access(client)?, followed.selection.vtable, 0).await?;
+        let view = self.parts.gate.newest(&self.current_access(client)?, followed.selection.vtable)?;
         let token = self.clients.logins.borrow().token(client.peer);
         let has_new_token = std::mem::replace(&mut followed.token, token) != token;
         Ok(followed.rights.have_changed(view, &followed.selection, has_new_token).await)

@@ -53,6 +53,7 @@ impl EventualWrites {
         self.check_write(&write, replaces.is_some())?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
+        let client = &self.with_confirmed_login(client).await?;
         let mut outcome =
             self.once(client, id, self.make_write(client, older_version, request, replaces, write)).await?;
         if let Some(Ok(applied)) = &mut outcome
@@ -71,6 +72,7 @@ impl EventualWrites {
             return Err(ServerError::malformed("the removal needs consensus, or has too many keys"));
         }
 
+        let client = &self.with_confirmed_login(client).await?;
         let remove = async {
             let vtable =
                 vtable(&self.parts.catalog, self.parts.gate.eventual(&client.access)?.versions(), &plan, client)?;
@@ -79,6 +81,15 @@ impl EventualWrites {
             Ok(Some(Ok(applied.map_err(write_error)?)))
         };
         self.once(client, id, remove).await
+    }
+
+    /// No log checks the login of such a write. It may be a repetition, so the error must not say that it was not made.
+    async fn with_confirmed_login(&self, client: &Client) -> Result<Client, ServerError> {
+        let elsewhere = |error: Error| ServerError::Elsewhere { reason: error.to_string() };
+        if client.access.login_reads() {
+            self.parts.confirm().await.map_err(|_| elsewhere(Error::NoQuorum))?;
+        }
+        Ok(Client { access: client.access.current().map_err(elsewhere)?, ..client.clone() })
     }
 
     async fn once(&self, client: &Client, id: WriteId, write: impl Future<Output = WriteResult>) -> WriteResult {

@@ -46,6 +46,11 @@ pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The reasons with which a member refuses every request of a client from now on. Clients recognise them by their text.
 pub(crate) const INVITE_EXPIRED: &str = "the shared invite has expired: ask for a new one";
 pub(crate) const NOT_A_CLIENT: &str = "not a client of this cluster";
+/// The login function has returned no user.
+pub(crate) const LOGIN_REFUSED: &str =
+    "the login was refused: connect with a valid `token`, or renew it with `set_token`";
+/// The login function has returned an error. Clients recognise this by its text.
+pub(crate) const LOGIN_FAILED: &str = "the login function has failed: retry later, and see the log of the node";
 /// Why a new node does not serve some requests yet. Clients recognise this by its text, too.
 pub(crate) const FIRST_SYNC_PENDING: &str =
     "the node has not finished its first sync of the eventually consistent records: use another node, or retry later";

@@ -10,7 +10,7 @@ use super::Start;
 use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::ScopeAccess;
-use crate::rights::{RuleRecords, Rules, ScopeLimits, ScopeRule, User, WriteRule};
+use crate::rights::{LoginRule, RuleRecords, Rules, ScopeLimits, ScopeRule, User, WriteRule};
 use crate::schema::{
     Agreed, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, ScopeVtable, bytes_of_plain_key,
     decode_all,
@@ -87,8 +87,38 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// A client sends its token twice per second, so a token stops working soon after it has expired.
     pub fn new(log_in: impl Fn(&str) -> Option<U> + Send + Sync + 'static) -> Self {
         let log_in = move |token: &str| log_in(token).map(|user| Arc::new(user) as User);
+        Self::with_login(LoginRule::Plain(Box::new(log_in)))
+    }
+
+    /// Like [`new`](Self::new), with a login that can read the records on which the nodes agree, such as the teams of a user.
+    /// The guide [Teams and roles](crate::docs::teams) has an example.
+    ///
+    /// A member calls `log_in` for each token that it gets, and before it uses a user whose records have changed or expired. So a
+    /// user who is removed from a team gets no record of it that is written after that removal.
+    ///
+    /// - If the new user differs from the earlier one, watches and live queries follow as after a new token.
+    /// - A write to an agreed record is applied only if everything that the login has read is unchanged. Otherwise it is checked
+    ///   again. A transaction is judged by the user from before its own writes, and a large removal by the user of its last check.
+    /// - The queries of a login may read 10,000 rows. They count towards the limits of each transaction of that user.
+    /// - Records with `consistency = "eventual"` are served and accepted only while the member reaches a majority.
+    /// - `Ok(None)` refuses the token. An error or a panic does not: the member logs it, and clients retry. Their calls fail with
+    ///   [`Error::Network`](crate::Error::Network) after their timeout.
+    /// - While migration steps may still fill a type that the login reads, its users wait for those steps. See
+    ///   [`serve_during_migrations`](Self::serve_during_migrations).
+    pub fn new_with(log_in: impl Fn(&str, &AgreedRecords<S>) -> Result<Option<U>> + Send + Sync + 'static) -> Self
+    where
+        U: PartialEq,
+    {
+        let log_in = move |token: &str, records: RuleRecords| {
+            log_in(token, &AgreedRecords::new(records)).map(|user| user.map(|user| Arc::new(user) as User))
+        };
+        let are_equal = |one: &User, other: &User| user_of::<U>(one) == user_of::<U>(other);
+        Self::with_login(LoginRule::Reading { log_in: Box::new(log_in), are_equal })
+    }
+
+    fn with_login(log_in: LoginRule) -> Self {
         let rules = Rules {
-            log_in: Box::new(log_in),
+            log_in,
             name: Box::new(|user| bytes_of_plain_key(&**user)),
             reads: HashMap::default(),
             writes: HashMap::default(),
@@ -125,6 +155,9 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
 
     /// Allows users to make the writes to records of this type for which `rule` returns `true`. It gets the record before
     /// and after the write. Replaces an earlier rule for them.
+    ///
+    /// The removal of a missing record finds nothing, whatever the rule is. Only with `consistency = "eventual"` does the rule get
+    /// `None` twice for it. It then decides whether the removal also takes a record that has not reached this member yet.
     ///
     /// A client that connects with an invite for a [`Role::Reader`](crate::Role::Reader) writes nothing in any case.
     #[must_use]
@@ -224,8 +257,8 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     }
 }
 
-/// The records on which the nodes agree, as one member has them. The rules of [`ClientRules::allow_scopes`] and
-/// [`ClientRules::allow_writes_with`] read them.
+/// The records on which the nodes agree, as one member has them. The functions of [`ClientRules::new_with`],
+/// [`ClientRules::allow_scopes`] and [`ClientRules::allow_writes_with`] read them.
 #[derive(Debug)]
 pub struct AgreedRecords<S> {
     records: RuleRecords,

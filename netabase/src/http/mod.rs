@@ -137,16 +137,15 @@ impl Api {
         Ok(cors.into_iter().fold(router, Router::layer).with_state(Arc::new(self)))
     }
 
-    fn log_in(&self, token: &str) -> Result<Caller, Problem> {
+    async fn log_in(&self, token: &str) -> Result<Caller, Problem> {
         if self.token == Some(blake3::hash(token.as_bytes())) {
             return Ok(self.unlimited.clone());
         }
         // Any web page could send a request without a token.
-        let user = if self.has_users && !token.is_empty() { self.unlimited.log_in(token) } else { None };
-        user.ok_or_else(|| {
-            let detail = "the token is missing, wrong or expired: send `Authorization: Bearer TOKEN`";
-            Problem::new(StatusCode::UNAUTHORIZED, "invalid_token", detail)
-        })
+        if !self.has_users || token.is_empty() {
+            return Err(Problem::invalid_token());
+        }
+        Ok(self.unlimited.log_in(token).await?)
     }
 }
 

@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use crate::cluster::client_message::FIRST_SYNC_PENDING;
+use crate::cluster::client_message::{FIRST_SYNC_PENDING, LOGIN_FAILED, LOGIN_REFUSED};
 use crate::error::Error;
 use crate::handle::Rejection;
 
@@ -33,6 +33,11 @@ impl Problem {
 
     pub(super) fn invalid(detail: impl Display) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, "invalid_request", detail)
+    }
+
+    pub(super) fn invalid_token() -> Problem {
+        let detail = "the token is missing, wrong or expired: send `Authorization: Bearer TOKEN`";
+        Problem::new(StatusCode::UNAUTHORIZED, "invalid_token", detail)
     }
 
     pub(super) fn of_write(error: &Error) -> Problem {
@@ -63,6 +68,10 @@ impl Problem {
                 return Problem::new(StatusCode::GONE, "missed_changes", detail);
             }
             Error::InvalidCall { reason, .. } => return Problem::invalid(reason),
+            Error::NotAuthorized { reason } if reason == LOGIN_REFUSED => return Problem::invalid_token(),
+            Error::Network { reason } if reason == LOGIN_FAILED => {
+                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", LOGIN_FAILED);
+            }
             Error::NotAuthorized { .. } => (StatusCode::FORBIDDEN, "not_allowed"),
             Error::UniqueViolation { .. } => conflict("unique_violation"),
             Error::MissingReference { .. } => conflict("missing_reference"),

@@ -61,7 +61,7 @@ impl FromRequestParts<Arc<Api>> for WatchCall {
 
 impl Call {
     async fn of(parts: &mut Parts, api: &Arc<Api>, token: String) -> Result<Call, Problem> {
-        let caller = api.log_in(&token)?;
+        let caller = api.log_in(&token).await?;
         if !api.writing && !parts.method.is_safe() {
             let detail = "this API only reads: start it with `--edit`, or with `writing(true)`";
             return Err(Problem::new(StatusCode::FORBIDDEN, "not_allowed", detail));
@@ -79,8 +79,8 @@ impl Call {
     }
 
     /// Checks the token again: it may have expired, or its user may have other rights.
-    pub(super) fn renew(&mut self) -> Result<(), Problem> {
-        self.caller = self.api.log_in(&self.token)?;
+    pub(super) async fn renew(&mut self) -> Result<(), Problem> {
+        self.caller = self.api.log_in(&self.token).await?;
         Ok(())
     }
 

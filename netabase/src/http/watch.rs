@@ -6,7 +6,7 @@
 //! Invariants:
 //! - An id is a cursor after everything that was sent. Current records have none, so a client that loses its connection before
 //!   `ready` starts again.
-//! - An event is made when the connection can take it, so a slow client costs no memory here.
+//! - An event is made when the connection can take it, so a slow client costs little memory here.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, Weak};
@@ -106,7 +106,7 @@ impl Watch {
         let quiet_until = Instant::now() + QUIET_MAX;
         loop {
             if Instant::now() >= self.next_login {
-                self.call.renew()?;
+                self.call.renew().await?;
                 self.next_login = Instant::now() + LOGIN_INTERVAL;
             }
             self.changes.check_rights(&self.call.caller).await?;

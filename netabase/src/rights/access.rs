@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use libp2p::PeerId;
 
+use super::login::{Bearer, LoggedIn, LoginError, LoginRule};
 use super::removal_order::Scene;
 use super::scope_limits::ScopeLimits;
 use super::scope_rule::ScopeRule;
@@ -23,13 +24,12 @@ use crate::storage::{Rows, View};
 
 /// The user whom a token identifies. Its type belongs to the application.
 pub(crate) type User = Arc<dyn Any + Send + Sync>;
-type LogIn = Box<dyn Fn(&str) -> Option<User> + Send + Sync>;
 type Name = Box<dyn Fn(&User) -> Option<Vec<u8>> + Send + Sync>;
 type ReadRule = Box<dyn Fn(&User, &[u8]) -> bool + Send + Sync>;
 
 /// The rules of an application, for stored values.
 pub(crate) struct Rules {
-    pub(crate) log_in: LogIn,
+    pub(crate) log_in: LoginRule,
     /// Returns the same bytes for all tokens of a user. `None` if there is no such name.
     pub(crate) name: Name,
     pub(crate) reads: HashMap<RecordId, ReadRule>,
@@ -47,27 +47,34 @@ impl Rules {
         checked.map_err(|reason| Error::Configuration { option: "client_rules", reason })
     }
 
-    /// Returns the rights of the user with this token. `None` if it is refused.
+    /// Returns the rights of the user with this token.
     pub(crate) fn access(
         self: &Arc<Self>,
         token: &str,
         client: Option<PeerId>,
         catalog: &Catalog,
         agreed: AgreedView,
-    ) -> Option<Access> {
-        let log_in = || (self.log_in)(token).map(|user| ((self.name)(&user), user));
-        let (name, user) = catch_unwind(AssertUnwindSafe(log_in)).unwrap_or_else(|_| {
-            tracing::error!("the login function for clients panicked, so the login is refused");
-            None
-        })?;
+    ) -> Result<Access, LoginError> {
+        let bearer = Arc::new(Bearer::new(Arc::clone(self), catalog.clone(), agreed, token, client));
+        Ok(Access::of(&bearer, bearer.log_in()?))
+    }
 
-        let token = OwnerId::of("token", token.as_bytes());
-        let login = Login {
-            user: name.map_or(token, |name| OwnerId::of("user", &name)),
-            token,
-            client: client.map_or(token, |client| OwnerId::of("client", &client.to_bytes())),
-        };
-        Some(Access(Some(Arc::new(Limited { rules: Arc::clone(self), user, login, catalog: catalog.clone(), agreed }))))
+    pub(super) fn login_reads(&self) -> bool {
+        matches!(self.log_in, LoginRule::Reading { .. })
+    }
+
+    /// Fails while migration steps may still fill this type. Otherwise returns the round after which its changes are complete.
+    pub(super) fn check_settled(&self, catalog: &Catalog, rows: &dyn Rows, record: RecordId) -> Result<u64, Error> {
+        if self.served_during_migrations.contains(&record) {
+            return Ok(0);
+        }
+        match Settled::of(catalog, rows, record)? {
+            Settled::InRound(round) => Ok(round),
+            Settled::NotYet => {
+                let name = catalog.record(record).map_or("", |vtable| vtable.name);
+                Err(Error::MigrationPending { record: name.to_owned() })
+            }
+        }
     }
 }
 
@@ -77,16 +84,14 @@ impl fmt::Debug for Rules {
     }
 }
 
-/// The rights of one client, or of one caller over HTTP.
+/// The rights of one client, or of one caller over HTTP, as of one login.
 #[derive(Clone)]
-pub(crate) struct Access(Option<Arc<Limited>>);
+pub(crate) struct Access(Option<Limited>);
 
+#[derive(Clone)]
 struct Limited {
-    rules: Arc<Rules>,
-    user: User,
-    login: Login,
-    catalog: Catalog,
-    agreed: AgreedView,
+    bearer: Arc<Bearer>,
+    logged_in: Arc<LoggedIn>,
 }
 
 /// Returns the newest view of the agreed records, which rules read.
@@ -102,12 +107,67 @@ impl Access {
     /// For nodes and admins, and in a cluster without rules.
     pub(crate) const UNLIMITED: Access = Access(None);
 
+    fn of(bearer: &Arc<Bearer>, logged_in: Arc<LoggedIn>) -> Access {
+        Access(Some(Limited { bearer: Arc::clone(bearer), logged_in }))
+    }
+
+    fn limits(&self) -> Option<(&Bearer, &User)> {
+        self.0.as_ref().map(|limited| (&*limited.bearer, &limited.logged_in.user))
+    }
+
+    /// Checks the same token again, which may have expired.
+    pub(crate) fn renewed(&self) -> Result<Access, LoginError> {
+        let Some(Limited { bearer, .. }) = &self.0 else { return Ok(Access::UNLIMITED) };
+        Ok(Access::of(bearer, bearer.log_in()?))
+    }
+
+    /// Returns the rights according to the newest agreed records. Call it after taking the rows that they filter.
+    pub(crate) fn current(&self) -> Result<Access, Error> {
+        match &self.0 {
+            Some(Limited { bearer, .. }) if self.login_reads() => {
+                Ok(Access::of(bearer, bearer.current().map_err(LoginError::into_error)?))
+            }
+            _ => Ok(self.clone()),
+        }
+    }
+
+    /// Returns whether the user depends on agreed records.
+    pub(crate) fn login_reads(&self) -> bool {
+        self.0.as_ref().is_some_and(|limited| limited.bearer.rules.login_reads())
+    }
+
+    /// Returns whether records of this type can be newer than the agreed records that the login has read.
+    pub(crate) fn needs_majority_for(&self, vtable: &RecordVtable) -> bool {
+        vtable.eventual && self.login_reads()
+    }
+
+    /// Makes the commit of a transaction depend on the records that the login has read.
+    pub(super) fn bind(&self, transaction: &mut OpenTransaction) {
+        if let Some(limited) = &self.0 {
+            transaction.set_conditions(Arc::clone(&limited.logged_in.reads));
+        }
+    }
+
+    /// Returns the rights after each change of the user since `earlier`. `None` if there were too many.
+    pub(super) fn changes_since(&self, earlier: &Access) -> Option<Vec<Access>> {
+        let (Some(Limited { bearer, logged_in }), Some(earlier)) = (&self.0, &earlier.0) else {
+            return Some(Vec::new());
+        };
+        if !Arc::ptr_eq(bearer, &earlier.bearer) {
+            let has_changed = bearer.differ(&earlier.logged_in.user, &logged_in.user);
+            return Some(Vec::from_iter(has_changed.then(|| self.clone())));
+        }
+
+        let users = logged_in.users_since(&earlier.logged_in)?.iter().cloned();
+        Some(users.map(|user| Access::of(bearer, Arc::new(LoggedIn::new(user, logged_in.login)))).collect())
+    }
+
     pub(crate) fn is_unlimited(&self) -> bool {
         self.0.is_none()
     }
 
     pub(crate) fn login(&self) -> Option<Login> {
-        self.0.as_ref().map(|limited| limited.login)
+        self.0.as_ref().map(|limited| limited.logged_in.login)
     }
 
     pub(crate) fn user(&self) -> Option<OwnerId> {
@@ -115,27 +175,17 @@ impl Access {
     }
 
     pub(crate) fn scope_limits(&self) -> Option<ScopeLimits> {
-        self.0.as_ref().map(|limited| limited.rules.scope_limits)
+        self.0.as_ref().map(|limited| limited.bearer.rules.scope_limits)
     }
 
-    /// Fails while migration steps may still fill this type. Otherwise returns the round after which its changes are complete.
+    /// See [`Rules::check_settled`].
     pub(super) fn check_settled(&self, rows: &dyn Rows, record: RecordId) -> Result<u64, Error> {
-        let Some(Limited { rules, catalog, .. }) = self.0.as_deref() else { return Ok(0) };
-        if rules.served_during_migrations.contains(&record) {
-            return Ok(0);
-        }
-        match Settled::of(catalog, rows, record)? {
-            Settled::InRound(round) => Ok(round),
-            Settled::NotYet => {
-                let name = catalog.record(record).map_or("", |vtable| vtable.name);
-                Err(Error::MigrationPending { record: name.to_owned() })
-            }
-        }
+        self.limits().map_or(Ok(0), |(bearer, _)| bearer.rules.check_settled(&bearer.catalog, rows, record))
     }
 
     /// Fails while the write rule for an upload could read an unsettled type. It would refuse the upload for good.
     pub(crate) fn check_uploads_settled(&self) -> Result<(), Error> {
-        let Some(Limited { catalog, agreed, .. }) = self.0.as_deref() else { return Ok(()) };
+        let Some((Bearer { catalog, agreed, .. }, _)) = self.limits() else { return Ok(()) };
         if catalog.records().any(|(record, vtable)| vtable.scope.is_some() && self.write_rule_reads(record)) {
             let view = agreed()?;
             for (record, _) in catalog.records().filter(|(_, vtable)| !vtable.retired) {
@@ -151,7 +201,7 @@ impl Access {
     }
 
     pub(super) fn may_read(&self, record: RecordId, value: &[u8]) -> bool {
-        let Some(Limited { rules, user, .. }) = self.0.as_deref() else { return true };
+        let Some((Bearer { rules, .. }, user)) = self.limits() else { return true };
         match self.scoped_type(record) {
             Some(vtable) => {
                 vtable.stored_rows(value).is_ok_and(|(_, rows)| self.has(ScopeAccess::Read, vtable, &rows.key))
@@ -162,7 +212,7 @@ impl Access {
 
     /// Returns the rights in a scope, or why they are unknown.
     pub(crate) fn in_scope(&self, scope: &[u8]) -> Result<ScopeAccess, String> {
-        let Some(Limited { rules, user, agreed: view, .. }) = self.0.as_deref() else { return Ok(ScopeAccess::Write) };
+        let Some((Bearer { rules, agreed: view, .. }, user)) = self.limits() else { return Ok(ScopeAccess::Write) };
         let rule =
             rules.scopes.as_ref().ok_or("the nodes have no rule for scopes: call `ClientRules::allow_scopes`")?;
         rule.access(user, scope, || Ok(RuleRecords::View(view()?).settled_for(self)))
@@ -170,7 +220,7 @@ impl Access {
 
     /// Returns a record type if the rule for scopes decides about it.
     pub(crate) fn scoped_type(&self, record: RecordId) -> Option<&'static RecordVtable> {
-        self.0.as_ref()?.rules.scopes.as_ref()?.records.get(&record).copied()
+        self.0.as_ref()?.bearer.rules.scopes.as_ref()?.records.get(&record).copied()
     }
 
     fn has(&self, needed: ScopeAccess, vtable: &RecordVtable, key: &[u8]) -> bool {
@@ -178,17 +228,20 @@ impl Access {
     }
 
     pub(crate) fn may_write_any(&self, record: RecordId) -> bool {
-        self.0.as_ref().is_none_or(|limited| limited.rules.writes.contains_key(&record))
+        self.0.as_ref().is_none_or(|limited| limited.bearer.rules.writes.contains_key(&record))
     }
 
     /// Returns whether the rules give users any access to an agreed type.
     pub(crate) fn may_use(&self, record: RecordId) -> bool {
-        self.may_write_any(record) || self.0.as_ref().is_some_and(|limited| limited.rules.reads.contains_key(&record))
+        self.may_write_any(record)
+            || self.0.as_ref().is_some_and(|limited| limited.bearer.rules.reads.contains_key(&record))
     }
 
     /// Returns whether the write rule of a record type reads agreed records.
     pub(crate) fn write_rule_reads(&self, record: RecordId) -> bool {
-        self.0.as_ref().is_some_and(|limited| matches!(limited.rules.writes.get(&record), Some(WriteRule::Reading(_))))
+        self.0
+            .as_ref()
+            .is_some_and(|limited| matches!(limited.bearer.rules.writes.get(&record), Some(WriteRule::Reading(_))))
     }
 
     /// Asks the write rule. It reads agreed records through `seen`, or else from the newest view.
@@ -200,7 +253,7 @@ impl Access {
         before: Option<&[u8]>,
         after: Option<&[u8]>,
     ) -> bool {
-        let Some(Limited { rules, user, agreed: view, .. }) = self.0.as_deref() else { return true };
+        let Some((Bearer { rules, agreed: view, .. }, user)) = self.limits() else { return true };
         let rule = match rules.writes.get(&record) {
             None => return false,
             Some(WriteRule::Plain(rule)) => return allows(record, || rule(user, before, after)),
@@ -228,7 +281,7 @@ impl Access {
 
     /// Returns the round of the agreed records that rules read now.
     pub(super) fn agreed_round(&self) -> Option<u64> {
-        (self.0.as_ref()?.agreed)().ok().map(|view| view.applied())
+        (self.0.as_ref()?.bearer.agreed)().ok().map(|view| view.applied())
     }
 }
 

@@ -7,6 +7,7 @@ use libp2p::PeerId;
 
 use super::access::{Access, Rules};
 use super::first_sync::FirstSync;
+use super::login::LoginError;
 use super::reader::Reader;
 use super::scope_limits::ScopeLimits;
 use super::watch_filter::GuardedWatcher;
@@ -53,9 +54,12 @@ impl Gate {
         self.rules.as_ref().map(|rules| rules.scope_limits).unwrap_or_default()
     }
 
-    /// Returns `None` if the rules refuse the token.
-    pub(crate) fn log_in(&self, token: &str, client: PeerId) -> Option<Access> {
-        let Some(rules) = &self.rules else { return Some(Access::UNLIMITED) };
+    pub(crate) fn login_reads(&self) -> bool {
+        self.rules.as_ref().is_some_and(|rules| rules.login_reads())
+    }
+
+    pub(crate) fn log_in(&self, token: &str, client: PeerId) -> Result<Access, LoginError> {
+        let Some(rules) = &self.rules else { return Ok(Access::UNLIMITED) };
         let views = self.views.clone();
         rules.access(token, Some(client), &self.catalog, Arc::new(move || Ok(views.view())))
     }
@@ -65,17 +69,23 @@ impl Gate {
         self.views.view().applied()
     }
 
-    pub(crate) fn agreed(&self, access: &Access) -> Reader {
+    pub(crate) fn agreed(&self, access: &Access) -> Result<Reader> {
         Reader::new(self.views.view(), access)
     }
 
     pub(crate) fn eventual(&self, access: &Access) -> Result<Reader> {
-        Ok(Reader::new(self.records()?.view(), access))
+        Reader::new(self.records()?.view(), access)
+    }
+
+    /// Returns the store of this type as it is, for checks whose result has no record.
+    pub(crate) fn newest(&self, access: &Access, vtable: &RecordVtable) -> Result<Reader> {
+        if vtable.eventual { self.eventual(access) } else { self.agreed(access) }
     }
 
     /// Returns the id of this member's copy, and its records as watches see them: without the rows that a power cut could undo.
     pub(crate) fn durable_eventual(&self, access: &Access) -> Result<(ClusterId, Reader)> {
-        self.records().map(|records| (records.copy(), Reader::new(records.durable_view(), access)))
+        let records = self.records()?;
+        Ok((records.copy(), Reader::new(records.durable_view(), access)?))
     }
 
     pub(crate) fn eventual_catalog(&self) -> Option<&Catalog> {

@@ -11,6 +11,7 @@
 //!
 //! Invariants:
 //! - What no rule allows is denied, also if the rule panics.
+//! - The user is at least as new as the rows that the rules filter (`login.rs`).
 //! - No answer contains the key of a record that the user may not read. So the position after a page is that of a readable
 //!   record, and each page, count and watch reads on until it has found enough of them.
 //! - A write to an agreed record is applied only if all records that the rule has seen are unchanged. For an eventually
@@ -21,6 +22,7 @@
 mod access;
 mod first_sync;
 mod gate;
+mod login;
 mod reader;
 mod removal;
 mod removal_order;
@@ -37,6 +39,7 @@ mod writes;
 pub(crate) use self::access::{Access, Rules, User};
 pub(crate) use self::first_sync::FirstSync;
 pub(crate) use self::gate::Gate;
+pub(crate) use self::login::{LoginError, LoginRule};
 pub(crate) use self::reader::{Reader, ValueForm};
 pub(crate) use self::removal::LargeRemovals;
 pub(crate) use self::row_versions::RowVersions;

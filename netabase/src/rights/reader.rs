@@ -34,13 +34,27 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(view: View, access: &Access) -> Reader {
-        Reader { view, access: access.clone() }
+    /// The view exists before the login is checked, so the user is at least as new.
+    pub(crate) fn new(view: View, access: &Access) -> Result<Reader> {
+        Ok(Reader { view, access: access.current()? })
     }
 
     /// Returns the same records with the rights of a later request.
-    pub(crate) fn with_access(&self, access: &Access) -> Reader {
+    pub(crate) fn with_access(&self, access: &Access) -> Result<Reader> {
         Reader::new(self.view.clone(), access)
+    }
+
+    /// Returns the same records, with a user that includes all agreed writes from before them. `confirm` must catch up with a majority.
+    pub(crate) async fn confirmed<T, E: From<Error>>(
+        self,
+        vtable: &RecordVtable,
+        confirm: impl Future<Output = Result<T, E>>,
+    ) -> Result<Reader, E> {
+        if !self.access.needs_majority_for(vtable) {
+            return Ok(self);
+        }
+        confirm.await?;
+        Ok(Reader::new(self.view, &self.access)?)
     }
 
     pub(crate) fn applied(&self) -> u64 {
@@ -181,7 +195,7 @@ impl Reader {
     /// Reads on this thread. `None` if that takes too many rows, or needs the rules, which may take any time.
     pub(crate) fn briefly<T>(&mut self, read: impl FnOnce(&Reader) -> Result<T>) -> Option<Result<T>> {
         let access = Some(&self.access).filter(|access| access.is_unlimited())?;
-        long::briefly(&mut self.view, |view| read(&Reader::new(view.clone(), access)))
+        long::briefly(&mut self.view, |view| read(&Reader::new(view.clone(), access)?))
     }
 
     /// Reads on another thread. That holds the turn, because it continues for a moment if the call is cancelled.

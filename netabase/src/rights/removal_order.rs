@@ -60,9 +60,14 @@ impl<'c> RemovalOrder<'c> {
 
     /// Returns whether the user may remove this record while all others exist.
     pub(super) fn add(&mut self, record: RecordId, key: &Bytes, value: Option<&[u8]>) -> bool {
+        // Nothing changes, so the rule has nothing to judge. The commit depends on the absence of the record.
+        if value.is_none() {
+            return self.access.may_write_any(record);
+        }
+
         let scene = self.access.write_rule_reads(record).then(|| Scene::new(record, BTreeSet::new()));
         let is_allowed = self.access.ask_write_rule(self.checked.seen(), scene.as_ref(), record, value, None);
-        if value.is_some() && scene.is_some_and(|scene| scene.was_read.load(Ordering::Relaxed)) {
+        if scene.is_some_and(|scene| scene.was_read.load(Ordering::Relaxed)) {
             self.dependent.entry(record).or_default().insert(key.clone());
         }
         is_allowed

@@ -34,8 +34,9 @@ impl GuardedTransaction {
     }
 
     /// Each request has the current rights of its client.
-    pub(crate) fn set_access(&mut self, access: &Access) {
-        self.access = access.clone();
+    pub(crate) fn set_access(&mut self, access: &Access) -> Result<()> {
+        self.access = access.current()?;
+        Ok(())
     }
 
     pub(crate) fn versions(&self) -> RowVersions<'_> {

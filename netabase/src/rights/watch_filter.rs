@@ -18,7 +18,12 @@ pub(crate) enum Filtered {
 }
 
 impl Filtered {
-    pub(crate) fn of(event: Event, access: &Access, earlier: Option<&mut WatchRights>) -> Filtered {
+    /// The event exists before the login is checked, so the user is at least as new.
+    pub(crate) fn of(event: Event, access: &Access, earlier: Option<&mut WatchRights>) -> Result<Filtered> {
+        Ok(Filtered::under(event, &access.current()?, earlier))
+    }
+
+    fn under(event: Event, access: &Access, earlier: Option<&mut WatchRights>) -> Filtered {
         if access.is_unlimited() {
             return Filtered::Shown(event);
         }
@@ -49,7 +54,7 @@ impl GuardedWatcher {
         access: &Access,
         earlier: Option<&mut WatchRights>,
     ) -> Poll<Option<Result<Filtered>>> {
-        self.0.poll_next(cx).map_ok(|event| Filtered::of(event, access, earlier))
+        self.0.poll_next(cx).map(|next| next.map(|event| Filtered::of(event?, access, earlier)))
     }
 
     pub(crate) fn start_after(&self, event: &Event) -> Start {

@@ -9,6 +9,7 @@
 //! - The current rights alone decide what a watch delivers. The limits here can delay a notice, but never reveal a record.
 //! - Each change is compared, too. Otherwise a reader would keep a record whose removal it may no longer see.
 //! - So is each query of the client. Otherwise a live query would keep what it read under a right that lasted only a moment.
+//! - A login that returns another user counts as a new token. Each such user is compared, also one that is replaced already.
 //! - A renewed token with the same rights is no change, unless the selection is too large to compare.
 
 use std::collections::BTreeMap;
@@ -49,6 +50,7 @@ pub(crate) struct WatchRights {
     scopes_bytes: usize,
     /// Whether a query of the client had other rights in one of the scopes. All clones share it.
     has_differing_read: Arc<AtomicBool>,
+    compared_access: Access,
     compared_at: Instant,
     compared_round: Option<u64>,
     /// The number of scopes or records in the last comparison.
@@ -71,6 +73,7 @@ impl WatchRights {
             scopes: Arc::default(),
             scopes_bytes: 0,
             has_differing_read: Arc::default(),
+            compared_access: access.clone(),
             compared_at: Instant::now(),
             compared_round: access.agreed_round(),
             compared: 0,
@@ -115,12 +118,18 @@ impl WatchRights {
             return true;
         }
 
+        let Some(mut others) = access.changes_since(&self.compared_access) else { return true };
+        let is_new = has_new_token || !others.is_empty();
+        if others.is_empty() {
+            others.push(access.clone());
+        }
+
         let is_scoped = access.scoped_type(selection.plan.record).is_some();
         let round = access.agreed_round();
         let compared = u32::try_from(self.compared).unwrap_or(u32::MAX);
         let is_busy = is_scoped && round != self.compared_round;
         let pause = if is_busy { BUSY_PAUSE * compared } else { ROUTINE_INTERVAL + ROUTINE_PAUSE * compared };
-        if !has_new_token && self.compared_at.elapsed() < pause {
+        if !is_new && self.compared_at.elapsed() < pause {
             return false;
         }
 
@@ -128,8 +137,9 @@ impl WatchRights {
             self.compared = self.scopes.len();
             self.scopes.iter().any(|(scope, was_readable)| may_read_scope(access, scope) != *was_readable)
         } else {
-            self.differ_for_records(access, selection, view, has_new_token).await
+            self.differ_for_records(&others, selection, view, is_new).await
         };
+        self.compared_access = access.clone();
         self.compared_at = Instant::now();
         self.compared_round = round;
         have_changed
@@ -138,7 +148,7 @@ impl WatchRights {
     /// If not all records can be compared, a new token counts as a difference.
     async fn differ_for_records(
         &mut self,
-        access: &Access,
+        others: &[Access],
         selection: &Selection,
         view: View,
         has_new_token: bool,
@@ -150,7 +160,8 @@ impl WatchRights {
         for _ in 0..rows_max.div_ceil(batch_size(PAGE_ROWS)) {
             for row in pages.read(&view, selection.vtable) {
                 let Ok(row) = row else { return has_new_token };
-                if self.earlier.may_read(record, &row.value) != access.may_read(record, &row.value) {
+                let was_readable = self.earlier.may_read(record, &row.value);
+                if others.iter().any(|access| access.may_read(record, &row.value) != was_readable) {
                     return true;
                 }
                 compared += 1;

@@ -39,7 +39,7 @@ impl Access {
     }
 
     /// Returns the type of a record that a write concerns, and that the client may not change in this way. The transaction notes
-    /// the records that the rules have seen.
+    /// the records that the login and the rules have seen.
     pub(crate) fn forbidden(
         &self,
         seen: &mut OpenTransaction,
@@ -51,6 +51,7 @@ impl Access {
             return Ok(None);
         }
 
+        self.bind(seen);
         let record = write.record();
         self.check_settled(seen.rows(), record)?;
         if let Some(key) = write.value().and_then(|_| write_rules.key(write)) {

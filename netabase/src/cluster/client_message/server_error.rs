@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::FIRST_SYNC_PENDING;
+use super::{FIRST_SYNC_PENDING, LOGIN_FAILED, LOGIN_REFUSED};
 use crate::error::Error;
 use crate::network::ClusterId;
 
@@ -100,9 +100,13 @@ impl From<Error> for ServerError {
             Error::ConversionStuck { record, records, reason } => {
                 ServerError::ConversionStuck { record, records, reason }
             }
+            // Only the answer to a greeting refuses a token. A watch then waits for a new one, and does not end.
+            Error::NotAuthorized { reason } if reason == LOGIN_REFUSED => ServerError::Elsewhere { reason },
             Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },
             Error::MigrationPending { record } => ServerError::MigrationPending { record },
-            Error::Network { reason } if reason == FIRST_SYNC_PENDING => ServerError::Elsewhere { reason },
+            Error::Network { reason } if reason == FIRST_SYNC_PENDING || reason == LOGIN_FAILED => {
+                ServerError::Elsewhere { reason }
+            }
             other => ServerError::Elsewhere { reason: other.to_string() },
         }
     }

@@ -4,24 +4,24 @@
 //! - A user of the rules for clients gets and changes what a client with the same token would.
 //! - Only a node has rules, so the records of such a user are always in this process.
 
+mod changes;
 mod operations;
 mod tag;
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::Value;
 
+pub(crate) use self::changes::CallerChanges;
 pub(crate) use self::operations::{Operation, OperationKind, Rejection, Written};
 pub(crate) use self::tag::{Condition, Tag};
-use super::{JsonChange, JsonChanges, JsonEntry, JsonQuery, JsonRecords, JsonTotals, JsonType, RecordType};
+use super::{JsonEntry, JsonQuery, JsonRecords, JsonTotals, JsonType, RecordType};
 use crate::command::OwnerId;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::handle::{Cursor, Page, PageToken};
-use crate::rights::{Access, Filtered, Reader, Rules, Selection, Turns, ValueForm, WatchRights};
-use crate::schema::{Plan, RecordId, RecordVtable, VersionDescriptor};
+use crate::rights::{Access, LoginError, Reader, Rules, Selection, Turns, ValueForm, WatchRights};
+use crate::schema::{Plan, RecordVtable, VersionDescriptor};
 
 /// How many reads of users may run at a time, each of which may have to pass over many records of others.
 const LONG_READS_MAX: usize = 4;
@@ -44,12 +44,25 @@ impl Caller {
         self.records.backend.as_member()?.client_rules.as_ref()
     }
 
-    /// Returns the user with this token. `None` if there are no rules, or if they refuse it.
-    pub(crate) fn log_in(&self, token: &str) -> Option<Caller> {
-        let (rules, origin) = (self.rules()?, self.records.origin().ok()?);
-        let agreed = Arc::new(move || origin.node("with_client_rules")?.view());
-        let catalog = &self.records.backend.as_member()?.catalog;
-        Some(Caller { access: rules.access(token, None, catalog, agreed)?, ..self.clone() })
+    /// Returns the user with this token. Without rules, each token is refused.
+    pub(crate) async fn log_in(&self, token: &str) -> Result<Caller> {
+        let mut access = self.access_of(token);
+        if matches!(access, Err(LoginError::RefusedAfterReads)) {
+            self.confirm().await?;
+            access = self.access_of(token);
+        }
+        Ok(Caller { access: access.map_err(LoginError::into_error)?, ..self.clone() })
+    }
+
+    fn access_of(&self, token: &str) -> Result<Access, LoginError> {
+        let (rules, node) = self.rules().zip(self.records.backend.as_member()).ok_or(LoginError::Refused)?;
+        let origin = self.records.origin()?;
+        rules.access(token, None, &node.catalog, Arc::new(move || origin.node("with_client_rules")?.view()))
+    }
+
+    async fn confirm(&self) -> Result<()> {
+        let origin = self.records.origin()?;
+        origin.confirm_reads().await
     }
 
     pub(crate) fn types(&self) -> Result<Vec<JsonType>> {
@@ -166,13 +179,16 @@ impl Caller {
             reader.versions().check_history(record_type.id, first_round)?;
             followed = Some((WatchRights::new(reader, &selection).await, selection));
         }
-        Ok(CallerChanges { changes, record: record_type.id, first_round, followed })
+        Ok(CallerChanges::new(changes, record_type.id, first_round, followed))
     }
 
     /// Returns the stored value of a record, unless the rules hide it.
     async fn stored(&self, record_type: RecordType<'_>, key: Vec<u8>) -> Result<Option<Bytes>> {
         match self.reader(record_type.vtable)? {
-            Some(reader) => reader.get(record_type.id, record_type.vtable, &key, ValueForm::Converted),
+            Some(reader) => {
+                let reader = reader.confirmed(record_type.vtable, self.confirm()).await?;
+                reader.get(record_type.id, record_type.vtable, &key, ValueForm::Converted)
+            }
             None => self.records.stored(record_type, key).await,
         }
     }
@@ -180,7 +196,7 @@ impl Caller {
     /// Returns `None` if no rules limit this caller. It then reads through its handle, which may be a client.
     fn reader(&self, vtable: &RecordVtable) -> Result<Option<Reader>> {
         let view = self.access.user().map(|_| self.records.origin()?.node("with_client_rules")?.view_of(vtable));
-        Ok(view.transpose()?.map(|view| Reader::new(view, &self.access)))
+        view.map(|view| Reader::new(view?, &self.access)).transpose()
     }
 
     async fn read_long<T: Send + 'static>(
@@ -190,64 +206,8 @@ impl Caller {
         vtable: &'static RecordVtable,
         read: fn(&Reader, &Plan, &RecordVtable) -> Result<T>,
     ) -> Result<T> {
+        let reader = reader.confirmed(vtable, self.confirm()).await?;
         reader.versions().check_plan(&plan, vtable)?;
         reader.patiently(self.long_reads.take(&self.access).await, move |reader| read(reader, &plan, vtable)).await
-    }
-}
-
-/// A watch. Each call names the caller, whose rights may change while it runs. All calls are cancel safe.
-pub(crate) struct CallerChanges {
-    changes: JsonChanges,
-    record: RecordId,
-    first_round: u64,
-    /// `None` if no rules limit the caller.
-    followed: Option<(WatchRights, Selection)>,
-}
-
-impl CallerChanges {
-    /// How often to call [`check_rights`](Self::check_rights).
-    pub(crate) const RIGHTS_INTERVAL: Duration = WatchRights::INTERVAL;
-
-    /// Fails with [`Error::Lagged`] if the caller may read other records than at the start of the watch.
-    pub(crate) async fn check_rights(&mut self, caller: &Caller) -> Result<()> {
-        let Some((rights, selection)) = &mut self.followed else { return Ok(()) };
-        let Some(reader) = caller.reader(selection.vtable)? else { return Ok(()) };
-        if rights.have_changed(reader, selection, false).await {
-            return Err(Error::Lagged { missed: 0 });
-        }
-        Ok(())
-    }
-
-    /// Returns the next current record, or `None` once they are complete.
-    pub(crate) async fn next_current(&mut self, caller: &Caller) -> Result<Option<Value>> {
-        loop {
-            tokio::task::coop::consume_budget().await;
-            let Some(value) = self.changes.source.next_current().await? else { return Ok(None) };
-            if let Some(value) = caller.access.shown(self.record, Some(value)) {
-                return Ok(Some(self.changes.to_json(&value)));
-            }
-        }
-    }
-
-    pub(crate) async fn next(&mut self, caller: &Caller) -> Result<JsonChange> {
-        loop {
-            tokio::task::coop::consume_budget().await;
-            let event = poll_fn(|cx| self.changes.source.poll_next(cx)).await.ok_or(Error::ShutDown)??;
-            // A step may have begun to write this type since the start.
-            if let Some((_, selection)) = &self.followed
-                && let Some(reader) = caller.reader(selection.vtable)?
-            {
-                reader.versions().check_history(self.record, self.first_round)?;
-            }
-            match Filtered::of(event, &caller.access, self.followed.as_mut().map(|(rights, _)| rights)) {
-                Filtered::Shown(event) => return self.changes.shown(&event),
-                Filtered::Hidden => {}
-                Filtered::RightsChanged => return Err(Error::Lagged { missed: 0 }),
-            }
-        }
-    }
-
-    pub(crate) fn cursor(&self) -> Option<Cursor> {
-        self.changes.cursor()
     }
 }

@@ -58,8 +58,9 @@ impl Check {
             return Ok(Verdict::Refused(Refusal::UnknownRecord { record }));
         };
         self.access.check_settled(view, record)?;
-        let mut order = RemovalOrder::new(&self.access, Checked::WithMarks(view));
-        let roots = match self.allowed_roots(view, vtable, may_grow, &mut order)? {
+        let reader = Reader::new(view.clone(), &self.access)?;
+        let mut order = RemovalOrder::new(&reader.access, Checked::WithMarks(view));
+        let roots = match self.allowed_roots(&reader, vtable, may_grow, &mut order)? {
             Ok(roots) => roots,
             Err(refusal) => return Ok(Verdict::Refused(refusal)),
         };
@@ -122,12 +123,13 @@ impl Check {
     /// Reads each root once. Refuses if the rules forbid the removal of one, or if its index rows cannot be found.
     fn allowed_roots(
         &self,
-        view: &View,
+        reader: &Reader,
         newest: &RecordVtable,
         may_grow: bool,
         order: &mut RemovalOrder<'_>,
     ) -> Result<Result<Vec<RecordKey>, Refusal>> {
         let record = self.roots.record();
+        let view = &reader.view;
         let mut roots = Vec::new();
         let mut add = |key: &[u8], value: Option<Bytes>, is_root: bool| {
             // The key of a row may share the memory of its value.
@@ -151,14 +153,14 @@ impl Check {
             Roots::Selected(_, selected) => {
                 for key in BTreeSet::from_iter(selected) {
                     if let Some(Err(refusal)) =
-                        self.access.shown(record, stored(key)?).map(|it| add(key, Some(it), true))
+                        reader.access.shown(record, stored(key)?).map(|it| add(key, Some(it), true))
                     {
                         return Ok(Err(refusal));
                     }
                 }
                 Ok(())
             }
-            Roots::Query(plan) => Reader::new(view.clone(), &self.access).select(plan, newest, |records| {
+            Roots::Query(plan) => reader.select(plan, newest, |records| {
                 for row in records {
                     let row = row?;
                     let is_root = may_grow || Mark::Remove.is_on(view, record, &row.key)?;

@@ -37,6 +37,8 @@ pub struct OpenTransaction {
     refused_records: usize,
     /// The expired records that have caused a refusal. No rule is asked about them, so clients must not get their keys.
     concealed: ReadSet,
+    /// Reads from outside of this transaction, which clients must not get either.
+    conditions: Option<Arc<[Read]>>,
     /// The accepted writes, each removal after the writes that clear the references to it.
     writes: Vec<Write>,
     /// Whether the last one has found a record.
@@ -70,6 +72,7 @@ impl OpenTransaction {
             budget: CascadeBudget::per_command(),
             refused_records: 0,
             concealed: ReadSet::default(),
+            conditions: None,
             writes: Vec::new(),
             existed: false,
         }
@@ -114,6 +117,11 @@ impl OpenTransaction {
     /// Makes each write to this record type a conflict, so that the transaction may read any number of its records.
     pub fn depend_on_whole_type(&mut self, record: RecordId) -> Result<(), Error> {
         self.read_set.add_whole_type(&self.branch, record)
+    }
+
+    /// Makes the commit also depend on these reads, which may come from another view.
+    pub fn set_conditions(&mut self, reads: Arc<[Read]>) {
+        self.conditions = Some(reads);
     }
 
     /// Performs a write, which later reads of the transaction see, unless it is refused.
@@ -251,7 +259,12 @@ impl OpenTransaction {
     /// Returns everything that was read.
     pub fn into_reads(mut self) -> Vec<Read> {
         let concealed = std::mem::take(&mut self.concealed);
-        self.into_visible_reads().into_iter().chain(concealed.into_reads()).collect()
+        let conditions = self.conditions.take();
+
+        let mut reads = self.into_visible_reads();
+        reads.extend(concealed.into_reads());
+        reads.extend_from_slice(conditions.as_deref().unwrap_or_default());
+        reads
     }
 
     /// Returns the reads that a client may see.

@@ -239,9 +239,14 @@ impl Caller {
             return origin.write_eventual(None, replaced, write).await;
         }
 
+        if self.access.login_reads() {
+            origin.confirm_reads().await?;
+        }
+        let access = self.access.current()?;
+
         let records = origin.exchanged("write")?.records;
         let catch_up = async { matches!(time::timeout(CATCH_UP_TIMEOUT, origin.confirm_reads()).await, Ok(Ok(()))) };
-        let outcome = self.access.write_eventual(&records, None, None, replaced, write, catch_up).await?;
+        let outcome = access.write_eventual(&records, None, None, replaced, write, catch_up).await?;
         outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
     }
 
@@ -317,13 +322,15 @@ impl Caller {
     }
 
     async fn apply(&self, run: &Run, all: &[Encoded<'_>]) -> Result<Vec<OperationResult>> {
+        // One login decides about all writes, and the commit depends on it.
+        let writer = self.access.current()?;
         let mut results = Vec::with_capacity(all.len());
         for (position, encoded) in all.iter().enumerate() {
             let write = self.write_in(run, position, encoded).await?;
             results.push(encoded.result(write.as_ref()));
 
             let Some(write) = write else { continue };
-            if let Some(record) = run.snapshot.forbidden(&self.access, encoded.record_type.vtable, &write)? {
+            if let Some(record) = run.snapshot.forbidden(&writer, encoded.record_type.vtable, &write)? {
                 return Err(self.not_allowed(record));
             }
             run.write(write)?;
@@ -340,7 +347,7 @@ impl Caller {
         }
 
         let current = run.snapshot.get(record_type.stored_type(), key.clone()).await?;
-        let current = self.access.shown(record_type.id, current);
+        let current = self.access.current()?.shown(record_type.id, current);
         if !operation.condition.holds(current.as_deref().map(Tag::of)) {
             return Err(Error::abort(Rejection::Unmet(position)));
         }
