@@ -22,6 +22,7 @@ use super::row::{Row, Vector};
 use super::scopes::EarlierForms;
 use super::scopes::{Served, Waiters};
 use super::upgrades::Upgrades;
+use super::write_pauses::WritePauses;
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
@@ -61,6 +62,7 @@ pub struct EventualRecords {
     /// The requests of devices that wait for durable writes.
     pub(super) waiters: Arc<Waiters>,
     pub(super) served: Arc<Served>,
+    pub(super) pauses: Arc<WritePauses>,
     /// The durations of the writes of this node and of its clients.
     pub writes: Arc<Histogram>,
 }
@@ -136,9 +138,7 @@ impl EventualRecords {
     ) -> Result<Option<Outcome>> {
         let deadline = time::now() + READ_WAIT;
         loop {
-            let outcome = self
-                .write_after(author.clone(), request, replaced.clone(), write.clone(), |_, write| Ok(write))
-                .await?;
+            let outcome = self.try_write(author.clone(), request, replaced.clone(), write.clone(), None).await?;
             if !matches!(outcome, Some(Err(Refusal::UnknownRead { .. }))) || time::now() >= deadline {
                 return Ok(outcome);
             }
@@ -146,14 +146,14 @@ impl EventualRecords {
         }
     }
 
-    /// Lets `prepare` change the copy and the write first, in the same batch.
-    pub(super) async fn write_after(
+    /// Makes one attempt. `retried` is the id of the refused write that this one repeats.
+    pub(super) async fn try_write(
         &self,
         author: Author,
         request: Option<RequestId>,
         replaced: Option<Bytes>,
         mut write: Write,
-        prepare: impl FnOnce(&mut Batch<'_>, Write) -> Result<Write> + Send + 'static,
+        retried: Option<u64>,
     ) -> Result<Option<Outcome>> {
         let _timer = self.writes.start();
         let vtable = self.catalog.record(write.record());
@@ -166,6 +166,7 @@ impl EventualRecords {
         }
 
         let kind = if write.value().is_none() { RequestKind::Removal } else { RequestKind::Write };
+        let pauses = Arc::clone(&self.pauses);
         let make = move |batch: &mut Batch<'_>| {
             if let Some(error) = batch.scope_error(&write)? {
                 return Ok(Err(error));
@@ -176,12 +177,19 @@ impl EventualRecords {
                 return Ok(Err(error));
             }
             let write_kind = WriteKind::of(&write);
-            let apply = |batch: &mut Batch<'_>| {
-                let write = prepare(batch, write)?;
-                match writer {
-                    Some(writer) => batch.write_in_part(writer, replaced.as_ref(), &write),
-                    None => batch.write_or_replace(replaced.as_ref(), &write),
-                }
+            if let Err(error) = pauses.check() {
+                // After an error, a client would repeat a stored write at another node.
+                let earlier = request.map(|request| batch.once(request, write_kind, |_| Ok(None))).transpose()?;
+                return Ok(earlier.filter(Option::is_some).ok_or(error));
+            }
+
+            let store = |batch: &mut Batch<'_>, write: &Write| match writer {
+                Some(writer) => batch.write_in_part(writer, replaced.as_ref(), write),
+                None => batch.write_or_replace(replaced.as_ref(), write),
+            };
+            let apply = |batch: &mut Batch<'_>| match retried {
+                Some(id) => batch.retry_refused(id, write, store),
+                None => store(batch, &write),
             };
             if let Some(request) = request { batch.once(request, write_kind, apply) } else { apply(batch) }.map(Ok)
         };
@@ -221,8 +229,19 @@ impl EventualRecords {
         keys: Vec<Bytes>,
     ) -> Result<Applied> {
         let _timer = self.writes.start();
-        let remove = move |batch: &mut Batch<'_>| batch.remove_selected(&plan, &vtable, keys);
+        let pauses = Arc::clone(&self.pauses);
+        let remove = move |batch: &mut Batch<'_>| match pauses.check() {
+            Ok(()) => batch.remove_selected(&plan, &vtable, keys),
+            Err(error) => Ok(Err(error)),
+        };
         self.result(self.queue(RequestKind::Removal, |batch| batch.with_rights(rights, remove)).await?).await?
+    }
+
+    /// Refuses the writes of apps and devices for this time from now, which replaces the time of an earlier call with this id.
+    /// Returns when the accepted ones are durable.
+    pub async fn pause_writes(&self, id: u64, duration: Duration) -> Result<()> {
+        self.pauses.set(id, duration);
+        self.result(self.queue(RequestKind::Removal, |_| Ok(())).await?).await
     }
 
     /// Drops the history before this round and the plain fields of removed records, durably.
@@ -440,6 +459,7 @@ impl Committer {
             durable_rounds,
             waiters,
             served: Arc::default(),
+            pauses: Arc::default(),
             writes: Arc::default(),
         };
         Ok((Committer { records, _open: open, thread }, own_rows))

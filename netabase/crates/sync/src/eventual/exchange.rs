@@ -298,10 +298,13 @@ impl ExchangeParts {
             Err(error) => return self.refuse_unreadable(reply, &error),
         };
         let compared = own_vector.without(pushing);
+        let received = compared.count().saturating_add(own_vector.count_common(pushing));
+        // The removal of this node must not count on pushes that are still under way.
+        let lacks_last_writes = self.records.pauses.is_paused() && received < own_vector.count();
         // The peer may lack the rest of a writer whose disk was lost.
-        let are_same = compared.hash() == vector && !has_more;
+        let are_same = compared.hash() == vector && !has_more && !lacks_last_writes;
         if are_same {
-            self.peers.note_received(peer, compared.count().saturating_add(own_vector.count_common(pushing)));
+            self.peers.note_received(peer, received);
         }
         if let Some(gossip) = &self.peers.gossip
             && (compared.hash() != vector || !own_vector.covers_all(pushing))

@@ -14,7 +14,7 @@ use super::layout::META_EDITS_COMPLETED;
 use super::local_copy::rows_without_form;
 use super::message::{Answer, Request};
 use super::row::Row;
-use super::scopes::{EarlierForms, earlier_forms};
+use super::scopes::{EarlierForms, earlier_forms, mark_whole_forms};
 use crate::level::Level;
 use crate::schema::ValueVersion;
 use crate::storage::{Rows, layout as store_layout};
@@ -27,7 +27,10 @@ impl ExchangeParts {
     }
 
     pub(super) fn answer_forms(&self, rows: &[(Row, u8)]) -> Answer {
-        Answer::Forms(earlier_forms(self.records.catalog(), rows.iter().map(|(row, reader)| (row, *reader)), |_| None))
+        let catalog = self.records.catalog();
+        let mut forms = earlier_forms(catalog, rows.iter().map(|(row, reader)| (row, *reader)), |_| None);
+        mark_whole_forms(catalog, rows, &mut forms);
+        Answer::Forms(forms)
     }
 
     /// Returns the forms that a peer has for these rows.

@@ -30,6 +30,7 @@
 //! cluster      [0x20]                                -> codec(ClusterId)            with which this device has synced last
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
+//! kept times   [0x21][id BE8][0]                     -> codec(KeptTimes)            its field times
 //! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/late_saves.rs`
 //! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
 //! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/moves.rs`
@@ -421,6 +422,10 @@ pub(super) fn remains_prefix() -> [u8; 1] {
 
 pub(super) fn kept_key(id: u64) -> Bytes {
     [&[SPACE_KEPT][..], &id.to_be_bytes()].concat().into()
+}
+
+pub(super) fn kept_times_key(id: u64) -> Bytes {
+    [&kept_key(id)[..], &[0]].concat().into()
 }
 
 pub(super) fn erased_key(id: u64) -> Bytes {

@@ -65,6 +65,7 @@ mod sync_goal;
 #[cfg(test)]
 mod tests;
 mod upgrades;
+mod write_pauses;
 mod write_refusal;
 
 pub use self::audit::Audit;
@@ -82,6 +83,7 @@ pub use self::progress::SyncProgress;
 pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, ScopeId, ScopeState, serve_device};
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
 pub use self::sync_goal::SyncGoal;
+pub use self::write_pauses::BEING_REMOVED;
 pub use self::write_refusal::WriteRefusal;
 
 /// The messages between a device and a member, for tests that play a device against a real cluster.

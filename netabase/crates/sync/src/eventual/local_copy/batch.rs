@@ -11,6 +11,7 @@ use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
 use super::device::erased::drop_erased_rows;
 use super::device::kept::restore_kept;
+use super::device::kept_times::KeptTimes;
 use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_forms, note_gaps, show_form};
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
@@ -301,11 +302,25 @@ impl<'c> Batch<'c> {
     pub(in crate::eventual) fn dismiss_refused(&mut self, id: u64) {
         self.parts.draft.set_row(layout::refused_key(id), None);
         self.parts.draft.set_row(layout::kept_key(id), None);
+        self.parts.draft.set_row(layout::kept_times_key(id), None);
         drop_erased_rows(&mut self.parts);
     }
 
-    pub(in crate::eventual) fn restore_refused(&mut self, id: u64, write: Write) -> Result<Write> {
-        restore_kept(&mut self.parts, id, write)
+    /// Makes the refused write with this id again, through `store`.
+    pub(in crate::eventual) fn retry_refused(
+        &mut self,
+        id: u64,
+        write: Write,
+        store: impl FnOnce(&mut Self, &Write) -> Result<Option<Outcome>>,
+    ) -> Result<Option<Outcome>> {
+        let times = KeptTimes::load(&self.parts.draft, id, &write)?;
+        let write = restore_kept(&mut self.parts, id, write)?;
+
+        let outcome = store(self, &write)?;
+        if let (Some(Ok(_)), Some(times)) = (&outcome, times) {
+            times.apply(&mut self.parts, &write)?;
+        }
+        Ok(outcome)
     }
 
     // Maintenance.

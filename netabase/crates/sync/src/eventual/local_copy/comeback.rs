@@ -146,7 +146,10 @@ pub(super) fn continued_remains(draft: &CopyDraft<'_>, writes: &Writes, row: &Ro
     if row.content.value().is_none() {
         return Ok(None);
     }
-    Ok(writes.remains().get(draft, row.record, &row.key)?.filter(|it| it.has_values() && it.are_continued_by(row)))
+    Ok(writes
+        .remains()
+        .get(draft, row.record, &row.key)?
+        .filter(|it| it.has_values() && it.are_continued_by(draft.program(), row)))
 }
 
 /// Returns such a write with the changes that only the remains have, if it replaces `stored`. This copy must give it a number of its own.

@@ -12,6 +12,7 @@ pub(super) mod doubts;
 pub(super) mod download;
 pub(super) mod erased;
 pub(super) mod kept;
+pub(super) mod kept_times;
 pub(super) mod later_writes;
 pub(super) mod recovery;
 pub(super) mod refused;

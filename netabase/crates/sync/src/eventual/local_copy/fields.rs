@@ -71,7 +71,7 @@ pub(super) fn times_of(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentW
 
 /// Like `times_of`, for a value that an old app makes from the earlier form of a write. That value lacks the new fields, so it must not
 /// claim their times.
-fn known_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) -> Result<Option<FieldTimes>> {
+pub(super) fn known_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) -> Result<Option<FieldTimes>> {
     let times = times_of(draft, record, write)?;
     let fields = draft.program().separate_fields(record).filter(|_| draft.program().is_too_new(record, write));
     Ok(times.map(|times| fields.map(|fields| times.within(fields.names, write.timestamp.time)).unwrap_or(times)))

@@ -17,8 +17,9 @@ use super::draft::CopyDraft;
 use super::pages::read_content;
 use super::program::Program;
 use super::scope_writers::CopyRole;
-use super::stored::stored_times;
+use super::stored::{stored_times, stored_value};
 use super::writes::Writes;
+use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout::META_EDITS_COMPLETED;
@@ -51,7 +52,7 @@ pub(super) fn name_program(
     mut row: Row,
 ) -> Result<Row> {
     let Some(replaced) = replaced else { return Ok(row) };
-    let needs_name = if writes.scopes().role() == CopyRole::Device {
+    let needs_name = if writes.scopes().role() == CopyRole::Device && !draft.program().is_written_whole(row.record) {
         // The member has the version of the app, but `merge_fields` must not pass on that of another program.
         program_of(&row).is_some()
     } else {
@@ -67,6 +68,19 @@ pub(super) fn name_program(
         row.field_times.get_or_insert(FieldTimes::all(row.timestamp.time)).set_program(vtable.version);
     }
     Ok(row)
+}
+
+/// Returns the version to name in a save or an undo under a key without a record. Nothing else tells it from a creation if its
+/// type is written whole.
+pub(super) fn version_of_comeback(draft: &CopyDraft<'_>, role: CopyRole, write: &Write) -> Result<Option<u8>> {
+    let program = draft.program();
+    let record = write.record();
+    if role == CopyRole::Member || write.value().is_none() || !program.is_written_whole(record) {
+        return Ok(None);
+    }
+
+    let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(None) };
+    Ok(stored_value(draft.rows(), record, &key)?.is_none().then_some(vtable.version))
 }
 
 /// Returns the write that replaces both a received edit and the stored write. This node must give it a number of its own.
@@ -103,7 +117,7 @@ pub(super) fn completion_at_start(
     Ok(None)
 }
 
-fn program_of(row: &Row) -> Option<u8> {
+pub(super) fn program_of(row: &Row) -> Option<u8> {
     row.field_times.as_ref()?.program()
 }
 

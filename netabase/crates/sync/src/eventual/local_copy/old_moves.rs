@@ -1,8 +1,9 @@
 //! Refuses the removal that ends the move of an old app, if the new record lacks values of the old one. Both records then exist.
 //!
-//! A member decides that for a client or a device. A full copy cannot read the newer fields, so it takes empty ones for defaults.
+//! A member decides that for a client or a device. A full copy cannot read the newer fields, so its peer tells it with each form.
 
 use super::contributions::Contributions;
+use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::parts::Parts;
 use super::stored::stored_value;
@@ -38,8 +39,7 @@ pub(super) fn has_later_values(draft: &CopyDraft<'_>, record: RecordId, key: &[u
     };
 
     let has_whole_form = vtable.in_version(&stored, version).is_some_and(|form| vtable.is_same_record(&form, &stored));
-    let unread = write.original.as_ref().filter(|_| program.is_too_new(record, &write));
-    if !has_whole_form || unread.is_some_and(|written| !filled_bytes(written).eq(filled_bytes(vtable.plain(&stored)))) {
+    if !has_whole_form || LaterWrite::load(draft.rows(), record, key)?.is_some_and(|later| !later.has_whole_form()) {
         return Ok(true);
     }
 
@@ -51,9 +51,4 @@ pub(super) fn has_later_values(draft: &CopyDraft<'_>, record: RecordId, key: &[u
     }
     let contributions = Contributions::load(draft.rows(), record, key)?;
     Ok(contributions.counting(generation).any(|(_, _, it)| merge::changes_later_fields(fields, &it.changes)))
-}
-
-/// Skips the version, and the zeros that encode `None`, `false`, 0, and an empty text or list.
-fn filled_bytes(plain: &[u8]) -> impl Iterator<Item = &u8> {
-    plain.iter().skip(1).filter(|byte| **byte != 0)
 }

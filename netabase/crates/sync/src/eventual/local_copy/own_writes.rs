@@ -11,7 +11,7 @@ use super::fate::plain_hash;
 use super::fields::times_after;
 use super::merged_write::{Basis, write_merged};
 use super::moves::Moved;
-use super::old_edits::name_program;
+use super::old_edits::{name_program, version_of_comeback};
 use super::old_moves::refuse_move;
 use super::own_fates::store_fate;
 use super::own_writers::next_time;
@@ -77,13 +77,18 @@ pub(super) fn replace(parts: &mut Parts<'_>, user: &User, before: &Bytes, update
 
 /// Applies a write whose record was read under its key, and may have been removed since.
 fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: EditedFields) -> Result<Outcome> {
-    let Some(comeback) = Comeback::of(parts, user, write, edited)? else {
-        return write_on(parts, user, write, Basis::EarlierRead);
-    };
+    let comeback = Comeback::of(parts, user, write, edited)?;
+    let version = version_of_comeback(&parts.draft, parts.writes.scopes().role(), write)?;
 
-    let outcome = write_on(parts, user, &comeback.write, Basis::EarlierRead)?;
-    if outcome.is_ok() {
-        parts.own.set_last_times(&mut parts.draft, parts.writes, |time| comeback.times(time));
+    let outcome = write_on(parts, user, comeback.as_ref().map_or(write, |it| &it.write), Basis::EarlierRead)?;
+    if outcome.is_ok() && (comeback.is_some() || version.is_some()) {
+        parts.own.set_last_times(&mut parts.draft, parts.writes, |time| {
+            let mut times = comeback.map_or(FieldTimes::all(time), |it| it.times(time));
+            if let Some(version) = version {
+                times.set_program(version);
+            }
+            times
+        });
     }
     Ok(outcome)
 }

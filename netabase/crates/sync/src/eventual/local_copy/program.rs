@@ -69,6 +69,11 @@ impl Program {
         self.catalog.record(record)?.separate
     }
 
+    /// Returns whether a record type has neither merged fields nor `merge_fields`.
+    pub(super) fn is_written_whole(&self, record: RecordId) -> bool {
+        self.merged_fields(record).is_none() && self.separate_fields(record).is_none()
+    }
+
     /// Returns a value that can be decoded: these plain fields, and empty merged ones if the record type has any.
     pub(super) fn with_merged_fields(&self, record: RecordId, plain: &Bytes) -> Option<Bytes> {
         self.merged_fields(record).map_or(Some(plain.clone()), |fields| JoinedFields::new(fields).value(plain).ok())

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::device::subscription::is_unsent;
 use super::draft::CopyDraft;
+use super::old_edits::program_of;
 use super::pages::read_content;
+use super::program::Program;
 use super::scope_writers::CopyRole;
 use super::stored::{damaged, stored_times, stored_value};
 use crate::error::Result;
@@ -64,7 +66,11 @@ impl Remains {
     }
 
     /// Returns whether this write belongs to the removed record, and not to a new one under its key.
-    pub(super) fn are_continued_by(&self, row: &Row) -> bool {
+    pub(super) fn are_continued_by(&self, program: &Program, row: &Row) -> bool {
+        // An edit names its program, and a creation does not.
+        if program.is_written_whole(row.record) {
+            return program_of(row).is_some();
+        }
         let has_same_creation = row.field_times.as_ref().is_some_and(|times| times.rest() == self.times.rest());
         row.content.generation() == self.generation && (self.generation.is_some() || has_same_creation)
     }
@@ -131,8 +137,12 @@ impl KeptRemains {
     ) -> Result<()> {
         let Row { record, ref key, .. } = *tombstone;
         let program = draft.program();
-        let vtable = program.catalog().record(record).filter(|it| it.merged.is_some() || it.separate.is_some());
-        let Some(vtable) = vtable else { return Ok(()) };
+        let Some(vtable) = program.catalog().record(record) else { return Ok(()) };
+        // Such remains only complete the writes of old apps, which a device does not get.
+        let is_written_whole = program.is_written_whole(record);
+        if is_written_whole && (vtable.before.is_none() || role == CopyRole::Device) {
+            return Ok(());
+        }
         let Some(written) = read_content(draft.rows(), record, key, replaced)?.value().cloned() else { return Ok(()) };
 
         // A removal must also work on a damaged record.
@@ -141,6 +151,8 @@ impl KeptRemains {
         let shown = if program.is_too_new(record, replaced) { stored_value(draft.rows(), record, key)? } else { None };
         let is_key_reused = match replaced.generation {
             Some(generation) => generation != Generation::default(),
+            // An old app also keeps the newer fields of a stored record, whichever it has read.
+            None if is_written_whole => false,
             None => {
                 self.last_of(draft, record, key).is_some_and(|it| it.is_key_reused || it.times.rest() != times.rest())
             }

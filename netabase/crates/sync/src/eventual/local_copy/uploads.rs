@@ -31,6 +31,7 @@ use super::pages::{read_content, written_row};
 use super::parts::Parts;
 use super::preview::{Accepted, NotStored, Stored, invalid, preview_with_waiting};
 use super::received::{RowOutcome, store_as_own};
+use super::remains::Remains;
 use super::rights::User;
 use super::scope_pages::scope_vector;
 use super::scope_sizes::{REMOVED_FACTOR, Room};
@@ -106,6 +107,10 @@ fn decide_upload(
                 }
             };
         if rows.iter().any(|row| row.timestamp.time > future || awaits_upgrade(row)) || is_too_new {
+            decisions.push(None);
+            continue;
+        }
+        if parts.merges.postponed.add_if_needed(&parts.draft, rows, &upload.above)? {
             decisions.push(None);
             continue;
         }
@@ -200,7 +205,10 @@ fn accept(
     }
 
     if let Some((row, version)) = accepted.write.as_mut().zip(older_version) {
-        keep_unseen_fields(&parts.draft, parts.writes, row, version)?;
+        // Such a record has one row, and only the sent one names its program.
+        let edit = if program.is_written_whole(record) { &rows[0] } else { &*row };
+        let remains = continued_remains(&parts.draft, parts.writes, edit)?;
+        keep_unseen_fields(&parts.draft, remains, row, version)?;
     }
 
     let (after, others) = preview_with_waiting(parts, &mut accepted, &current)?;
@@ -287,9 +295,13 @@ fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&Current
     }
 }
 
-/// Adds the fields of the stored record that the app on the device lacks.
-fn keep_unseen_fields(draft: &CopyDraft<'_>, writes: &Writes, row: &mut Row, version: u8) -> Result<(), NotStored> {
-    let remains = continued_remains(draft, writes, row)?;
+/// Adds the fields of the stored or removed record that the app on the device lacks.
+fn keep_unseen_fields(
+    draft: &CopyDraft<'_>,
+    remains: Option<Remains>,
+    row: &mut Row,
+    version: u8,
+) -> Result<(), NotStored> {
     let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut row.content else { return Ok(()) };
     let program = draft.program();
     let Some((vtable, value)) = program.catalog().record(row.record).zip(program.with_merged_fields(row.record, plain))
@@ -397,7 +409,7 @@ fn winning_write(
         && fields.is_some()
         && is_invisible(draft, row.record, &row.key, version)?
     {
-        keep_unseen_fields(draft, writes, &mut row, version)?;
+        keep_unseen_fields(draft, None, &mut row, version)?;
     }
 
     if let Some(continued) = with_remains(draft, writes, &row, stored)? {

@@ -238,9 +238,8 @@ impl Device {
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
         // Overlapping calls have computed the same changes, which must count once.
         let request = RequestId(super::hash(b"retry", &id.to_be_bytes()));
-        let restore = move |batch: &mut Batch<'_>, write| batch.restore_refused(id, write);
         if let Some(Err(refusal)) =
-            self.records.write_after(Author::default(), Some(request), None, write, restore).await?
+            self.records.try_write(Author::default(), Some(request), None, write, Some(id)).await?
         {
             return Err(refusal.into_error(self.records.catalog()));
         }

@@ -52,6 +52,29 @@ pub(in crate::eventual) fn earlier_forms<'r>(
     forms
 }
 
+/// Marks the forms from which this program gets the written values back. A full copy may move those records
+/// (`local_copy/old_moves.rs`).
+pub(in crate::eventual) fn mark_whole_forms(catalog: &Catalog, rows: &[(Row, u8)], forms: &mut EarlierForms) {
+    for (row, _) in rows {
+        if let Some(vtable) = catalog.record(row.record).filter(|vtable| vtable.merged.is_some())
+            && let Some(written) = row.content.value()
+            && let Some(Some(form)) = forms.get(&row.position())
+            && !vtable.are_different(form, written)
+        {
+            forms.insert(mark_position(row), None);
+        }
+    }
+}
+
+pub(in crate::eventual) fn is_whole(forms: &EarlierForms, row: &Row) -> bool {
+    forms.contains_key(&mark_position(row))
+}
+
+/// No writer reaches this sequence, so earlier releases never look at this entry.
+fn mark_position(row: &Row) -> WritePosition {
+    (row.timestamp.writer, !row.sequence)
+}
+
 /// No write has the number 0, so earlier releases never look at this entry.
 fn gap_position(record: RecordId) -> WritePosition {
     (WriterId(record.0.into()), 0)

@@ -1,6 +1,6 @@
 //! Answers the requests of devices, on a member.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -266,8 +266,12 @@ async fn decide(
     }
 
     let rights = user.rights();
-    let decided = records.change(move |batch| batch.with_rights(rights, |batch| batch.decide(&admitted))).await?;
-    let mut decided = decided.into_iter().map(Answer::Decided);
+    let pauses = Arc::clone(&records.pauses);
+    let decided = records.change(move |batch| match pauses.check() {
+        Ok(()) => batch.with_rights(rights, |batch| batch.decide(&admitted)).map(Ok),
+        Err(error) => Ok(Err(error)),
+    });
+    let mut decided = decided.await??.into_iter().map(Answer::Decided);
     Ok(answers.into_iter().filter_map(|answer| answer.or_else(|| decided.next())).collect())
 }
 

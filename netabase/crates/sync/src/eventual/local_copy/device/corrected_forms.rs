@@ -102,8 +102,8 @@ pub(in crate::eventual::local_copy) fn correct_form(
     let Some((mut later, write)) = later.zip(draft.current(record, key)?) else { return Ok(false) };
 
     let read = match std::mem::replace(&mut later.form, Form::Converted(form.clone())) {
-        Form::Converted(read) if !vtable.are_different(&read, form) => return Ok(false),
-        Form::Converted(read) => Some(read),
+        Form::Converted(read) | Form::Whole(read) if !vtable.are_different(&read, form) => return Ok(false),
+        Form::Converted(read) | Form::Whole(read) => Some(read),
         Form::Unknown | Form::Missing => None,
     };
     store(draft, record, key, Some(&later))?;

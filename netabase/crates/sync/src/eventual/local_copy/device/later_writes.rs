@@ -28,7 +28,7 @@ use crate::eventual::local_copy::scope_writers::CopyRole;
 use crate::eventual::local_copy::stored::{damaged, stored_times};
 use crate::eventual::local_copy::unread::count_unread;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WritePosition};
-use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in};
+use crate::eventual::scopes::{EarlierForms, ScopeId, gap_in, is_whole};
 use crate::eventual::{WriteRefusal, layout};
 use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{RecordId, codec};
@@ -56,6 +56,8 @@ pub(super) enum Form {
     /// The value has no form in the version of this program, for example because of a new variant.
     Missing,
     Converted(Bytes),
+    /// The same, and all other fields have their defaults. Only in a full copy, for a type with merged fields.
+    Whole(Bytes),
 }
 
 impl LaterWrite {
@@ -66,6 +68,10 @@ impl LaterWrite {
     ) -> Result<Option<LaterWrite>> {
         let row = rows.get(&layout::later_write_key(record, key))?;
         row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+    }
+
+    pub(in crate::eventual::local_copy) fn has_whole_form(&self) -> bool {
+        matches!(self.form, Form::Whole(_))
     }
 
     /// Returns `None` if this program has the version of the content.
@@ -91,7 +97,7 @@ pub(in crate::eventual::local_copy) fn value_to_read(
 ) -> Result<Bytes> {
     if draft.program().has_later_version(record, written)
         && let Some(later) = LaterWrite::load(draft.rows(), record, key)?.filter(|later| later.written == *written)
-        && let Form::Converted(form) = later.form
+        && let Form::Converted(form) | Form::Whole(form) = later.form
     {
         return Ok(form);
     }
@@ -235,6 +241,7 @@ pub(super) fn note(draft: &mut CopyDraft<'_>, row: &Row, forms: &EarlierForms) -
 
     let known = LaterWrite::load(draft.rows(), row.record, &row.key)?;
     let form = match (forms.get(&row.position()), &known) {
+        (Some(Some(form)), _) if is_whole(forms, row) => Form::Whole(form.clone()),
         (Some(form), _) => form.clone().map_or(Form::Missing, Form::Converted),
         (None, Some(known)) if row.content.value() == Some(&known.written) => known.form.clone(),
         (None, _) => Form::Unknown,
@@ -338,7 +345,10 @@ mod tests {
         assert_eq!(layout::later_write_key(RecordId(2), &[3])[..], [0x1f, 0, 0, 0, 2, 3]);
 
         let converted = Form::Converted(Bytes::from_static(&[1]));
-        for (end, form) in [(&[0][..], Form::Unknown), (&[1], Form::Missing), (&[2, 1, 1], converted)] {
+        let whole = Form::Whole(Bytes::from_static(&[1]));
+        for (end, form) in
+            [(&[0][..], Form::Unknown), (&[1], Form::Missing), (&[2, 1, 1], converted), (&[3, 1, 1], whole)]
+        {
             let stored = codec::decode::<LaterWrite>(&[&[2, 2, 7, 1], end].concat()).expect("a later write");
             assert_eq!(stored, LaterWrite { written: Bytes::from_static(&[2, 7]), reader: 1, form });
         }

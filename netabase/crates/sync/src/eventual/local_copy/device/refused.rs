@@ -6,6 +6,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::kept::{keep, with_later_changes};
+use super::kept_times::KeptTimes;
 use super::later_writes::hides_record;
 use super::subscriber::Subscriber;
 use super::subscription::Subscription;
@@ -83,6 +84,7 @@ pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, re
     let id = next_id(draft)?;
     let value = stored_value(draft.rows(), record, key)?;
     let bytes = store(draft, &Refused { id, record, key: key.clone(), value, reason })?;
+    KeptTimes::keep(draft, id, record, key)?;
     Ok(bytes + keep(parts, id, record, key)?)
 }
 

@@ -1,0 +1,77 @@
+//! Keeps the field times of a refused write. If its retry brings a removed record back, a later rename by someone else then stays.
+
+use serde::{Deserialize, Serialize};
+
+use super::subscription::is_unsent;
+use crate::command::Write;
+use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
+use crate::eventual::layout;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::fields::known_times;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::stored::{damaged, stored_times, stored_value};
+use crate::eventual::row::Generation;
+use crate::schema::{RecordId, codec};
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::eventual::local_copy) struct KeptTimes {
+    generation: Option<Generation>,
+    times: FieldTimes,
+}
+
+impl KeptTimes {
+    /// Keeps the times that a record has now, for the refused write with this id.
+    pub(super) fn keep(draft: &mut CopyDraft<'_>, id: u64, record: RecordId, key: &[u8]) -> Result<()> {
+        let Some(write) = draft.current(record, key)? else { return Ok(()) };
+        let stored = stored_times(draft.rows(), write.position())?;
+        // The refused write has set all fields, and so does its retry.
+        if stored.is_none() && is_unsent(draft, record, key, &write)? {
+            return Ok(());
+        }
+
+        let times = match known_times(draft, record, &write)? {
+            Some(times) => times,
+            None if write.generation.is_some() => FieldTimes::all(stored.map_or(write.timestamp.time, |it| it.last())),
+            None => return Ok(()),
+        };
+        let row = codec::encode(&KeptTimes { generation: write.generation, times }).map_err(|_| damaged())?;
+        draft.set_row(layout::kept_times_key(id), Some(row.into()));
+        Ok(())
+    }
+
+    /// Returns `None` unless the retry stores a record that this device does not have.
+    pub(in crate::eventual::local_copy) fn load(draft: &CopyDraft<'_>, id: u64, retry: &Write) -> Result<Option<Self>> {
+        let Some(key) = draft.program().key_of(retry) else { return Ok(None) };
+        if retry.value().is_none() || stored_value(draft.rows(), retry.record(), &key)?.is_some() {
+            return Ok(None);
+        }
+        let row = draft.rows().get(&layout::kept_times_key(id))?;
+        row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+    }
+
+    /// Gives these times to the retry that was just stored, unless it has begun another record.
+    pub(in crate::eventual::local_copy) fn apply(self, parts: &mut Parts<'_>, retry: &Write) -> Result<()> {
+        let Some(key) = parts.draft.program().key_of(retry) else { return Ok(()) };
+        let Some(write) = parts.draft.current(retry.record(), &key)? else { return Ok(()) };
+        if write.generation == self.generation && self.times.last() <= write.timestamp.time {
+            parts.own.set_last_times(&mut parts.draft, parts.writes, |_| self.times);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::eventual::row::HybridTime;
+
+    /// The fixture of these rows.
+    #[test]
+    fn kept_times_stay_valid() {
+        assert_eq!(layout::kept_times_key(3)[..], [0x21, 0, 0, 0, 0, 0, 0, 0, 3, 0]);
+
+        let expected = KeptTimes { generation: Some(Generation::default()), times: FieldTimes::all(HybridTime(5)) };
+        assert_eq!(codec::decode::<KeptTimes>(&[1, 0, 0, 5, 0]).ok(), Some(expected));
+    }
+}
