@@ -57,7 +57,12 @@ impl Shared {
             Some(request) => Request::WriteOnce { id, request, replaces: replaces(), write: self.for_member(&write) },
             None => Request::Write { id, replaces: replaces(), write: self.for_member(&write) },
         };
-        let outcome = self.send_write(Level::FIRST, bytes, message).await?;
+
+        // An older member gets no stamp, and would store the record.
+        let is_merged = self.catalog.record(write.record()).is_some_and(|vtable| vtable.merged.is_some());
+        let only_asks = is_merged && write.value().is_some_and(|value| Stamp::of(value).only_asks());
+        let level = if only_asks { Level::FIFTH } else { Level::FIRST };
+        let outcome = self.send_write(level, bytes, message).await?;
 
         if let Some(Ok(applied)) = &outcome
             && let Some((change, member)) = applied.number.zip(self.used_member())
@@ -80,7 +85,7 @@ impl Shared {
             } else if *stamp.source() == StampSource::Marks
                 && self.used_member().is_some_and(|member| lock(&self.own_marks).has_other_member(&stamp, member))
             {
-                *value = stamp.with_source(StampSource::ThisDatabase).attach(value);
+                *value = stamp.with_source(StampSource::OtherMember).attach(value);
             }
         }
         write

@@ -54,6 +54,12 @@ pub(crate) trait Backend: Any + Debug + Send + Sync {
         Some(ours.version)
     }
 
+    /// `None` for a copy outside the members: it has all that was read from it, and no read rules.
+    #[cfg(feature = "json")]
+    fn kept_stamps(&self, _: RecordId) -> Option<super::json::KeptStamps> {
+        None
+    }
+
     /// Returns the running node or client, which writes and watches need.
     #[cfg_attr(not(feature = "json"), allow(dead_code, reason = "a typed handle always has one"))]
     fn running(self: Arc<Self>) -> Result<Origin>;

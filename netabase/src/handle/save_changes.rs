@@ -7,7 +7,7 @@ use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
-use crate::schema::merge::{Changes, Stamp, StampSource};
+use crate::schema::merge::{Changes, IfMissing, Stamp, StampSource};
 use crate::schema::{Key, RecordOf, RecordVtable, Schema};
 
 impl<S: Schema> Netabase<S> {
@@ -54,8 +54,9 @@ async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, 
     let lacks_stamp = R::__VTABLE.merged.is_some() && save.stamp().last().is_none();
     while let Some(stored) = origin.get(stored_type, key.clone()).await? {
         let mut changed = changes.apply(&after, &value, &stored, |record| encode_unmarked::<S, R>(&origin, record))?;
-        if lacks_stamp && !Changes::knows_plain_fields([&before, &after], &stored)? {
-            changed = Stamp::unidentified().attach(&changed);
+        if lacks_stamp {
+            let lacks_plain = !Changes::knows_plain_fields([&before, &after], &stored)?;
+            changed = Stamp::of_unstamped(None, lacks_plain, IfMissing::Copy).attach(&changed);
         }
         if let Some(receipt) = write_once(&origin, &save, Some(stored), put(changed)).await? {
             return Ok(receipt);
@@ -64,7 +65,7 @@ async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, 
 
     // The rules may hide a record.
     if lacks_stamp {
-        value = Stamp::unidentified().attach(&value);
+        value = Stamp::of_unstamped(None, true, IfMissing::Wait).attach(&value);
     }
     let mark = changes.edited_fields(R::__VTABLE.version).to_mark();
     send_marked(&origin, &save, Some(mark), put(value)).await

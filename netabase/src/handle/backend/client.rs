@@ -19,6 +19,8 @@ use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::ExchangedRecords;
 use crate::handle::create::NumberPool;
+#[cfg(feature = "json")]
+use crate::handle::json::KeptStamps;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::handle::{Origin, Status, status};
 use crate::machine::Recorded;
@@ -32,12 +34,21 @@ struct ClientBackend {
     remote: RemoteRecords,
     queues: Queues,
     number_pool: Arc<NumberPool>,
+    #[cfg(feature = "json")]
+    stamps: KeptStamps,
 }
 
 impl ClientBackend {
     fn origin(client: Arc<Client>, linearizable: bool) -> Origin {
         let remote = RemoteRecords(MemberReader { shared: Arc::clone(&client.shared), linearizable });
-        Origin(Arc::new(ClientBackend { client, remote, queues: Queues::default(), number_pool: Arc::default() }))
+        Origin(Arc::new(ClientBackend {
+            client,
+            remote,
+            queues: Queues::default(),
+            number_pool: Arc::default(),
+            #[cfg(feature = "json")]
+            stamps: KeptStamps::default(),
+        }))
     }
 }
 
@@ -69,6 +80,11 @@ impl Backend for ClientBackend {
     fn version_of_copy(&self, record: RecordId, ours: &RecordVtable) -> Option<u8> {
         let shared = &self.client.shared;
         if shared.stores(record) { Some(ours.version) } else { shared.stored_version(record) }
+    }
+
+    #[cfg(feature = "json")]
+    fn kept_stamps(&self, record: RecordId) -> Option<KeptStamps> {
+        (!self.client.shared.stores(record)).then(|| self.stamps.clone())
     }
 
     fn running(self: Arc<Self>) -> Result<Origin> {

@@ -17,6 +17,8 @@ use crate::error::{Error, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::ExchangedRecords;
 use crate::handle::create::NumberPool;
+#[cfg(feature = "json")]
+use crate::handle::json::KeptStamps;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::handle::{Origin, Status, status};
 use crate::machine::{Recorded, recorded};
@@ -33,11 +35,19 @@ struct MemberBackend {
     node: Arc<Node>,
     queues: Queues,
     number_pool: Arc<NumberPool>,
+    #[cfg(feature = "json")]
+    stamps: KeptStamps,
 }
 
 impl From<Arc<Node>> for Origin {
     fn from(node: Arc<Node>) -> Self {
-        Origin(Arc::new(MemberBackend { node, queues: Queues::default(), number_pool: Arc::default() }))
+        Origin(Arc::new(MemberBackend {
+            node,
+            queues: Queues::default(),
+            number_pool: Arc::default(),
+            #[cfg(feature = "json")]
+            stamps: KeptStamps::default(),
+        }))
     }
 }
 
@@ -76,6 +86,11 @@ impl Backend for MemberBackend {
 
     fn active(&self, record: RecordId) -> Result<Option<u8>> {
         Ok(self.node.view()?.versions_of(record)?.map(|(_, active)| active))
+    }
+
+    #[cfg(feature = "json")]
+    fn kept_stamps(&self, _: RecordId) -> Option<KeptStamps> {
+        Some(self.stamps.clone())
     }
 
     fn running(self: Arc<Self>) -> Result<Origin> {

@@ -9,6 +9,7 @@ use futures::Stream;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
+use super::kept_stamps::TypeStamps;
 use super::{JsonQuery, JsonRecords, ShownVersion};
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
@@ -111,6 +112,7 @@ impl JsonRecords {
             source,
             descriptor: record_type.descriptor.clone(),
             version: record_type.shown,
+            stamps: self.stamps(record_type),
             key: version.key.clone(),
         })
     }
@@ -121,6 +123,7 @@ pub struct JsonChanges {
     pub(super) source: Source,
     descriptor: RecordDescriptor,
     version: ShownVersion,
+    stamps: TypeStamps,
     key: KeyForm,
 }
 
@@ -155,7 +158,9 @@ impl JsonChanges {
     }
 
     pub(super) fn to_json(&self, value: &[u8]) -> Value {
-        self.descriptor.to_json(&self.version.convert(value))
+        let record = self.descriptor.to_json(&self.version.convert(value));
+        self.stamps.on_read(&record, value);
+        record
     }
 
     /// Converts the last event of the source, with the stored values for which `is_shown` holds.
@@ -163,8 +168,8 @@ impl JsonChanges {
         let change = &event.change;
         let key = key_to_json(&self.key, &change.key)
             .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
-        let record = change.after.as_deref().map(|value| self.to_json(value));
         let previous = change.before.as_ref().map(|(_, value)| self.to_json(value));
+        let record = change.after.as_deref().map(|value| self.to_json(value));
         Ok(JsonChange { key, record, previous, cursor: Cursor::new(self.source.log(), event.place) })
     }
 }

@@ -9,6 +9,7 @@ mod edits;
 mod import;
 #[cfg(feature = "tools")]
 mod numbers;
+mod read_facts;
 mod rust_types;
 #[cfg(feature = "tools")]
 mod second_level;
@@ -66,7 +67,14 @@ impl JsonRecords {
     pub async fn insert_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let (_, value) = self.checked(record_type, record, None).await?;
-        self.submit(record_type, Write::Insert { record: record_type.id, value }).await
+        let insert = Write::Insert { record: record_type.id, value };
+        if !record_type.newest()?.has_merged_fields() {
+            return self.submit(record_type, insert).await;
+        }
+
+        let applied = self.origin()?.write_eventual(self.request, None, insert).await?.ok_or(Error::ConnectionLost)?;
+        self.stamps(record_type).on_stored(record, None, applied.number);
+        Ok(Receipt::local(applied))
     }
 
     /// Returns the record with a newly generated key, and stores nothing. Pass it to [`insert_record`](Self::insert_record),
@@ -148,7 +156,8 @@ impl JsonRecords {
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record). Under a read rule, [`Error::InvalidCall`] if the key
-    /// [has another record](crate::docs::merged_fields#removals) by now.
+    /// [has another record](crate::docs::merged_fields#removals) by now. The same error if this handle has returned or stored `before`,
+    /// and the node [lacks changes](crate::docs::merged_fields#after-a-failover-or-a-restore) that the edit needs.
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;
@@ -190,7 +199,9 @@ impl JsonRecords {
         }
         let origin = self.origin()?;
         let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
-        self.put_merged(record_type, record, || self.stored(record_type, key.clone()), commit).await.map(Receipt::local)
+        let applied = self.put_merged(record_type, record, || self.stored(record_type, key.clone()), commit).await?;
+        self.stamps(record_type).on_stored(record, None, applied.number);
+        Ok(Receipt::local(applied))
     }
 
     /// Changes the merged fields from their current values to those of `record`. `commit` gets the value that the write

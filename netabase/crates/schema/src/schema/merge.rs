@@ -48,7 +48,7 @@ pub use self::save::{Save, check_assigned, mark_stored, mark_unstored, mark_upda
 pub use self::separate::separate;
 pub use self::set::Set;
 pub use self::shown::{as_changes, edits_missing_part, fills_later_fields, has_missing_text, has_read_part, read_part};
-pub use self::stamp::{Mark, Stamp, StampChange, StampSource, record_hash, without_stamp};
+pub use self::stamp::{IfMissing, Mark, Stamp, StampChange, StampSource, UnstampedRead, record_hash, without_stamp};
 pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;

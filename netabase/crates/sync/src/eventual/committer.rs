@@ -2,6 +2,7 @@
 //! (`committer/thread.rs`). [`Committer`] starts and ends that thread.
 
 mod pruner;
+mod read_wait;
 mod thread;
 
 use std::fmt;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::pruner::{FreeBytes, Pruner};
+pub(super) use self::read_wait::OtherNodes;
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
@@ -39,9 +41,6 @@ const LOG_TARGET: &str = "netabase::eventual::committer";
 
 /// The maximum number of own batches that wait for the exchange. If there are more, the other nodes fetch them.
 const UNSENT_MAX: usize = 256;
-/// How long a write waits for the changes on which it builds. A client repeats its request after two seconds.
-const READ_WAIT: Duration = Duration::from_millis(1_500);
-const READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The copy, for the handle and the exchange. Cheap to clone.
 #[derive(Clone)]
@@ -62,6 +61,8 @@ pub struct EventualRecords {
     /// The requests of devices that wait for durable writes.
     pub(super) waiters: Arc<Waiters>,
     pub(super) served: Arc<Served>,
+    /// `None` without an exchange.
+    pub(super) other_nodes: Option<OtherNodes>,
     pub(super) pauses: Arc<WritePauses>,
     /// The durations of the writes of this node and of its clients.
     pub writes: Arc<Histogram>,
@@ -134,15 +135,18 @@ impl EventualRecords {
         author: Author,
         request: Option<RequestId>,
         replaced: Option<Bytes>,
-        write: Write,
+        mut write: Write,
     ) -> Result<Option<Outcome>> {
-        let deadline = time::now() + READ_WAIT;
+        let began = time::now();
         loop {
             let outcome = self.try_write(author.clone(), request, replaced.clone(), write.clone(), None).await?;
-            if !matches!(outcome, Some(Err(Refusal::UnknownRead { .. }))) || time::now() >= deadline {
+            if !matches!(outcome, Some(Err(Refusal::UnknownRead { .. }))) {
                 return Ok(outcome);
             }
-            time::sleep(READ_RETRY_DELAY).await;
+            match read_wait::next_attempt(write, began, self.other_nodes.as_ref()).await {
+                Some(next) => write = next,
+                None => return Ok(outcome),
+            }
         }
     }
 
@@ -459,6 +463,7 @@ impl Committer {
             durable_rounds,
             waiters,
             served: Arc::default(),
+            other_nodes: None,
             pauses: Arc::default(),
             writes: Arc::default(),
         };

@@ -12,7 +12,7 @@ use libp2p::PeerId;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::audit::{Audit, AuditQueue, AuditedRevivals};
-use super::committer::{Committer, EventualRecords};
+use super::committer::{Committer, EventualRecords, OtherNodes};
 use super::exchange::{Exchange, ExchangeParts};
 use super::local_copy::{CopyRole, LocalCopy, load_vector, revived_records};
 use super::peers::Peers;
@@ -222,9 +222,13 @@ impl EventualStore {
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
         let (committer, own_rows) = Committer::open(copy, refusal, free_bytes, catalog)?;
+
+        let peers = Arc::new(peers);
+        let mut records = committer.records().clone();
+        records.other_nodes = Some(OtherNodes { peers: Arc::downgrade(&peers), own_id: parts.network.peer_id() });
         let mut exchanged = ExchangedRecords {
-            records: committer.records().clone(),
-            peers: Arc::new(peers),
+            records,
+            peers,
             audits,
             audited_revivals: Arc::default(),
             progress: Arc::default(),

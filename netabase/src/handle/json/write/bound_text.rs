@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::handle::json::{JsonRecords, invalid};
 use crate::handle::save::explain_replaced;
 use crate::schema::codec;
-use crate::schema::merge::{Merge, Stamp, StampSource, Text};
+use crate::schema::merge::{IfMissing, Merge, Stamp, StampSource, Text};
 
 /// Only `netabase-javascript` calls these.
 #[doc(hidden)]
@@ -59,7 +59,7 @@ impl JsonRecords {
                 _ if Stamp::of(&stored).last().is_none() => Stamp::default(),
                 Some(read) if read.last().is_some() => read.clone().with_source(StampSource::Binding),
                 // 0.1.4 had written the record that was read.
-                Some(_) if record[field].as_str() != Some(before) => Stamp::unidentified(),
+                Some(_) if record[field].as_str() != Some(before) => Stamp::of_unstamped(None, true, IfMissing::Copy),
                 Some(_) | None => Stamp::default(),
             };
             let write = Write::Put { record: record_type.id, value: stamp.attach(&value.into()) };

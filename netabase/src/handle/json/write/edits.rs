@@ -1,8 +1,9 @@
 //! The calls with which an app states what a write means: an edit, an undo or an import.
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
+use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
 use crate::command::Write;
@@ -14,14 +15,14 @@ use crate::handle::save_changes::agreed_type;
 use crate::handle::undo::{Token, restore, take};
 use crate::handle::write::submit;
 use crate::handle::{Receipt, RemovedRecord};
-use crate::schema::merge::{EditedFields, Merge as _, Stamp, Text};
+use crate::schema::merge::{EditedFields, Merge as _, Text};
 
 impl JsonRecords {
     /// Stores what has changed from `before` to `after`, as [`Netabase::save_changes`] does. The other fields keep their stored
     /// values, also without `merge_fields`.
     ///
     /// Each call counts, so pass the version of your last save as `before`, and repeat a call only under a
-    /// [request id](Self::request_id). JSON does not show from which record it was read: if the key has got a new record since, that
+    /// [request id](Self::request_id). If the key has got a new record since, that
     /// one gets the changes. Under a read rule, the call [fails instead](crate::docs::merged_fields#removals) if the type has merged fields.
     ///
     /// # Cancel safety
@@ -46,23 +47,24 @@ impl JsonRecords {
         }
 
         let origin = self.origin()?;
+        let facts = ReadFacts::of(self, record_type, &key, before, after).await;
         let edited = |value| with_edits(record_type, value, before, after);
         while let Some(stored) = self.stored(record_type, key.clone()).await? {
             let mut changed = with_changes(record_type.to_json(&stored), before, after);
             record_type.newest()?.take_merged_fields(&mut changed, after);
             let (_, value) = self.checked(record_type, &changed, Some(before)).await?;
-            let put = self.guarded_put(record_type, edited(value)?, [before, after], Some(&stored)).await?;
+            let put = facts.save(edited(value)?, Some(&stored)).await?;
             if let Some(applied) =
                 origin.write_eventual(self.request, Some(stored), put).await.map_err(explain_replaced)?
             {
-                return Ok(Receipt::local(applied));
+                return Ok(facts.on_saved(applied));
             }
         }
 
         let mark = EditedFields::between(record_type.vtable, &read, &whole).to_mark();
-        let undo = self.guarded_put(record_type, edited(whole)?, [before, after], None).await?;
+        let undo = facts.save(edited(whole)?, None).await?;
         match origin.write_eventual(self.request, Some(mark), undo.clone()).await.map_err(explain_replaced)? {
-            Some(applied) => Ok(Receipt::local(applied)),
+            Some(applied) => Ok(facts.on_saved(applied)),
             // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
             None => self.submit(record_type, undo).await,
         }
@@ -112,71 +114,6 @@ impl JsonRecords {
         insert_missing(&origin, record, sized.into_iter(), insert).await
     }
 
-    /// Lets the copy refuse the put if its key has had several records, and the read may be that of any of them.
-    async fn guarded_put(
-        &self,
-        record_type: RecordType<'_>,
-        mut value: Bytes,
-        versions: [&Value; 2],
-        stored: Option<&Bytes>,
-    ) -> Result<Write> {
-        if self.needs_guard(record_type, versions, stored).await? {
-            value = Stamp::unidentified().attach(&value);
-        }
-        Ok(Write::Put { record: record_type.id, value })
-    }
-
-    /// Returns a stamp with the plain fields of `before`. Those that it leaves out count as equal to the stored ones.
-    pub(super) async fn stamp_of(
-        &self,
-        record_type: RecordType<'_>,
-        key: &[u8],
-        before: &Value,
-        stored: Option<&Bytes>,
-    ) -> Stamp {
-        // The rules may hide a record.
-        let Some(stored) = stored else { return Stamp::unidentified() };
-        let read = with_changes(record_type.to_json(stored), &Value::Object(Map::new()), before);
-        match self.checked(record_type, &read, Some(&read)).await {
-            Ok((read_key, value)) if read_key == key => Stamp::of_plain(&value),
-            // A template is no earlier record of this key.
-            _ => Stamp::default(),
-        }
-    }
-
-    /// JSON has no stamp. So a put tells the copy if neither of the `versions` has the stored plain fields, which decide who may read.
-    pub(super) async fn needs_guard(
-        &self,
-        record_type: RecordType<'_>,
-        versions: [&Value; 2],
-        stored: Option<&Bytes>,
-    ) -> Result<bool> {
-        let newest = record_type.newest()?;
-        // The vtable of a tool shows no merged fields, so its client would not remove the stamp for an older member.
-        let can_send_stamp =
-            record_type.vtable.merged.is_some() || stored.is_some_and(|stored| Stamp::of(stored).last().is_some());
-        if !newest.has_merged_fields() || !can_send_stamp {
-            return Ok(false);
-        }
-
-        if let Some(Value::Object(mut plain)) = stored.map(|stored| record_type.to_json(stored)) {
-            plain.retain(|name, _| newest.merged_names().all(|merged| merged != name));
-            let has_plain = |version: &Value| plain.iter().all(|(name, field)| version.get(name) == Some(field));
-            for version in versions {
-                // A caller may leave out a default, or write `1.0` as `1`.
-                let is_known = has_plain(version)
-                    || self
-                        .checked(record_type, version, Some(version))
-                        .await
-                        .is_ok_and(|(_, checked)| has_plain(&record_type.to_json(&checked)));
-                if is_known {
-                    return Ok(false);
-                }
-            }
-        }
-        Ok(true)
-    }
-
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {
         let record_type = self.record_type(&token.record_type)?;
         restore(self.origin()?, record_type.stored_type(), record_type.newest()?.has_merged_fields(), token).await
@@ -184,7 +121,7 @@ impl JsonRecords {
 }
 
 /// Gives the stored record those fields of `after` that differ from `before`.
-fn with_changes(stored: Value, before: &Value, after: &Value) -> Value {
+pub(super) fn with_changes(stored: Value, before: &Value, after: &Value) -> Value {
     let (Value::Object(mut fields), Value::Object(old), Value::Object(new)) = (stored, before, after) else {
         return after.clone();
     };

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::earlier_fields::{in_newest_version, with_current_names};
+use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
 use crate::command::{Applied, Write};
@@ -183,13 +184,18 @@ impl JsonRecords {
         let unchanged: Vec<_> = plain.iter().filter(|name| is_unchanged(*name)).collect();
 
         let origin = self.origin()?;
-        let versions = [before, record];
+        let facts = ReadFacts::of(self, record_type, key, before, record).await;
         let mut may_send_mark = true;
         loop {
             let stored = self.stored(record_type, key.to_vec()).await?;
             let mut record = record.clone();
             match stored.as_ref().map(|stored| record_type.to_json(stored)) {
-                None if unchanged.len() == plain.len() => return Ok(Receipt::nothing()),
+                None if unchanged.len() == plain.len() => {
+                    if facts.wait_for_record().await? {
+                        continue;
+                    }
+                    return Ok(Receipt::nothing());
+                }
                 None => {}
                 Some(mut current) => {
                     for name in &unchanged {
@@ -209,14 +215,14 @@ impl JsonRecords {
                 && let Some(source) = self.other_key(record_type, key, before).await
             {
                 value = Stamp::of_copy(Some(source)).attach(&value);
-            } else if self.needs_guard(record_type, versions, stored.as_ref()).await? {
-                value = self.stamp_of(record_type, key, before, stored.as_ref()).await.attach(&value);
+            } else {
+                value = facts.attach_to_put(value, stored.as_ref()).await?;
             }
             let write = Write::Put { record: record_type.id, value };
             if let Some(applied) =
                 origin.write_eventual(self.request, replaced, write).await.map_err(explain_replaced)?
             {
-                return Ok(Receipt::local(applied));
+                return Ok(facts.on_put(applied));
             }
         }
     }

@@ -60,6 +60,11 @@ pub trait Joined<F>: Default + Send + 'static {
         false
     }
 
+    /// Returns whether no selection of these changes gives the value that the writer has read. No contribution may be folded.
+    fn excludes_read(&mut self, _written: &F) -> bool {
+        false
+    }
+
     /// Returns the value to which all contributions add up.
     fn value(&mut self) -> F;
 
@@ -103,6 +108,8 @@ pub trait JoinedField: Any + Send {
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String>;
 
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool;
+
+    fn excludes_read(&mut self, written: &[u8]) -> bool;
 
     fn value(&mut self) -> Result<Bytes, String>;
 
@@ -162,6 +169,10 @@ impl<F: Merge> JoinedField for Encoded<F> {
 
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
         self.0.refers_ahead(writer, last_sequence)
+    }
+
+    fn excludes_read(&mut self, written: &[u8]) -> bool {
+        decode_field::<F>(written).is_ok_and(|written| self.0.excludes_read(&written))
     }
 
     fn value(&mut self) -> Result<Bytes, String> {
@@ -230,6 +241,14 @@ impl JoinedFields {
     /// See [`Joined::refers_ahead`].
     pub fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool {
         catch_panic(|| Ok(self.0.iter().any(|field| field.refers_ahead(writer, last_sequence)))).unwrap_or(true)
+    }
+
+    /// See [`Joined::excludes_read`].
+    pub fn excludes_read(&mut self, value: &[u8]) -> Result<bool, String> {
+        catch_panic(|| {
+            let written = parts::merged_parts(value, self.0.len())?;
+            Ok(self.0.iter_mut().zip(&written).any(|(field, written)| field.excludes_read(written)))
+        })
     }
 
     /// Returns the stored value of the record with these plain fields.

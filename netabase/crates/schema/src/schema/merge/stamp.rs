@@ -74,14 +74,42 @@ pub enum StampSource {
     Marks,
     /// The [`record_hash`] of another key.
     OtherKey(u64),
-    /// Any record that this key has had.
-    Unidentified,
+    /// A read whose values have no stamp, as in JSON.
+    Unstamped(UnstampedRead),
     /// The record with the marks, which another copy of this database may have. The write must not store it a second time.
     ThisDatabase,
     /// The record with the marks. The write only edits the stored record, and brings nothing back.
     Binding,
     /// A record that had these plain fields.
     Plain(Bytes),
+    /// The record with the marks, which another member has stored. The write stores a copy only if all nodes have lost it.
+    OtherMember,
+}
+
+/// What a writer can state about such a read. It serves only for checks, and undoes no removal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnstampedRead {
+    /// Those that the handle has kept for this read. Without any, it may be that of any record that the key has had.
+    marks: Vec<Mark>,
+    /// Whether the writer lacks the stored plain fields, which decide who may read.
+    pub lacks_plain: bool,
+    pub if_missing: IfMissing,
+}
+
+/// What a write does at a node that has never had the record which was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IfMissing {
+    /// It stores a copy only if all nodes have lost the record.
+    Wait,
+    Copy,
+    /// The write only asks whether that is so. It is refused in any case: with `UnknownRead`, or else with `AlreadyExists`.
+    Report,
+}
+
+impl UnstampedRead {
+    pub fn kept_stamp(&self) -> Stamp {
+        Stamp { marks: self.marks.iter().copied().take(MARKS_MAX).collect(), source: StampSource::Marks }
+    }
 }
 
 impl Stamp {
@@ -96,9 +124,25 @@ impl Stamp {
         Stamp { marks: Vec::new(), source: copied_from.map_or(StampSource::Marks, StampSource::OtherKey) }
     }
 
-    /// For the save of a read without a stamp, if its writer does not know the stored plain fields.
-    pub fn unidentified() -> Stamp {
-        Stamp { marks: Vec::new(), source: StampSource::Unidentified }
+    /// For the save of a read whose values have no stamp. The handle may have `kept` it.
+    pub fn of_unstamped(kept: Option<&Stamp>, lacks_plain: bool, if_missing: IfMissing) -> Stamp {
+        let marks = kept.map(|kept| kept.marks.clone()).unwrap_or_default();
+        Stamp::default().with_source(StampSource::Unstamped(UnstampedRead { marks, lacks_plain, if_missing }))
+    }
+
+    /// Returns the stamp with which a write continues if no node has its read. `None` if that changes nothing.
+    pub fn after_loss(mut self) -> Option<Stamp> {
+        match &mut self.source {
+            StampSource::OtherMember => self.source = StampSource::Marks,
+            StampSource::Unstamped(read) if read.if_missing == IfMissing::Wait => read.if_missing = IfMissing::Copy,
+            _ => return None,
+        }
+        Some(self)
+    }
+
+    /// Returns whether the write must store nothing.
+    pub fn only_asks(&self) -> bool {
+        matches!(&self.source, StampSource::Unstamped(read) if read.if_missing == IfMissing::Report)
     }
 
     /// For a write that knows only the plain fields of its read, which are those of this value.
@@ -172,7 +216,8 @@ impl Stamp {
     }
 
     /// Returns the stamp of a record after a write whose outcome has this [`StampChange`].
-    pub(super) fn after_write(&self, change: Option<u64>) -> Stamp {
+    #[must_use]
+    pub fn after_write(&self, change: Option<u64>) -> Stamp {
         let mut stamp = Stamp { marks: self.marks.clone(), source: StampSource::Marks };
         if let Some(StampChange { mark, replaces }) = change.map(StampChange::from) {
             if replaces {

@@ -5,7 +5,8 @@
 //! | has contributions that this copy lacks | a key would land in the wrong place, or the record would have its text twice |
 //! | is that of another record, under a read rule | one owner would get the text of the other one |
 //!
-//! A stamp proves both. Without one, the calls of 0.1.4 fail only if the read contradicts the stored record, or matches a removed one.
+//! A stamp proves both, also one that a handle has kept for JSON.
+//! Without one, the calls of 0.1.4 fail only if the read contradicts the stored record, or matches a removed one.
 
 use bytes::Bytes;
 
@@ -20,7 +21,7 @@ use crate::command::Refusal;
 use crate::error::Result;
 use crate::eventual::field_times::FieldId;
 use crate::eventual::row::CurrentWrite;
-use crate::schema::merge::{self, JoinedFields, Mark, NewMergedFields, Stamp, StampSource};
+use crate::schema::merge::{self, IfMissing, JoinedFields, Mark, NewMergedFields, Stamp, StampSource, UnstampedRead};
 use crate::schema::{RecordId, ValueVersion};
 use crate::storage::as_written;
 
@@ -42,11 +43,16 @@ pub(super) struct ReadCheck<'c, 'd> {
 
 impl ReadCheck<'_, '_> {
     pub(super) fn refusal(&self, stored: Option<&Bytes>) -> Result<Option<Refusal>> {
+        if let StampSource::Unstamped(read) = self.stamp.source() {
+            return self.unstamped_refusal(read, stored);
+        }
+
         let record = self.record;
+        let may_arrive = self.is_of_this_database() || *self.stamp.source() == StampSource::OtherMember;
         match stored {
             Some(stored) if self.stamp.last().is_some() => self.stamped_refusal(stored),
             Some(stored) => Ok(self.seems_other_record(stored)?.then_some(Refusal::AlreadyExists { record })),
-            None if self.is_of_this_database() && self.lacks_read(&self.contributions()?) => {
+            None if may_arrive && self.lacks_read(self.stamp, &self.contributions()?) => {
                 Ok(Some(Refusal::UnknownRead { record }))
             }
             None => Ok(None),
@@ -67,10 +73,9 @@ impl ReadCheck<'_, '_> {
 
         let record = self.record;
         let all = self.contributions()?;
-        let is_same_record = self.stamp.names(Mark::of_empty_record(self.join.generation.time.0))
-            || all.counting_marks(self.join.generation).any(|mark| self.stamp.names(mark));
+        let is_same_record = self.is_same_record(self.stamp, &all);
         let may_leak = !is_same_record && self.may_change_readers(stored);
-        if !self.lacks_read(&all) {
+        if !self.lacks_read(self.stamp, &all) {
             return Ok(may_leak.then_some(Refusal::AlreadyExists { record }));
         }
 
@@ -80,12 +85,71 @@ impl ReadCheck<'_, '_> {
         Ok(is_refused.then_some(Refusal::UnknownRead { record }))
     }
 
+    fn unstamped_refusal(&self, read: &UnstampedRead, stored: Option<&Bytes>) -> Result<Option<Refusal>> {
+        let record = self.record;
+        let kept = read.kept_stamp();
+        if stored.is_none() && read.if_missing != IfMissing::Copy && self.has_never_had_record() {
+            return Ok(Some(Refusal::UnknownRead { record }));
+        }
+        if read.if_missing == IfMissing::Report {
+            return Ok(Some(Refusal::AlreadyExists { record }));
+        }
+
+        let Some(stored) = stored else { return Ok(None) };
+        let may_change_readers = read.lacks_plain && self.may_change_readers(stored);
+        if kept.last().is_none() {
+            return self.unidentified_refusal(stored, may_change_readers);
+        }
+        if self.join.stamp().covers(&kept) {
+            return Ok(None);
+        }
+
+        let all = self.contributions()?;
+        let may_leak = may_change_readers && !self.is_same_record(&kept, &all);
+        if !self.lacks_read(&kept, &all) {
+            return Ok(may_leak.then_some(Refusal::AlreadyExists { record }));
+        }
+        Ok((may_leak || self.visibly_edits_missing_part(stored)).then_some(Refusal::UnknownRead { record }))
+    }
+
+    /// For a read that may be one of any record that this key has had.
+    fn unidentified_refusal(&self, stored: &Bytes, may_change_readers: bool) -> Result<Option<Refusal>> {
+        let record = self.record;
+        if self.join.is_key_reused() {
+            return Ok(may_change_readers.then_some(Refusal::AlreadyExists { record }));
+        }
+        if !self.visibly_edits_missing_part(stored) {
+            return Ok(None);
+        }
+
+        // Others may have removed that part, and then its characters are still in the order.
+        let mut unfolded = Join::of(&self.contributions()?, self.fields, self.join.generation);
+        Ok((unfolded.fields.excludes_read(self.written) == Ok(true)).then_some(Refusal::UnknownRead { record }))
+    }
+
+    /// A removed record has left a tombstone, and a read of empty fields has nothing that could double.
+    fn has_never_had_record(&self) -> bool {
+        self.replaced.is_none()
+            && (self.stamp.only_asks() || merge::has_read_part(self.fields, self.written) == Ok(true))
+    }
+
+    fn visibly_edits_missing_part(&self, stored: &Bytes) -> bool {
+        !self.is_hidden(stored)
+            && !self.has_read(stored)
+            && merge::edits_missing_part(self.fields, self.written, stored) == Ok(true)
+    }
+
+    fn is_same_record(&self, stamp: &Stamp, all: &Contributions) -> bool {
+        stamp.names(Mark::of_empty_record(self.join.generation.time.0))
+            || all.counting_marks(self.join.generation).any(|mark| stamp.names(mark))
+    }
+
     /// A contribution that a removal has ended is not missing: the put then stores a copy.
-    fn lacks_read(&self, all: &Contributions) -> bool {
+    fn lacks_read(&self, stamp: &Stamp, all: &Contributions) -> bool {
         let stored = all.iter().map(|(author, sequence, it)| mark_of((it.generation.time, author), sequence));
         let ended = self.join.verdict.ended_sources().chain(all.erased().keys().copied());
         let known = Vec::from_iter(stored.chain(ended.map(|source| mark_of(source, u64::MAX))));
-        self.stamp.contributions().any(|read| !known.iter().any(|mark| mark.covers(read)))
+        stamp.contributions().any(|read| !known.iter().any(|mark| mark.covers(read)))
     }
 
     /// For a read without a stamp.
@@ -95,7 +159,6 @@ impl ReadCheck<'_, '_> {
         }
 
         let read_plain = match self.stamp.source() {
-            StampSource::Unidentified => return Ok(true),
             StampSource::Plain(plain) => plain.clone(),
             _ if self.basis == Basis::EarlierRead => merge::plain(self.written).unwrap_or_default(),
             _ => return Ok(false),

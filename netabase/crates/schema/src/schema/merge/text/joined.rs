@@ -176,6 +176,11 @@ impl Joined<Text> for JoinedText {
         writer_contribution
     }
 
+    fn excludes_read(&mut self, written: &Text) -> bool {
+        self.update();
+        written.before.as_deref().is_some_and(|before| !self.order.may_have_shown(before))
+    }
+
     fn value(&mut self) -> Text {
         self.update();
         Text::unchanged(self.order.text().to_owned())
