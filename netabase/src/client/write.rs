@@ -52,7 +52,13 @@ impl Shared {
             let record = known.map(|vtable| vtable.name.to_owned()).unwrap_or_default();
             return Err(Error::RecordTooLarge { record, bytes, bytes_max });
         }
-        let replaces = || replaced.as_ref().map(|value| self.hash_for_member(value));
+        let replaces = || {
+            // A member below protocol level 5 refuses an insert with a mark.
+            if matches!(write, Write::Insert { .. }) && !self.member_supports(Level::FIFTH) {
+                return None;
+            }
+            replaced.as_ref().map(|value| self.hash_for_member(value))
+        };
         let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
             Some(request) => Request::WriteOnce { id, request, replaces: replaces(), write: self.for_member(&write) },
             None => Request::Write { id, replaces: replaces(), write: self.for_member(&write) },

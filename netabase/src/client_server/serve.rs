@@ -170,6 +170,9 @@ impl Router {
                 Ok(Request::Tool(ToolRequest::FirstSync)) => {
                     return send(reply, Ok(self.parts.gate.first_sync().is_complete()));
                 }
+                Ok(Request::Tool(ToolRequest::PauseWrites { id, seconds })) => {
+                    return self.pause_writes(peer, id, seconds, reply);
+                }
                 Ok(Request::Tool(ToolRequest::LostFiles)) => return send(reply, self.tools.lost_files()),
                 _ => {}
             }
@@ -226,6 +229,15 @@ impl Router {
             Some(id) => tasks::spawn_local(self.cancellable.register(peer, id, serve)),
             None => tasks::spawn_local(serve),
         };
+    }
+
+    fn pause_writes(&self, node: PeerId, id: u64, seconds: u8, reply: Reply) {
+        let Ok(in_progress) = self.requests.take(node, 1) else { return reply.refuse("too many unanswered requests") };
+        let parts = Rc::clone(&self.parts);
+        tasks::spawn_local(async move {
+            send(reply, parts.gate.pause_writes(id, seconds).await.map_err(ServerError::from));
+            drop(in_progress);
+        });
     }
 
     /// The refusal is final, so this member must have all admissions. Over a slow link, it can lag without a sign of that.

@@ -68,6 +68,7 @@ impl Tools {
             ToolRequest::RoundTrips => send(reply, Ok(self.parts.network.round_trips())),
             ToolRequest::LostFiles => send(reply, self.lost_files()),
             ToolRequest::FirstSync => send(reply, Ok(self.parts.gate.first_sync().is_complete())),
+            ToolRequest::PauseWrites { .. } => reply.refuse("only a node may send this request"),
             ToolRequest::Backups => send(reply, self.scheduled_backups()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client, &*node, request, reply).await,

@@ -50,7 +50,9 @@ impl EventualWrites {
         write: Write,
     ) -> WriteResult {
         client.permission.check_write()?;
-        self.check_write(&write, replaces.is_some())?;
+        let is_undo = matches!(write, Write::Insert { .. })
+            && replaces.is_some_and(|mark| EditedFields::of_mark(&mark).is_some());
+        self.check_write(&write, replaces.is_some() && !is_undo)?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
         let client = &self.with_confirmed_login(client).await?;

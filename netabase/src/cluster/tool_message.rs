@@ -23,7 +23,8 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups`, `LostFiles` and `FirstSync`.
+    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups`, `LostFiles`, `FirstSync`
+    /// and `PauseWrites`.
     Health,
     /// A request that only an admin may send.
     Admin(AdminRequest),
@@ -55,6 +56,9 @@ pub(crate) enum ToolRequest {
     LostFiles,
     /// Whether the first sync of the node is complete: `bool`. From protocol level 5 on.
     FirstSync,
+    /// Only from a node that removes this one: begins, renews or ends a pause of its eventually consistent writes: `()`. From
+    /// protocol level 5 on.
+    PauseWrites { id: u64, seconds: u8 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

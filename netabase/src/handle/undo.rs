@@ -70,8 +70,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// - After 30 days, or after `forget_history`, the nodes have dropped the merged fields. The call then stores a copy of those in
     ///   the token, and its plain fields.
-    /// - In any other type, the fields of a newer program can get their defaults if this copy has edited the record and not synced before the removal,
-    ///   or edits it before it has sent the undo. So do they on a client without a copy whose node runs 0.1.4 or earlier.
+    /// - At a node of 0.1.4 or earlier, the fields of a newer program can get their defaults.
     ///
     /// # Errors
     /// [`Error::AlreadyExists`] if the key has a record again: nothing was written, and you can put the record under a new key.
@@ -129,8 +128,10 @@ pub(super) fn restore(
             return Err(Error::AlreadyExists { record: vtable.name.to_owned() });
         }
 
-        let has_remains = has_merged_fields || vtable.separate.is_some();
-        let mark = has_remains.then(|| EditedFields::none(vtable.version).to_mark());
+        let has_field_times = has_merged_fields || vtable.separate.is_some();
+        let edited =
+            if has_field_times { EditedFields::none(vtable.version) } else { EditedFields::all(vtable.version) };
+        let mark = Some(edited.to_mark());
         // An insert would store a copy of the merged fields.
         let write_of =
             |value| if has_merged_fields { Write::Put { record, value } } else { Write::Insert { record, value } };

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::client_message::{FIRST_SYNC_PENDING, LOGIN_FAILED, LOGIN_REFUSED};
 use crate::error::Error;
+use crate::eventual::BEING_REMOVED;
 use crate::handle::Rejection;
 
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
@@ -96,6 +97,9 @@ impl Problem {
             | Error::ShutDown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Error::Network { reason } if reason.ends_with(FIRST_SYNC_PENDING) => {
                 return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", FIRST_SYNC_PENDING);
+            }
+            Error::Network { reason } if reason.ends_with(BEING_REMOVED) => {
+                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", BEING_REMOVED);
             }
             // These messages have paths and addresses.
             _ => {

@@ -1,4 +1,8 @@
 //! Keeps the eventually consistent records of a running node in the cluster when that node is removed.
+//!
+//! ```text
+//! may it leave? ─▶ pause its writes ─▶ wait until another node has them ─▶ remove it
+//! ```
 
 use std::time::Duration;
 
@@ -7,24 +11,73 @@ use libp2p::PeerId;
 
 use super::first_sync::{ASK_INTERVAL, Answer, POLL_INTERVAL, ask};
 use super::thread::Node;
+use crate::cluster::client_message::Request;
+use crate::cluster::tool_message::ToolRequest;
+use crate::consensus::LeaderRequest;
+use crate::entropy;
 use crate::error::{Error, Result};
-use crate::eventual::{ClusterNodes as _, ExchangedRecords};
+use crate::eventual::ClusterNodes as _;
+use crate::level::Level;
+use crate::network::Channel;
+use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
 
 const FIRST_SYNC_WAIT: Duration = Duration::from_secs(5);
 const TRANSFER_WAIT: Duration = Duration::from_secs(30);
 /// A node that sends no records for this long is removed without them, since a broken one must be removable.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// The member takes writes again this long after a removal was cancelled.
+const PAUSE_SECONDS: u8 = 10;
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Waits until another node has the records of this member. Fails if they are still under way.
-    pub(super) async fn check_records_remain(&self, member: PeerId) -> Result<()> {
+    /// Removes a member once another node has its records. Fails if they are still under way.
+    pub(super) async fn remove_keeping_records(&self, member: PeerId) -> Result<()> {
         let mut others = self.replica()?.list();
-        let Some(eventual) = self.eventual()?.filter(|_| others.contains(&member)) else { return Ok(()) };
+        if self.eventual()?.is_none() || !others.contains(&member) {
+            return self.remove_and_wait(member).await;
+        }
         others.retain(|node| *node != member);
 
         self.wait_for_other_source(member, &others).await?;
-        self.wait_for_last_writes(&eventual, member, &others).await
+        self.ask_leader(LeaderRequest::CheckLeave(member)).await?;
+
+        let id = u64::from_be_bytes(entropy::bytes());
+        let remove = async {
+            self.pause_writes_of(member, id, PAUSE_SECONDS).await;
+            self.wait_for_last_writes(member, &others).await?;
+            self.remove_and_wait(member).await
+        };
+        let renew = async {
+            loop {
+                time::sleep(RENEWAL_INTERVAL).await;
+                self.pause_writes_of(member, id, PAUSE_SECONDS).await;
+            }
+        };
+        let outcome: Result<()> = tokio::select! {
+            biased;
+            outcome = remove => outcome,
+            never = renew => never,
+        };
+
+        if outcome.as_ref().is_err_and(|error| !error.may_have_happened()) {
+            self.pause_writes_of(member, id, 0).await;
+        }
+        outcome
+    }
+
+    /// Ignores failures, since a broken member must be removable.
+    async fn pause_writes_of(&self, member: PeerId, id: u64, seconds: u8) {
+        if member == self.peer_id {
+            let Ok(Some(eventual)) = self.eventual() else { return };
+            let pause = eventual.records.pause_writes(id, Duration::from_secs(seconds.into()));
+            let _ = time::timeout(SILENCE_MAX, pause).await;
+        } else if self.network.is_connected(member)
+            && self.network.level_with(member) >= Some(Level::FIFTH)
+            && let Ok(request) = codec::encode(&Request::Tool(ToolRequest::PauseWrites { id, seconds }))
+        {
+            let _ = self.network.request_until_silent(member, Channel::Client, request.into(), SILENCE_MAX).await;
+        }
     }
 
     /// Fails if this member is the only running node whose first sync is complete.
@@ -53,7 +106,8 @@ impl Node {
         if self.first_sync.is_complete() { Answer::Complete } else { Answer::Pending }
     }
 
-    async fn wait_for_last_writes(&self, eventual: &ExchangedRecords, member: PeerId, others: &[PeerId]) -> Result<()> {
+    async fn wait_for_last_writes(&self, member: PeerId, others: &[PeerId]) -> Result<()> {
+        let Some(eventual) = self.eventual()? else { return Ok(()) };
         let began = Instant::now();
         let own_writes = eventual.writes()?;
         let removes_itself = member == self.peer_id;
@@ -70,7 +124,7 @@ impl Node {
         while !partners.iter().any(is_done) && partners.iter().any(is_working) {
             if began.elapsed() >= TRANSFER_WAIT {
                 let reason = "this member is still sending eventually consistent writes, which would be lost: keep it \
-                              running, end the writes to it, and retry later";
+                              running, and retry later";
                 return Err(Error::InvalidCall { call: "remove_member", reason: reason.to_owned() });
             }
             time::sleep(POLL_INTERVAL).await;

@@ -73,15 +73,14 @@ impl Node {
     }
 
     pub(crate) async fn remove_member(&self, member: PeerId) -> Result<()> {
-        match self.remove_and_wait(member).await {
+        match self.remove_keeping_records(member).await {
             // This node stopped because of its removal before the call returned.
             Err(Error::Removed) if member == self.peer_id => Ok(()),
             result => result,
         }
     }
 
-    async fn remove_and_wait(&self, member: PeerId) -> Result<()> {
-        self.check_records_remain(member).await?;
+    pub(super) async fn remove_and_wait(&self, member: PeerId) -> Result<()> {
         self.ask_leader(LeaderRequest::CheckLeave(member)).await?;
         let id = member_id(&member);
         self.change(MembershipChange::Remove { member: id.clone() }).await?;
@@ -119,7 +118,7 @@ impl Node {
     }
 
     /// Waits until there is a leader, and returns its verdict.
-    async fn ask_leader(&self, request: LeaderRequest) -> Result<()> {
+    pub(super) async fn ask_leader(&self, request: LeaderRequest) -> Result<()> {
         let began = time::now();
         let mut interval = time::interval(RETRY_INTERVAL);
         loop {

@@ -1,6 +1,7 @@
 //! The stores of a member, for the client server. Each way to their rows takes the rights of a client.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -122,6 +123,12 @@ impl Gate {
 
     pub(crate) async fn serve_device(&self, user: &impl DeviceUser, request: &[u8]) -> Result<Option<Bytes>> {
         serve_device(self.records()?, user, request).await
+    }
+
+    /// See [`EventualRecords::pause_writes`].
+    pub(crate) async fn pause_writes(&self, id: u64, seconds: u8) -> Result<()> {
+        let Some(records) = &self.eventual else { return Ok(()) };
+        records.pause_writes(id, Duration::from_secs(seconds.into())).await
     }
 
     fn records(&self) -> Result<&EventualRecords> {
