@@ -20,7 +20,7 @@ const SPELLINGS: usize = 4;
 struct Case {
     formula: Formula,
     order: Field,
-    then_by: Option<(Field, SortDirection)>,
+    then_by: Vec<(Field, SortDirection)>,
     reverse: bool,
     offset: usize,
     limit: Option<usize>,
@@ -29,11 +29,13 @@ struct Case {
 impl Case {
     fn random(dice: &mut Dice) -> Case {
         let order = if dice.below(3) == 0 { Field::Id } else { dice.pick(&Field::ALL) };
-        let then_by = (dice.pick(&Field::ALL), dice.pick(&[SortDirection::Ascending, SortDirection::Descending]));
+        let later_fields = if order == Field::Id { 0 } else { dice.pick(&[0, 0, 0, 1, 1, 2]) };
+        let directions = [SortDirection::Ascending, SortDirection::Descending];
+        let then_by = Vec::from_iter((0..later_fields).map(|_| (dice.pick(&Field::ALL), dice.pick(&directions))));
         Case {
             formula: Formula::random(dice, 3),
             order,
-            then_by: (order != Field::Id && dice.below(6) == 0).then_some(then_by),
+            then_by,
             reverse: dice.below(2) == 0,
             offset: dice.pick(&[0, 0, 0, 3, 40]),
             limit: dice.pick(&[None, Some(1), Some(20), Some(20)]),
@@ -45,11 +47,12 @@ impl Case {
             let values = field.values(ticket).iter().map(|value| *value as i64 + 1);
             if descends { -values.max().unwrap_or(0) } else { values.min().unwrap_or(0) }
         };
-        let key = (Field::Id, self.reverse);
-        let then = self.then_by.map_or(key, |(field, direction)| (field, direction == SortDirection::Descending));
+        let mut order = vec![(self.order, self.reverse)];
+        order.extend(self.then_by.iter().map(|&(field, direction)| (field, direction == SortDirection::Descending)));
+        order.push((Field::Id, self.reverse));
 
         let mut selected = Vec::from_iter(tickets.iter().filter(|ticket| self.formula.holds(ticket)));
-        selected.sort_by_cached_key(|ticket| [(self.order, self.reverse), then, key].map(|by| rank(ticket, by)));
+        selected.sort_by_cached_key(|ticket| Vec::from_iter(order.iter().map(|by| rank(ticket, *by))));
         selected
     }
 
@@ -58,7 +61,7 @@ impl Case {
         let condition = if self.order == Field::Tags { Ticket::all().and(condition) } else { condition };
         let query = condition.order_by(|_| self.order.all());
         let query = if self.reverse { query.reverse() } else { query };
-        self.then_by.into_iter().fold(query, |query, (field, direction)| query.then_by(|_| field.all(), direction))
+        self.then_by.iter().fold(query, |query, &(field, direction)| query.then_by(|_| field.all(), direction))
     }
 }
 
@@ -113,6 +116,8 @@ fn check_pages(store: &Store<Desk>, query: Query<Ticket>, expected: &[&Ticket], 
             all[half..],
             "the pages of {context}"
         );
+        let next = ids(&store.query(query.clone().after_record(expected[half - 1]).limit(10))?);
+        assert_eq!(next, all[half..all.len().min(half + 10)], "a short page of {context}");
         assert_eq!(ids(&store.query(query.after_record(expected[half - 1]))?), all[half..], "the rest of {context}");
     }
     Ok(())

@@ -18,6 +18,7 @@ mod lagging_transactions;
 mod linearizable;
 mod membership;
 mod one_cluster;
+mod pages;
 mod queries;
 mod refused_calls;
 mod replaced_files;

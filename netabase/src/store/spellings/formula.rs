@@ -13,7 +13,9 @@ pub(super) const TEAMS: u64 = 40;
 #[netabase(
     crate = "crate",
     index(name = "by_team_time", fields(team, time)),
-    index(name = "by_state_due", fields(state, due))
+    index(name = "by_state_due", fields(state, due)),
+    index(name = "by_state_hours_team", fields(state, hours, team)),
+    index(name = "by_due_state", fields(due, state))
 )]
 pub(super) struct Ticket {
     #[netabase(key)]
@@ -137,6 +139,7 @@ impl Field {
 pub(super) enum Formula {
     Range(Field, u64, u64),
     AnyOf(Field, [u64; 3]),
+    NotDue,
     Teams(u64, u64),
     Replies(u64, u64),
     And(Box<[Formula; 2]>),
@@ -149,14 +152,15 @@ impl Formula {
         let field = dice.pick(&Field::ALL);
         let first = dice.below(field.end());
         let two = |dice: &mut Dice| Box::new([Formula::random(dice, depth - 1), Formula::random(dice, depth - 1)]);
-        match dice.below(if depth == 0 { 9 } else { 27 }) {
+        match dice.below(if depth == 0 { 10 } else { 28 }) {
             0..3 => Formula::Range(field, first, first),
             3..6 => Formula::Range(field, first, first + field.end() / dice.pick(&[2, 8, 30])),
             6 => Formula::AnyOf(field, [first, dice.below(field.end()), dice.below(field.end())]),
             7 => Formula::Teams(first % TEAMS, first % TEAMS + dice.below(6)),
             8 => Formula::Replies(first, first + dice.pick(&[20, 900])),
-            9..20 => Formula::And(two(dice)),
-            20..25 => Formula::Or(two(dice)),
+            9 => Formula::NotDue,
+            10..21 => Formula::And(two(dice)),
+            21..26 => Formula::Or(two(dice)),
             _ => Formula::Not(Formula::random(dice, depth - 1).into()),
         }
     }
@@ -167,6 +171,7 @@ impl Formula {
                 field.values(ticket).iter().any(|value| (first..=last).contains(&value))
             }
             Formula::AnyOf(field, values) => field.values(ticket).iter().any(|value| values.contains(value)),
+            Formula::NotDue => ticket.due.is_none(),
             Formula::Teams(first, last) => (*first..=*last).contains(&ticket.team),
             Formula::Replies(first, last) => ticket.id.is_multiple_of(3) && (*first..=*last).contains(&ticket.id),
             Formula::And(both) => both.iter().all(|side| side.holds(ticket)),
@@ -189,6 +194,8 @@ impl Formula {
             Formula::AnyOf(field, values) => {
                 values.iter().map(|&it| select!(field, it..=it)).reduce(Query::or).expect("three values")
             }
+            Formula::NotDue if dice.below(2) == 0 => Ticket::by_due(None),
+            Formula::NotDue => not(Ticket::by_due(..)),
             &Formula::Teams(first, last) => Ticket::by_team(matching(Team::range(first..=last))),
             &Formula::Replies(first, last) => Ticket::referred_by(Reply::by_ticket, Reply::range(first..=last)),
             Formula::And(both) | Formula::Or(both) => {

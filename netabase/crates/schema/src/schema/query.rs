@@ -180,8 +180,10 @@ impl<R: Record> Query<R> {
 
     /// Sorts the records that are equal so far: `.order_by(Task::by_priority).reverse().then_by(Task::by_due, SortDirection::Ascending)`.
     ///
-    /// The query needs an [`order_by`](Self::order_by), and sorts in memory. If `reverse` comes after this call, it turns this
-    /// direction, too.
+    /// The query needs an [`order_by`](Self::order_by), and a later `reverse` turns this direction, too.
+    ///
+    /// With a `limit`, the query reads an index of the first fields in its order, and sorts only the ties. A large tie uses an index
+    /// of the next field. It sorts all selected records if it has no `limit`, or one above 256 in a stream or 1,024 on a client.
     pub fn then_by(mut self, by: impl FnOnce(RangeFull) -> Query<R>, direction: SortDirection) -> Self {
         match by(..).as_field() {
             Ok(index) => self

@@ -2,6 +2,7 @@
 
 use netabase::JsonQuery;
 use netabase::Result;
+use netabase::SortDirection;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase_tests::tracker::{Issue, Project, User};
@@ -13,6 +14,7 @@ use super::{ids, issue, tracker};
 test_with_node_and_client!(
     the_order_of_conditions_and_words_does_not_decide_the_rows,
     a_feed_reads_only_the_rows_of_its_values,
+    then_by_sorts_only_the_ties_of_its_page,
     load_returns_the_referenced_records_above_a_page,
     wrong_queries_name_their_remedy,
     words_are_found_without_spaces_and_next_to_signs,
@@ -64,6 +66,17 @@ async fn a_feed_reads_only_the_rows_of_its_values(kind: HandleKind) -> Result<()
 
     let by_key = Issue::by_labels("label 8".."label 81").order_by(Issue::range).limit(3);
     assert_eq!(ids(&db.query(by_key).await?), [8, 80, 308]);
+    cluster.shutdown().await
+}
+
+async fn then_by_sorts_only_the_ties_of_its_page(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    db.put_records((1..=100).map(|id| issue(id, 1 + u64::from(id > 3)))).await?;
+
+    let page = Issue::all().order_by(Issue::by_project).then_by(Issue::range, SortDirection::Descending).limit(2);
+    assert_eq!(ids(&db.query(page.clone()).await?), [3, 2]);
+    let plan = db.explain(page).await?;
+    assert_eq!((plan.index, plan.rows), (Some("project"), 4), "{plan}");
     cluster.shutdown().await
 }
 

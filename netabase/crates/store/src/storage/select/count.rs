@@ -8,7 +8,7 @@ use super::records::{Feed, Select};
 use super::row_bounds::ReadRange;
 use super::{ROWS_PER_SEEK, RUN_ROWS_MAX, RowsExt};
 use crate::error::Result;
-use crate::schema::{Plan, RecordVtable};
+use crate::schema::{Check, Plan, RecordVtable};
 use crate::storage::Rows;
 
 pub fn count<R: Rows + ?Sized>(
@@ -70,7 +70,7 @@ fn count_rows<R: Rows + ?Sized>(
     }
 
     let Some(cover) = planner.as_ref().filter(|_| plan.after.is_none()).and_then(|it| it.exact_cover()) else {
-        return Ok(None);
+        return count_outside(judge, plan);
     };
     let mut rows = 0;
     for range in cover.rows(plan.record, Stretch::default()) {
@@ -80,6 +80,24 @@ fn count_rows<R: Rows + ?Sized>(
         rows += rows_in(source, &mut PlanRows::Stored(range.scan(source, false)?), limit - rows)?;
     }
     Ok(Some(rows))
+}
+
+/// An index has no rows for `None`, so this subtracts its rows from all records. Returns `None` for any other condition.
+fn count_outside<R: Rows + ?Sized>(judge: &Judge<'_, R>, plan: &Plan) -> Result<Option<u64>> {
+    let Judge { source, selector, record, .. } = judge;
+    let [Check::Outside(index, ranges)] = &selector.all_checks()[..] else { return Ok(None) };
+    let vtable = &selector.vtable;
+    let is_stored = index.lookup.complete_index(vtable, source.floor_of(*record, vtable)?).is_some();
+    if !is_stored || !index.has_one_key || plan.limit.is_some() || plan.after.is_some() {
+        return Ok(None);
+    }
+
+    let mut records = count(*source, &Plan { version: plan.version, ..Plan::all(*record) }, vtable, None)?;
+    for bounds in ranges.iter() {
+        let rows = ReadRange::of(*record, Some(index.lookup.id()), bounds, None, false).scan(*source, false)?;
+        records = records.saturating_sub(rows_in(*source, &mut PlanRows::Stored(rows), u64::MAX)?);
+    }
+    Ok(Some(records))
 }
 
 /// The last word of a search may be unfinished, but often only one word begins with it.
