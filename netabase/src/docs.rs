@@ -37,6 +37,7 @@ pages! {
     scopes: "offline/scopes.md" needs "testing",
     old_apps: "offline/old-apps.md",
     rust: "clients/rust.md",
+    teams: "clients/teams.md" needs "testing",
     http: "clients/http.md" needs "http",
     browser: "clients/browser.md",
     cluster: "operate/cluster.md",
