@@ -103,6 +103,10 @@ impl DeviceUser for User<'_> {
         token.map_or(Ok(()), |token| self.devices.scope_usage.borrow_mut().count_upload(Instant::now(), token, bytes))
     }
 
+    fn login_reads(&self) -> bool {
+        self.client.access.login_reads()
+    }
+
     fn write_rule_reads(&self, record: RecordId) -> bool {
         self.client.access.write_rule_reads(record)
     }

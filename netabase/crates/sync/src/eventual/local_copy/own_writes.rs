@@ -43,6 +43,13 @@ pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result
         return write_merged(parts, user, fields, write, Basis::Unknown);
     }
     if !user.may_write(&parts.draft, write)? {
+        // A repeated removal finds nothing. It leaves no tombstone, which could remove a record that has not arrived here yet.
+        if let Write::Remove { record, key } = write
+            && user.may_write_key(*record, key)
+            && stored_value(parts.draft.rows(), *record, key)?.is_none()
+        {
+            return Ok(Ok(Applied::new(parts.draft.round(), false)));
+        }
         return Ok(Err(Refusal::NotAllowed { record: write.record() }));
     }
     if parts.writes.scopes().role() == CopyRole::Peer

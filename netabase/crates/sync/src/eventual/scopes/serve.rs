@@ -15,7 +15,7 @@ use super::message::{
 use super::short_vectors::{KeptVectors, convert_answers};
 use super::{ScopeId, second_level};
 use crate::clock;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Rights, UploadRules, scope_names, scope_page, scope_vector};
 use crate::eventual::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatches};
@@ -60,6 +60,9 @@ pub trait DeviceUser {
 
     /// Counts an upload. If the user has sent too much, returns how long they must wait instead, and why.
     fn count_upload(&self, bytes: usize) -> Result<(), (Duration, String)>;
+
+    /// Returns whether the user depends on agreed records. A majority must then confirm each upload and each answer with rows.
+    fn login_reads(&self) -> bool;
 
     /// Returns whether the write rule of a record type reads agreed records.
     fn write_rule_reads(&self, record: RecordId) -> bool;
@@ -121,12 +124,16 @@ pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, req
             }
         }
         Request::FetchMany { scopes, bytes_max, takes_patches } if scopes.len() <= REQUEST_SCOPES_MAX => {
-            pages(records, user, &scopes, limited(bytes_max), takes_patches)?
+            pages(records, user, &scopes, limited(bytes_max), takes_patches).await?
         }
-        Request::Names { scope, .. } if !may_read(user, &scope) => vec![Answer::Unavailable.into()],
         Request::Names { scope, from, bytes_max } => {
-            let names = scope_names(&records.durable_view(), ScopeId::of(&scope), from, limited(bytes_max))?;
-            vec![Answer::Names(names).into()]
+            let view = records.durable_view();
+            confirm_login(user).await?;
+            if may_read(user, &scope) {
+                vec![Answer::Names(scope_names(&view, ScopeId::of(&scope), from, limited(bytes_max))?).into()]
+            } else {
+                vec![Answer::Unavailable.into()]
+            }
         }
         Request::UploadMany(uploads) if are_bounded(&uploads) => {
             decide(records, user, uploads, request.len()).await?.into_iter().map(Answered::from).collect()
@@ -158,6 +165,11 @@ fn forms_for(records: &EventualRecords, user: &impl DeviceUser, rows: Vec<&Row>)
     earlier_forms(records.catalog(), with_reader, |record| user.active_version(record))
 }
 
+/// Call this between taking rows and checking the rights. Rows can reach a member before an earlier agreed write does.
+async fn confirm_login(user: &impl DeviceUser) -> Result<()> {
+    if !user.login_reads() || user.confirm().await { Ok(()) } else { Err(Error::NoQuorum) }
+}
+
 fn may_read(user: &impl DeviceUser, scope: &[u8]) -> bool {
     user.access(scope).is_ok_and(|access| access >= ScopeAccess::Read)
 }
@@ -170,7 +182,7 @@ fn are_bounded(uploads: &[(Upload, RowPatches)]) -> bool {
 }
 
 /// Returns a page for each of the first scopes, until they have this size together.
-fn pages(
+async fn pages(
     records: &EventualRecords,
     user: &impl DeviceUser,
     scopes: &[Wanted],
@@ -178,6 +190,8 @@ fn pages(
     takes_patches: bool,
 ) -> Result<Vec<Answered>> {
     let view = records.durable_view();
+    confirm_login(user).await?;
+
     let mut answers = Vec::new();
     for Wanted { scope, above } in scopes {
         if bytes_left == 0 {
@@ -248,7 +262,8 @@ async fn decide(
 
     // The user may have got the right a moment ago.
     let may_be_outdated = |(upload, _): &(Upload, RowPatches)| {
-        user.access(&upload.scope) == Ok(ScopeAccess::Read)
+        user.login_reads()
+            || user.access(&upload.scope) == Ok(ScopeAccess::Read)
             || upload.records.iter().flatten().any(|row| user.write_rule_reads(row.record))
     };
     let doubts: Vec<bool> = uploads.iter().map(may_be_outdated).collect();
@@ -265,12 +280,21 @@ async fn decide(
         answers.push(rules.map(|rules| admitted.push((upload, rules))).err());
     }
 
+    let scopes = Vec::from_iter(admitted.iter().map(|(upload, _)| upload.scope.clone()));
     let rights = user.rights();
     let pauses = Arc::clone(&records.pauses);
     let decided = records.change(move |batch| match pauses.check() {
         Ok(()) => batch.with_rights(rights, |batch| batch.decide(&admitted)).map(Ok),
         Err(error) => Ok(Err(error)),
     });
+
+    // A decision can have the rows of other writers. Without an answer, the device keeps its upload.
+    if user.login_reads() && !scopes.is_empty() {
+        let is_readable = user.confirm().await && scopes.iter().all(|scope| may_read(user, scope));
+        if !is_readable {
+            return Err(Error::ConnectionLost);
+        }
+    }
     let mut decided = decided.await??.into_iter().map(Answer::Decided);
     Ok(answers.into_iter().filter_map(|answer| answer.or_else(|| decided.next())).collect())
 }
