@@ -121,7 +121,6 @@ pub use self::view::{Rows, View, Views};
 pub(crate) use self::conversion_pass::{ConversionPass, ProposedPass, StuckRow};
 pub(crate) use self::disk_full::OpenFileGuard;
 pub(crate) use self::file_lock::lock_file;
-pub(crate) use self::flush::Spill;
 pub(crate) use self::lifetimes::{DueRecord, Lifetimes};
 pub(crate) use self::marks::Doomed;
 pub(crate) use self::numbers::raise_counter;
