@@ -126,7 +126,8 @@ async fn check_fit(db: &Netabase<Job>, rows: u64, queries: &[Query<Job>]) -> Res
         }
         Ok(())
     })
-    .await
+    .await?;
+    Ok(())
 }
 
 async fn queries_fit_into_the_last_rows_of_a_transaction() -> Result<()> {
@@ -172,7 +173,7 @@ async fn a_record_that_enters_a_page_is_a_conflict() -> Result<()> {
             tx.put_record(job(0))?;
             Ok(page)
         });
-        assert_eq!(page.await?, expected, "{query:?}");
+        assert_eq!(page.await?.1, expected, "{query:?}");
     }
     cluster.shutdown().await
 }

@@ -106,7 +106,7 @@ impl Tasks {
             tx.put_record(Task { edits: page[0].edits + 1, ..page[0].clone() })?;
             Ok(ids(&page))
         });
-        Ok(edit.await?)
+        Ok(edit.await?.1)
     }
 
     pub(super) async fn close(self) -> Result<()> {
