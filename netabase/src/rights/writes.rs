@@ -51,7 +51,11 @@ impl Access {
             return Ok(None);
         }
 
-        self.bind(seen);
+        // Marks are the way out of repeated conflicts, and their check has used a current login.
+        if !matches!(write, Write::RemoveMarked { .. }) {
+            self.bind(seen);
+        }
+
         let record = write.record();
         self.check_settled(seen.rows(), record)?;
         if let Some(key) = write.value().and_then(|_| write_rules.key(write)) {
