@@ -272,7 +272,7 @@ class Session {
     /** Returns the next changes. Starts the watch if this owner does not have it: after the last change that the tab has. */
     async #nextChanges(id, type, query, last) {
         if (!this.#watches.has(id)) {
-            const watch = this.#connection.watch(type, { ...query, after: last?.record }, last?.cursor);
+            const watch = this.#connection.watch(type, { ...query, after: last ? last.record : query.after }, last?.cursor);
             this.#watches.set(id, watch);
             // The changes after `last` may be discarded, or unknown to the member that is used now.
             if (last && (await watch.then(() => false, ({ code }) => !["Unavailable", "LoginRefused"].includes(code)))) {

@@ -42,7 +42,7 @@ impl JsonRecords {
     /// the current records, or after a cursor.
     ///
     /// All current records have the same cursor. To continue after one of them with the remaining ones, also pass the record to
-    /// [`JsonQuery::after`].
+    /// [`JsonQuery::after`]. `reverse` and `limit` concern only the current records. For a list with a limit, use [`live`](Self::live).
     ///
     /// ```
     /// # use netabase::{JsonQuery, prelude::*};
@@ -97,7 +97,11 @@ impl JsonRecords {
         let version = self.written_version(record_type)?;
         let mut plan = query.plan(self, record_type, version)?;
         let start = match (after, plan.after.take()) {
-            (None, _) => without_cursor,
+            (None, Some(_)) => {
+                let reason = "`after` in its query continues an earlier watch: also pass the cursor, or use `above`";
+                return Err(Error::InvalidCall { call: "watch", reason: reason.to_owned() });
+            }
+            (None, None) => without_cursor,
             (Some(cursor), Some(last)) if cursor.position() == ChangePosition::of_current(cursor.round()) => {
                 let (index_key, key) = match last {
                     After::Key(key) => (Vec::new(), key),

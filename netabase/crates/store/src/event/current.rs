@@ -107,7 +107,7 @@ impl Current {
             });
         }
         page.extend(self.take_undone(over));
-        page.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        page.sort_unstable_by(|(a, _), (b, _)| if self.plan.reverse { b.cmp(a) } else { a.cmp(b) });
         let events = page.into_iter().map(|((_, key), (round, value))| self.event(key, round, value)).collect();
         Ok(Rows { events, over })
     }
@@ -126,7 +126,7 @@ impl Current {
                 {
                     continue;
                 }
-                if self.last.as_ref().is_none_or(|last| at > *last) {
+                if self.last.as_ref().is_none_or(|last| if self.plan.reverse { at < *last } else { at > *last }) {
                     self.undone_bytes += at.0.len() + at.1.len() + value.len();
                     self.undone.insert(at, (round, Bytes::copy_from_slice(&value)));
                 }
@@ -144,6 +144,9 @@ impl Current {
         let mut taken = std::mem::take(&mut self.undone);
         if !all && let Some(last) = &self.last {
             self.undone = taken.split_off(last);
+            if self.plan.reverse {
+                std::mem::swap(&mut taken, &mut self.undone);
+            }
         }
         let bytes = |(at, (_, value)): (&At, &(u64, Bytes))| at.0.len() + at.1.len() + value.len();
         self.undone_bytes = self.undone.iter().map(bytes).sum();

@@ -29,10 +29,7 @@ impl Filter {
             );
         }
 
-        Ok(Filter {
-            record: plan.record,
-            selector: Selector::with_active(&Plan { reverse: false, ..plan.clone() }, &vtable, active)?,
-        })
+        Ok(Filter { record: plan.record, selector: Selector::with_active(plan, &vtable, active)? })
     }
 
     pub(super) fn matches(&self, change: &Change) -> bool {
