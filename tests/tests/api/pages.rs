@@ -1,7 +1,7 @@
 //! A page reads about a page, and a query in a transaction finds rows that fit.
 
-use std::cell::Cell;
 use std::ops::RangeFull;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use netabase::SortDirection::{Ascending, Descending};
 use netabase::prelude::*;
@@ -164,10 +164,10 @@ async fn a_record_that_enters_a_page_is_a_conflict() -> Result<()> {
         let expected = db.query(query.clone()).await?;
         db.remove_record::<Job>(expected[4].id).await?;
 
-        let is_first_run = Cell::new(true);
+        let is_first_run = AtomicBool::new(true);
         let page = db.transaction(async |tx| {
             let page = tx.query(query.clone()).await?;
-            if is_first_run.take() {
+            if is_first_run.swap(false, Ordering::Relaxed) {
                 db.put_record(expected[4].clone()).await?;
             }
             tx.put_record(job(0))?;
