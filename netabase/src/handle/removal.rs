@@ -52,9 +52,13 @@ impl<S: Schema> Netabase<S> {
     /// As for [`query`](Self::query) and [`remove_record`](Self::remove_record). If the call works in steps and has removed records
     /// before the failure, [`Error::Batch`] has the error and their number.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<u64> {
-        let (origin, plan) = (self.origin.clone(), query.for_removal().plan::<S>());
-        Answer::pending(async move { remove_all(&origin, plan, &R::__VTABLE).await })
+        removal_of(self.origin.clone(), query.for_removal().plan::<S>(), &R::__VTABLE)
     }
+}
+
+/// The box of the answer keeps the code of the future in this crate.
+fn removal_of(origin: Origin, plan: Plan, vtable: &'static RecordVtable) -> Answer<u64> {
+    Answer::pending(async move { remove_all(&origin, plan, vtable).await })
 }
 
 /// Returns the number of records that the plan has selected.

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 #[cfg(feature = "dht")]
 use super::published::start_publishing;
-use super::{Netabase, Origin};
+use super::{Answer, Netabase, Origin};
 #[cfg(not(feature = "paxos"))]
 use crate::error::Error;
 use crate::error::Result;
@@ -198,20 +198,29 @@ impl<S: Schema> Start<S> {
         self.options.backups = Some(crate::node::BackupOptions { folder: folder.as_ref().to_owned(), interval, keep });
         self
     }
-
-    async fn run(self) -> Result<Netabase<S>> {
-        self.options.check()?;
-        let catalog = Catalog::of::<S>()?;
-        let node = tasks::on_real_time(start_node(self.options, catalog.clone())).await?;
-        Ok(Netabase {
-            #[cfg(feature = "dht")]
-            publishing: start_publishing(&node, catalog)?,
-            ..Netabase::of(node)
-        })
-    }
 }
 
-/// Starts a node. The box keeps the code of the future in this crate. Otherwise it would be compiled for each program.
+/// The parts of a handle that do not depend on the type of its schema.
+struct Started {
+    #[cfg(feature = "dht")]
+    publishing: Option<super::published::Progress>,
+    origin: Origin,
+}
+
+/// The box of the answer keeps the code of the future in this crate. Otherwise it would be compiled for each schema.
+fn run(options: Options, catalog: fn() -> Result<Catalog>) -> Answer<Started> {
+    Answer::pending(async move {
+        options.check()?;
+        let catalog = catalog()?;
+        let origin = tasks::on_real_time(start_node(options, catalog.clone())).await?;
+        Ok(Started {
+            #[cfg(feature = "dht")]
+            publishing: start_publishing(&origin, catalog)?,
+            origin,
+        })
+    })
+}
+
 fn start_node(options: Options, catalog: Catalog) -> BoxFuture<'static, Result<Origin>> {
     Box::pin(async {
         if let Some(key) = options.private_network.clone() {
@@ -238,6 +247,10 @@ impl<S: Schema> IntoFuture for Start<S> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        Box::pin(run(self.options, Catalog::of::<S>).map(|started| Netabase {
+            #[cfg(feature = "dht")]
+            publishing: started.publishing,
+            ..Netabase::of(started.origin)
+        }))
     }
 }
