@@ -366,8 +366,9 @@ impl fmt::Debug for Store {
 /// Returns a snapshot of the engine. An empty engine first gets the rows of a store at round 0.
 fn snapshot_or_create(engine: &dyn Engine) -> Result<Arc<dyn Snapshot>, StoreError> {
     let snapshot = engine.snapshot()?;
+    let rows = snapshot.without_unopened_file().unwrap_or(&*snapshot);
     // From the end, where the meta rows are. The first page has records, and may be damaged.
-    if snapshot.scan(Bound::Unbounded, Bound::Unbounded, true)?.next().transpose()?.is_some() {
+    if rows.scan(Bound::Unbounded, Bound::Unbounded, true)?.next().transpose()?.is_some() {
         return Ok(snapshot);
     }
     let format = (layout::meta_key(layout::META_FORMAT), Some(Bytes::copy_from_slice(&layout::FORMAT.to_be_bytes())));
