@@ -1,6 +1,7 @@
 //! Indexes with several keys, generated keys, references, conditions, removals and live queries.
 
 mod field_types;
+mod groups;
 mod indexes;
 mod keys;
 mod lists;

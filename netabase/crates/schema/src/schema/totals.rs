@@ -199,6 +199,15 @@ mod tests {
 
     #[cfg(feature = "rust_decimal")]
     #[test]
+    fn a_decimal_sum_with_too_many_digits_is_rounded() {
+        use rust_decimal::Decimal;
+        let net = Decimal::new(1999, 2) / Decimal::new(119, 2);
+        assert_eq!(sum(&[net; 7]), Some(net * Decimal::from(7)));
+        assert_eq!(sum(&[Decimal::MAX, Decimal::ONE]), None);
+    }
+
+    #[cfg(feature = "rust_decimal")]
+    #[test]
     fn decimals_carry_and_borrow() {
         let cents = |cents| rust_decimal::Decimal::new(cents, 2);
         for all in [[175, 150, 1], [300, -25, 0], [-300, 25, 0], [25, -125, 100]] {
