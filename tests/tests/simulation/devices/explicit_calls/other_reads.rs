@@ -1,5 +1,7 @@
 //! Saves of a read that the node lacks, or that is one of another record.
 
+mod json_saves;
+
 use std::time::Duration;
 
 use netabase::testing::Cluster;
