@@ -22,6 +22,7 @@ mod scoped;
 mod single;
 #[path = "../../../fixtures/bin/staff.rs"]
 mod staff;
+mod starts;
 #[path = "../../../fixtures/bin/tracker.rs"]
 mod tracker;
 #[path = "../../../fixtures/bin/types.rs"]
