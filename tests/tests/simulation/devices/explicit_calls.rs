@@ -1,6 +1,7 @@
 //! `save_changes`, `take_record`, `restore_record` and `import_records`.
 
 mod comebacks;
+mod late_writes;
 mod other_reads;
 
 use std::time::Duration;

@@ -144,6 +144,67 @@ fn a_removal_waits_for_the_last_writes_of_the_node() {
 }
 
 #[test]
+fn a_node_takes_no_write_that_its_removal_would_lose() {
+    for caller in [0, 1] {
+        simulate(async |mut random| {
+            let cluster = Cluster::<Boards>::start(2).await?;
+            wait_until(async || matches!(status(&cluster.node(1), "GET", "/readyz", "").await, Ok(200))).await;
+            let apps = [cluster.client().await?, start(&cluster, &Device::default()).await?];
+            let leaving = cluster.node(0);
+            cluster.limit_bandwidth(Some(20_000));
+
+            let write = async {
+                let mut id = 0;
+                let error = loop {
+                    match leaving.put_record(Note::of(TEAM, id, &letters(5_000, &mut random))).await {
+                        Ok(_) => id += 1,
+                        Err(error) => break error,
+                    }
+                    sleep(Duration::from_millis(100)).await;
+                };
+                assert!(error.to_string().contains("being removed") && !error.may_have_happened(), "{error}");
+
+                for app in &apps {
+                    app.put_record(Note::of(TEAM, id, "elsewhere")).await?;
+                    id += 1;
+                }
+                Ok(id)
+            };
+            let remove = async {
+                sleep(Duration::from_secs(1)).await;
+                cluster.node(caller).remove_member(cluster.peer_id(0)).await
+            };
+            let (written, ()) = tokio::try_join!(write, remove)?;
+            apps[1].synced().await?;
+            assert_eq!(cluster.node(1).count(Note::all()).await?, written);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_node_takes_writes_again_after_its_removal_was_cancelled_or_has_failed() {
+    simulate(async |mut random| {
+        let cluster = Cluster::<Boards>::start(2).await?;
+        wait_until(async || matches!(status(&cluster.node(1), "GET", "/readyz", "").await, Ok(200))).await;
+        cluster.limit_bandwidth(Some(5_000));
+        let leaving = cluster.node(0);
+        for id in 0..3 * NOTES {
+            leaving.put_record(Note::of(TEAM, id, &letters(5_000, &mut random))).await?;
+        }
+        let remove = async || cluster.node(1).remove_member(cluster.peer_id(0)).await;
+
+        assert!(tokio::time::timeout(MINUTE / 3, remove()).await.is_err());
+        assert_eq!(status(&leaving, "DELETE", "/records/note/%5B%22team%22,1%5D", "").await?, 503);
+        sleep(MINUTE / 4).await;
+        leaving.put_record(Note::of(TEAM, 0, "cancelled")).await?;
+
+        assert!(remove().await.is_err_and(|error| error.to_string().contains("still sending")));
+        leaving.put_record(Note::of(TEAM, 0, "failed")).await.map(drop)
+    });
+}
+
+#[test]
 fn a_node_that_has_lost_its_records_waits_for_them_but_not_for_a_member_that_is_gone() {
     for has_lost_directory in [false, true] {
         simulate(async |mut random| {

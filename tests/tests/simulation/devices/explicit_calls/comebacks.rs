@@ -12,7 +12,7 @@ use super::{KEY, Note, OldNote, note, read, simulate};
 /// Has no merged field.
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(name = "note", consistency = "eventual", merge_fields)]
-struct Item {
+pub(super) struct Item {
     #[netabase(key, scope)]
     id: u64,
     owner: String,
@@ -22,7 +22,7 @@ struct Item {
 /// Has no `merge_fields`.
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(name = "note", consistency = "eventual")]
-struct Page {
+pub(super) struct Page {
     #[netabase(key, scope)]
     id: u64,
     owner: String,
@@ -30,21 +30,23 @@ struct Page {
     body: Text,
 }
 
-async fn spread() {
+pub(super) async fn spread() {
     tokio::time::sleep(Duration::from_secs(3)).await;
 }
 
-async fn phone<S: netabase::Schema>(cluster: &Cluster<S>) -> Result<Netabase<S>> {
+pub(super) async fn phone<S: netabase::Schema>(cluster: &Cluster<S>) -> Result<Netabase<S>> {
     let phone = cluster.start_device(&Device::default(), "").await?;
     phone.subscribe(1_u64).await?;
     phone.synced().await?;
     Ok(phone)
 }
 
-async fn old_apps(cluster: &Cluster<Note>) -> Result<[Netabase<OldNote>; 3]> {
-    let device = cluster.start_device_with::<OldNote>(&Device::default(), "").await?;
+pub(super) async fn old_apps<Old: netabase::Schema>(
+    cluster: &Cluster<impl netabase::Schema>,
+) -> Result<[Netabase<Old>; 3]> {
+    let device = cluster.start_device_with::<Old>(&Device::default(), "").await?;
     device.subscribe(1_u64).await?;
-    Ok([device, cluster.client_with::<OldNote>().await?, cluster.start_copy_with::<OldNote>(&Device::default()).await?])
+    Ok([device, cluster.client_with().await?, cluster.start_copy_with(&Device::default()).await?])
 }
 
 async fn check_renames<S: netabase::Schema>(record: serde_json::Value) -> Result<()> {
@@ -223,7 +225,7 @@ fn the_save_of_an_old_app_after_a_removal_keeps_the_new_field() {
         let cluster = Cluster::<Note>::start(1).await?;
         let node = &cluster.node(0);
         node.put_record(note("ada", "tea")).await?;
-        let apps = old_apps(&cluster).await?;
+        let apps = old_apps::<OldNote>(&cluster).await?;
         spread().await;
 
         for old in &apps {
@@ -249,7 +251,7 @@ fn an_old_app_cannot_finish_a_move_that_would_lose_a_value() {
         let cluster = Cluster::<Note>::start(1).await?;
         let node = &cluster.node(0);
         let mut id = 0;
-        for (old, kind) in old_apps(&cluster).await?.iter().zip(["device", "client", "copy"]) {
+        for (old, kind) in old_apps::<OldNote>(&cluster).await?.iter().zip(["device", "client", "copy"]) {
             for (due, memo) in [(Some(7), ""), (None, "memo"), (None, "")] {
                 id += 2;
                 let original = Note { id, due, memo: memo.into(), ..note("ada", "tea") };
