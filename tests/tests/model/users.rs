@@ -5,6 +5,7 @@
 
 mod app;
 mod steps;
+mod teams;
 mod way;
 
 use netabase::testing::Simulation;

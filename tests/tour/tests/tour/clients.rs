@@ -8,6 +8,7 @@ mod eventual;
 mod rights;
 mod rules;
 mod scopes;
+mod teams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
