@@ -250,7 +250,10 @@ impl Select {
     pub(crate) fn leaves_choice(&self) -> bool {
         // A query that excludes all of its own values reads no index.
         let may_contradict = self.and_not.is_some_and(|other| other.index.is_some() && other.index == self.by.index);
+        // The filter `owner` is also the first field of the index of the names of projects.
+        let may_use_compound = self.by.index == Some("owner");
         may_contradict
+            || may_use_compound
             || self.and.is_some()
             || self.or.is_some()
             || self.order_by.is_some()
