@@ -36,6 +36,15 @@ fn lines() -> impl Iterator<Item = Line> {
     })
 }
 
+/// That condition names no field, so `count_by` once took it for no condition.
+#[test]
+fn excluding_all_records_leaves_no_group() -> Result<()> {
+    let store = Store::<Line>::open("", StoreKind::Memory)?;
+    store.put_records(lines().take(3))?;
+    assert_eq!(store.count_by::<u64, _>(Line::by_customer(..).and_not(Line::all()))?, []);
+    Ok(())
+}
+
 #[test]
 fn a_page_is_a_part_of_all_groups() -> Result<()> {
     let store = Store::<Line>::open("", StoreKind::Memory)?;

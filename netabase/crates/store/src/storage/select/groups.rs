@@ -27,7 +27,8 @@ pub fn groups<R: RowsExt + ?Sized>(
 ) -> Result<Vec<Group>> {
     let mut tally = Tally::new(plan, None)?;
     let parts = plan.parts_to_group();
-    if parts.iter().all(|part| Condition::leaves(&part.conditions).is_empty()) {
+    let mut conditions = parts.iter().flat_map(|part| &part.conditions);
+    if conditions.all(|condition| matches!(condition, Condition::Layout(..))) {
         for part in &parts {
             count_rows(rows, (part, vtable), form, may_read, &mut tally)?;
         }

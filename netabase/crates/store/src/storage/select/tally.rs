@@ -238,7 +238,8 @@ impl<'v> Tally<'v> {
 fn check_order(order: Option<GroupOrder>, summand: Option<Summand>) -> Result<()> {
     match (order, summand) {
         (Some(order), None) if order != GroupOrder::Count => {
-            Err(invalid("`count_by` has no values to sort its groups by: sort by their count, or use `totals_by`"))
+            let reason = "its groups have no values to sort by: sort by their count, or use `totals_by`";
+            Err(Error::InvalidCall { call: "count_by", reason: reason.to_owned() })
         }
         (Some(GroupOrder::Sum), Some(Summand::None)) => {
             Err(invalid("the values are no numbers, so they have no sum: pass another total to `order_groups_by`"))
