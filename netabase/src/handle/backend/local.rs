@@ -88,8 +88,29 @@ impl<L: LocalRecords> Reads for L {
         read(self, record.vtable, |view| keys.iter().map(|key| value_in(view, record, key)).collect())
     }
 
-    fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
-        query(self, vtable, move |view| view.select(&plan, vtable)?.values())
+    fn query(&self, mut plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
+        let _timer = self.read_timer();
+        let mut view = match self.view_of(vtable) {
+            Ok(view) => view,
+            Err(error) => return Answer::ready(Err(error)),
+        };
+
+        let first =
+            long::briefly(&mut view, |view| view.select(&plan, vtable)?.first_values(long::brief_skipped_max()));
+        let first = match first {
+            Some(Ok((values, Some(cut)))) => {
+                plan.continue_after(Some(cut));
+                plan.limit = plan.limit.map(|limit| limit - values.len());
+                values
+            }
+            Some(whole) => return Answer::ready(whole.map(|(values, _)| values)),
+            None => Vec::new(),
+        };
+        Answer::pending(long::patiently(view, move |view| {
+            let mut values = view.select(&plan, vtable)?.values()?;
+            values.splice(..0, first);
+            Ok(values)
+        }))
     }
 
     fn count(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<u64> {

@@ -19,9 +19,39 @@ const FORMS_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(super) struct PlainField {
     version: u8,
-    before: Vec<Skip>,
+    before: Before,
     is_optional: bool,
     leaf: Leaf,
+}
+
+/// The fields before the wanted one.
+#[derive(Debug)]
+struct Before {
+    /// For each integer or byte at the start, the greatest value that takes one byte. Most records begin with some.
+    numbers: Vec<u8>,
+    others: Vec<Skip>,
+}
+
+impl Before {
+    fn new(mut skips: Vec<Skip>) -> Before {
+        let numbers = Vec::from_iter(skips.iter().map_while(|skip| match skip {
+            Skip::Integer => Some(250),
+            Skip::Bytes(1) => Some(u8::MAX),
+            _ => None,
+        }));
+        Before { others: skips.split_off(numbers.len()), numbers }
+    }
+
+    /// Returns the rest of the input.
+    #[inline(always)]
+    fn skip<'v>(&self, input: &'v [u8]) -> Option<&'v [u8]> {
+        let mut at = 0;
+        for small_max in &self.numbers {
+            let first = *input.get(at)?;
+            at += if first <= *small_max { 1 } else { long_integer_bytes(first)? };
+        }
+        skip_all(&self.others, input.get(at..)?)
+    }
 }
 
 #[derive(Debug)]
@@ -84,11 +114,12 @@ impl PlainField {
         let (form, is_optional) =
             if let Form::Option(some) = &field.form { (&**some, true) } else { (&field.form, false) };
         let before = Skips { shape, forms_left: FORMS_MAX }.of_all(earlier.iter().map(|field| &field.form))?;
-        let plain = PlainField { version: vtable.version, before, is_optional, leaf: Leaf::of(form)? };
+        let plain =
+            PlainField { version: vtable.version, before: Before::new(before), is_optional, leaf: Leaf::of(form)? };
 
         // A hand-written `Deserialize` may change the value.
         let sample = format.sample.as_ref()?;
-        let rest = skip_all(&plain.before, sample.get(1..)?)?;
+        let rest = plain.before.skip(sample.get(1..)?)?;
         let start = &sample[..sample.len() - rest.len()];
         let rest = skip_all(&Skips { shape, forms_left: FORMS_MAX }.of_all([&field.form])?, rest)?;
         for probe in plain.probes() {
@@ -125,7 +156,7 @@ impl PlainField {
     /// Returns whether such a field has a key that is wanted as a big-endian number. Returns `None` if the value must be decoded.
     #[inline(always)]
     pub(super) fn has_number(&self, value: &[u8], is_wanted: impl FnOnce(u64) -> bool) -> Option<bool> {
-        let mut input = skip_all(&self.before, value.strip_prefix(&[self.version])?)?;
+        let mut input = self.before.skip(value.strip_prefix(&[self.version])?)?;
         if self.is_optional && *input.split_off_first()? == 0 {
             return Some(false);
         }
@@ -141,7 +172,7 @@ impl PlainField {
     /// Passes the key of the field to `then`, or `None` if it has none. Returns `None` if the value must be decoded.
     #[inline]
     pub(super) fn with_key<T>(&self, value: &[u8], then: impl FnOnce(Option<&[u8]>) -> T) -> Option<T> {
-        let mut input = skip_all(&self.before, value.strip_prefix(&[self.version])?)?;
+        let mut input = self.before.skip(value.strip_prefix(&[self.version])?)?;
         if self.is_optional && *input.split_off_first()? == 0 {
             return Some(then(None));
         }
@@ -237,13 +268,18 @@ fn skip_all<'v>(skips: &[Skip], mut input: &'v [u8]) -> Option<&'v [u8]> {
             Skip::Bytes(bytes) => input.get(*bytes..)?,
             Skip::Integer => match *input.first()? {
                 ..=250 => &input[1..],
-                255 => return None,
-                first => input.get(1 + (2_usize << (first - 251))..)?,
+                first => input.get(long_integer_bytes(first)?..)?,
             },
             Skip::Counted(counted) => skip_counted(counted, input)?,
         };
     }
     Some(input)
+}
+
+/// Returns the size of an integer whose first byte is above 250.
+#[inline(always)]
+fn long_integer_bytes(first: u8) -> Option<usize> {
+    (first < 255).then_some(1 + (2 << (first - 251)))
 }
 
 fn skip_counted<'v>(counted: &Counted, mut input: &'v [u8]) -> Option<&'v [u8]> {
@@ -305,6 +341,7 @@ mod tests {
     struct Order {
         #[netabase(key)]
         id: u64,
+        shop: u8,
         payment: Payment,
         items: BTreeMap<String, Vec<(i32, Option<bool>)>>,
         #[netabase(filter)]
@@ -323,7 +360,7 @@ mod tests {
         #[test]
         fn the_shortcut_reads_the_keys_of_the_rust_type(id: u64, items: BTreeMap<String, Vec<(i32, Option<bool>)>>, note in prop::option::of("[a-cé]{0,9}"), change: i8, price: i64, floor: Option<i16>, serial: u128) {
             let payment = if id % 2 == 0 { Payment::Cash } else { Payment::Card { digits: [252; 4], limit: 0.5 } };
-            let order = Order { id, payment, items, note, change, price: price >> (id % 64), floor, serial: serial >> (id % 128) };
+            let order = Order { id: id >> (id % 64), shop: id as u8 | 0xf8, payment, items, note, change, price: price >> (id % 64), floor, serial: serial >> (id % 128) };
             let value = order.__encode().unwrap();
             for (filter, keys) in Order::__VTABLE.filters.iter().zip(order.__filter_keys()) {
                 let field = Lookup::new(&Order::__VTABLE, IndexId::named(filter.name)).plain_field(&Order::__VTABLE).expect(filter.name);

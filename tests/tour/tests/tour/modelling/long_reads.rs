@@ -69,5 +69,11 @@ fn timers_fire_during_a_scan_which_ends_when_it_is_dropped() -> Result<()> {
     assert_eq!(LAST_DECODED.load(Ordering::SeqCst), LAST_BEFORE_GATE + 1);
 
     assert_eq!(setup.block_on(db.count(Sample::by_sensors(1)).into_future())?, u64::from(SAMPLES));
+
+    // The other thread continues this scan after its third record.
+    let rare = [1, 2, 3, 17_000, 18_000, 18_500].map(|id| Sample { id, number: id, sensors: vec![2] });
+    setup.block_on(db.put_records(rare).into_future())?;
+    let found = setup.block_on(db.query(Sample::by_sensors(2).offset(1).limit(4)))?;
+    assert_eq!(Vec::from_iter(found.iter().map(|sample| sample.id)), [2, 3, 17_000, 18_000]);
     setup.block_on(db.shutdown().into_future())
 }

@@ -157,6 +157,16 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
 
     /// Returns the stored values without their positions.
     pub fn values(mut self) -> Result<Vec<Bytes>> {
+        self.read_values()
+    }
+
+    /// Like `values`, but ends once it has skipped this many rows. Also returns the [`cut`](Self::cut).
+    pub fn first_values(mut self, skipped_max: usize) -> Result<(Vec<Bytes>, Option<After>)> {
+        self.skipped_max = skipped_max;
+        Ok((self.read_values()?, self.cut))
+    }
+
+    fn read_values(&mut self) -> Result<Vec<Bytes>> {
         self.judge.copies_keys = false;
         let mut values = Vec::with_capacity(self.left.min(RESERVED_VALUES_MAX));
         while let Some(row) = self.next_row()? {

@@ -20,6 +20,8 @@ const VALUE_BYTES_MAX: usize = 1_024;
 const ALL_VALUES_BYTES_MAX: usize = 24 << 20;
 /// A full buffer takes half as many records again, and this many, before it drops the last ones.
 const SPARE_RECORDS_MIN: usize = 32;
+/// The bytes of sorted records are scattered, so a reader loads this many at once.
+const PREFETCHED_RECORDS: usize = 32;
 
 /// A sort key and a key. No sort key is the beginning of another one, unless it is empty.
 type Position<'p> = (&'p [u8], &'p [u8]);
@@ -208,6 +210,13 @@ impl SortedRecords {
     #[inline]
     pub(super) fn get(&self, number: usize) -> Option<SortedRecord> {
         let entry = self.entries.get(number)?;
+        if number.is_multiple_of(PREFETCHED_RECORDS) {
+            for next in self.entries[number..].iter().take(PREFETCHED_RECORDS) {
+                prefetch(next.position(&self.positions).1);
+                prefetch(next.value(&self.values));
+            }
+        }
+
         let (sort_key, key) = entry.position(&self.positions);
         let kept = layout::record_value_parts(entry.value(&self.values));
         Some(SortedRecord {
@@ -216,6 +225,14 @@ impl SortedRecords {
             kept: kept.map(|(round, value)| (round, Bytes::copy_from_slice(value))),
         })
     }
+}
+
+/// Loads bytes into the cache of the processor. These loads overlap, while a loop over records would wait for each of them in turn.
+#[inline]
+fn prefetch(bytes: &[u8]) {
+    const CACHE_LINE_BYTES: usize = 64;
+    let last = bytes.last().copied().unwrap_or_default();
+    std::hint::black_box(bytes.chunks(CACHE_LINE_BYTES).fold(last, |sum, line| sum ^ line[0]));
 }
 
 #[cfg(test)]
