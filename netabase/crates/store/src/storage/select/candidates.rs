@@ -179,6 +179,10 @@ impl StoredIndexes<'_> {
 
     /// Matches equalities, and then one range, to the first fields of a compound index.
     fn compound(self, index: &IndexVtable, known: Known<'_>) -> Option<Cover> {
+        // A layout needs allocations, which a short query would notice.
+        if known.checks.is_empty() {
+            return None;
+        }
         let KeyForm::Fields(fields) = (index.form)() else { return None };
         let mut ranges = vec![Bounds::starting_with(Vec::new())];
         let (mut meets, mut matched) = (CheckSet::default(), 0);

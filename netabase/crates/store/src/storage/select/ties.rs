@@ -122,7 +122,7 @@ impl<'a, R: Rows + ?Sized> Ties<'a, R> {
                 }
                 State::InLargeTie(tie) => {
                     if let Some(row) = self.subquery.next(judge, needed)? {
-                        self.plan.after = Some(row.place());
+                        move_to(&mut self.plan.after, &row);
                         return Ok(Next::Record(row));
                     }
                     let edge = self.leading.edge_of(tie, !self.plan.reverse);
@@ -147,18 +147,21 @@ impl<'a, R: Rows + ?Sized> Ties<'a, R> {
         self.state = State::Ended;
         let first = if ahead.is_some() { ahead } else { self.subquery.next(judge, needed)? };
         let Some(first) = first else { return Ok(()) };
-        let tie = self.leading.tie_of(position(&first).0).ok_or_else(|| damaged("an index key is too short"))?.to_vec();
+        let tie = self.leading.tie_of(position(&first).0).ok_or_else(|| damaged("an index key is too short"))?;
+        let tie_bytes = tie.len();
 
         let small = if self.leading.sorts_ties { SMALL_SORTED_TIE.max(needed / 8) } else { SMALL_TIE.max(needed) };
         let mut bytes = 0;
         self.sorted.push(first);
         while let Some(row) = self.subquery.next(judge, needed)? {
-            if !position(&row).0.starts_with(&tie) {
+            let tie = &position(&self.sorted[0]).0[..tie_bytes];
+            if !position(&row).0.starts_with(tie) {
                 self.state = State::InIndex { ahead: Some(row) };
                 break;
             }
             bytes += row.value.len();
             if self.sorted.len() >= small.min(PAGE_ROWS) || bytes > PAGE_BYTES {
+                let tie = tie.to_vec();
                 self.sorted.clear();
                 return self.enter_large_tie(judge, tie, needed);
             }
@@ -185,7 +188,7 @@ impl<'a, R: Rows + ?Sized> Ties<'a, R> {
             self.sorted.reverse();
         }
         if let Some(last) = self.sorted.first() {
-            self.plan.after = Some(last.place());
+            move_to(&mut self.plan.after, last);
         }
     }
 
@@ -235,6 +238,8 @@ struct Subquery<'a, R: ?Sized> {
     select: Select<'a, R>,
     /// The position of its last record, in its own order. `None` after its end.
     last: Option<After>,
+    /// A buffer for the joined key of a record.
+    joined: Vec<u8>,
 }
 
 impl<'a, R: Rows + ?Sized> Subquery<'a, R> {
@@ -255,28 +260,41 @@ impl<'a, R: Rows + ?Sized> Subquery<'a, R> {
 
         let selector = judge.selector.reordered(order, plan.reverse, checks);
         let select = Select::new(judge.source, &plan, selector)?.for_caller(judge.caller);
-        Ok(Subquery { plan, select, last: None })
+        Ok(Subquery { plan, select, last: None, joined: Vec::new() })
     }
 
     /// Returns its next record, with the position that it has in the whole query.
     fn next(&mut self, judge: &Judge<'a, R>, needed: usize) -> Result<Option<Row>> {
         self.select.judge.caller = judge.caller;
         self.select.left = needed;
-        self.last = None;
         let row = loop {
             match self.select.step()? {
                 Step::Selected(row) => break row,
                 Step::Skipped => {}
-                Step::End => return Ok(None),
+                Step::End => {
+                    self.last = None;
+                    return Ok(None);
+                }
             }
         };
-        self.last = Some(row.place());
-        let index_key = judge.selector.position_in_bounds(&row.key, &row.value)?.map(Bytes::from);
-        Ok(Some(Row { index_key, ..row }))
+        move_to(&mut self.last, &row);
+        judge.selector.write_position(&row.key, &row.value, &mut self.joined)?;
+        Ok(Some(Row { index_key: Some(Bytes::copy_from_slice(&self.joined)), ..row }))
     }
 
     fn rows_read(&self) -> RowsRead {
         self.select.rows_read(self.last.as_ref())
+    }
+}
+
+/// Sets a position to that of a row, and reuses its buffers.
+fn move_to(place: &mut Option<After>, row: &Row) {
+    match (place, &row.index_key) {
+        (Some(After::Row { index_key, key }), Some(new)) => {
+            new[..].clone_into(index_key);
+            row.key[..].clone_into(key);
+        }
+        (place, _) => *place = Some(row.place()),
     }
 }
 
