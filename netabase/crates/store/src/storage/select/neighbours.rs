@@ -13,12 +13,15 @@ use crate::storage::{Rows, Scan, layout};
 
 /// Two keys are neighbours if they differ only in their last byte, and by at most this much.
 const DISTANCE_MAX: u8 = 4;
+/// A cursor costs several searches. So after a gap, this many keys must directly follow each other before the next one opens it.
+const SEARCHES_AFTER_GAP: u8 = 3;
 
 #[derive(Default)]
 pub(super) struct Neighbours<'a> {
     /// That of the last record.
     row_key: Vec<u8>,
     run: Option<Box<Run<'a>>>,
+    searches_before_run: u8,
 }
 
 /// The rows from the last record on whose keys differ only in the last byte.
@@ -36,12 +39,19 @@ impl<'a> Neighbours<'a> {
         key: &[u8],
     ) -> Result<Option<(u64, Bytes)>> {
         let distance = self.distance_to(key);
+        if matches!(distance, Some(-1 | 1)) {
+            self.searches_before_run = self.searches_before_run.saturating_sub(1);
+        } else if !self.row_key.is_empty() {
+            self.searches_before_run = SEARCHES_AFTER_GAP;
+        }
+
         self.row_key.clear();
         self.row_key.reserve(layout::RECORD_PREFIX_BYTES + key.len());
         self.row_key.extend_from_slice(&layout::record_prefix(record));
         self.row_key.extend_from_slice(key);
 
         if let Some(distance) = distance
+            && (self.run.is_some() || self.searches_before_run == 0)
             && let Some(row) = self.find_in_run(source, distance < 0)?
         {
             return round_and_value(row).map(Some);
