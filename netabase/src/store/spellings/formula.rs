@@ -10,6 +10,7 @@ pub(super) const TICKETS: u64 = 1_200;
 pub(super) const TEAMS: u64 = 40;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[allow(clippy::duplicated_attributes, reason = "several indexes have the same field")]
 #[netabase(
     crate = "crate",
     index(name = "by_team_time", fields(team, time)),

@@ -62,7 +62,10 @@ async fn busy_members_starve_no_user() -> Result<()> {
         ada.put_records([order(TEAM, 3, ""), order(TEAM, 4, "")]).await?;
         ada.remove_record::<Order>((TEAM, 1_u64)).await?;
         let record = serde_json::json!(order(TEAM, 5, ""));
-        http(&cluster, (leader + 1) % 3, "ada")?.call("POST", "/records/order", None, Some(&record)).await.unwrap();
+        http(&cluster, (leader + 1) % 3, "ada")?
+            .call("POST", "/records/order", None, Some(&record))
+            .await
+            .expect("a member may write");
         ada.remove_records(Order::all()).await?;
         for _ in 0..10 {
             next_change(&mut changes).await?;
@@ -87,9 +90,10 @@ async fn a_failing_login_loses_nothing() -> Result<()> {
     cluster.node(0).put_record(member("ada", "blue")).await?;
     device.put_record(Note::of(TEAM, 1, "kept")).await?;
     let fail = async {
-        let error = ada.count(Order::all()).await.unwrap_err();
+        let error = ada.count(Order::all()).await.expect_err("the login fails");
         assert!(matches!(&error, Error::Network { reason } if reason.contains("login function")), "{error}");
-        let problem = http(&cluster, 0, "ada")?.call("GET", "/records/order", None, None).await.unwrap_err();
+        let problem =
+            http(&cluster, 0, "ada")?.call("GET", "/records/order", None, None).await.expect_err("the login fails");
         assert!(problem.contains("503"), "{problem}");
         logins.are_failing.store(false, Ordering::Relaxed);
         Ok(())
@@ -104,7 +108,7 @@ async fn a_failing_login_loses_nothing() -> Result<()> {
 async fn a_membership_ends_when_it_expires() -> Result<()> {
     let (cluster, ada, _) = start(1).await?;
     cluster.node(0).put_record(order("blue", 1, "")).await?;
-    let until_ms = Some(now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64 + 50);
+    let until_ms = Some(now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis() as u64 + 50);
     cluster.node(0).put_record(Member { until_ms, ..member("ada", "blue") }).await?;
     assert_eq!(ada.count(Order::all()).await?, 1);
     sleep(Duration::from_millis(51)).await;
@@ -121,9 +125,14 @@ async fn a_lagging_node_refuses_no_new_user() -> Result<()> {
     cluster.heal();
 
     let bob = http(&cluster, follower, "bob")?;
-    bob.call("GET", "/records/order", None, None).await.unwrap();
+    bob.call("GET", "/records/order", None, None).await.expect("the node catches up");
     cluster.node(leader).remove_record::<Member>(("bob", TEAM)).await?;
-    assert!(bob.call("GET", "/records/order", None, None).await.unwrap_err().contains("invalid_token"));
+    assert!(
+        bob.call("GET", "/records/order", None, None)
+            .await
+            .expect_err("the user has no team")
+            .contains("invalid_token")
+    );
     assert!(matches!(cluster.client_with_token("bob").await, Err(Error::NotAuthorized { .. })));
     Ok(())
 }
