@@ -34,6 +34,15 @@ impl Candidates {
         self.covers.len() + self.links.len() + self.unions.len()
     }
 
+    /// Keeps compound indexes out of a race if they only repeat the records of a cover that is in the order of the result.
+    pub(super) fn without_twins(mut self) -> Candidates {
+        let is_plain = |cover: &Cover| cover.fields == 1 && !cover.has_repeats();
+        let ordered = self.covers.iter().filter(|cover| is_plain(cover) && cover.is_ordered());
+        let ordered = Vec::from_iter(ordered.map(|cover| cover.meets));
+        self.covers.retain(|cover| cover.is_ordered() || !is_plain(cover) || !ordered.contains(&cover.meets));
+        self
+    }
+
     /// Gives each cover another equality of the same side of an `or`.
     fn into_side(mut self) -> Candidates {
         let equalities = self.covers.iter().filter_map(|cover| {
@@ -132,7 +141,8 @@ impl StoredIndexes<'_> {
     fn add_union(self, found: &mut Candidates, sides: &[Vec<Check>], known: Known<'_>, meets: CheckSet) {
         let around = known.checks.iter().chain(known.outer).filter(|check| matches!(check, Check::Within(..)));
         let around = Vec::from_iter(around.cloned());
-        let sides = Vec::from_iter(sides.iter().map(|checks| self.candidates(checks, &around).into_side()));
+        let sides =
+            Vec::from_iter(sides.iter().map(|checks| self.candidates(checks, &around).into_side().without_twins()));
 
         let likely = sides.iter().map(|side| Some((side.likely(|_| true)?.clone(), side.all_checks)));
         let likely = likely.collect::<Option<Vec<_>>>().map(|covers| Cover::union(covers, meets));

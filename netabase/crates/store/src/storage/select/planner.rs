@@ -213,7 +213,7 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
     }
 
     fn line_up(&mut self, judge: &Judge<'a, R>) -> Result<Race<'a, R>> {
-        let mut runners = self.candidates.clone();
+        let mut runners = self.candidates.clone().without_twins();
         runners.covers.retain(|cover| !self.candidates.covers.iter().any(|other| outruns(other, cover)));
 
         // Rows in the order of the result are among the own ones, or have replaced them.
