@@ -34,7 +34,7 @@ pub(super) async fn spread() {
     tokio::time::sleep(Duration::from_secs(3)).await;
 }
 
-async fn phone<S: netabase::Schema>(cluster: &Cluster<S>) -> Result<Netabase<S>> {
+pub(super) async fn phone<S: netabase::Schema>(cluster: &Cluster<S>) -> Result<Netabase<S>> {
     let phone = cluster.start_device(&Device::default(), "").await?;
     phone.subscribe(1_u64).await?;
     phone.synced().await?;

@@ -1,12 +1,15 @@
 //! Retries, offline edits and old apps that meet a removal.
 
+use std::time::Duration;
+
 use netabase::testing::{Cluster, Device};
 use netabase::{NetabaseSchema, Result, Text};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::time::sleep;
 
-use super::comebacks::{Item, Page, old_apps, spread};
-use super::{Note, note, simulate};
+use super::comebacks::{Item, Page, old_apps, phone, spread};
+use super::{KEY, Note, note, read, simulate};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(name = "task", consistency = "eventual")]
@@ -137,6 +140,27 @@ fn a_client_restores_a_record_with_only_merge_fields() {
         let removed = client.take_record::<Item>(1).await?.expect("it exists");
         client.restore_record(&removed).await?;
         assert!(client.get_record::<Item>(1).await?.is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn the_edit_of_a_device_never_shows_a_removed_record_without_its_text() {
+    simulate(async |_| {
+        let step = Duration::from_millis(50);
+        let cluster = Cluster::<Note>::start(1).await?;
+        let node = &cluster.node(0);
+        node.put_record(note("ada", "tea")).await?;
+        let phone = phone(&cluster).await?;
+        cluster.delay_messages(3 * step..4 * step);
+
+        node.remove_record::<Note>(KEY).await?;
+        sleep(step).await;
+        phone.update_record::<Note>(KEY, |note| note.owner = "bob".into()).await?;
+        while node.get_record::<Note>(KEY).await?.is_none() {
+            sleep(step).await;
+        }
+        assert_eq!(read(node).await?, note("bob", "tea"));
         Ok(())
     });
 }

@@ -8,6 +8,8 @@
 //! Otherwise Bob's later write would bring the record back with " Minutes." alone. Other copies cannot do this, since to them his
 //! write looks like the creation of another record.
 
+use std::collections::VecDeque;
+
 use super::arrivals::{Aftermath, ArrivingRemoval, arriving_removals};
 use super::draft::CopyDraft;
 use super::fate::{Fate, Removal};
@@ -15,8 +17,10 @@ use super::own_fates::store_fate;
 use super::parts::Parts;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::row::{HybridTime, Row};
+use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
 use crate::schema::RecordId;
+
+const POSTPONED_MAX: usize = 4_096;
 
 /// When this copy has last written the plain fields of a record that it had. Zero for never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,6 +65,31 @@ impl LastWrites {
     /// Typed text needs the text around it, also next to a new record.
     fn undoes(self, removal: &ArrivingRemoval) -> bool {
         self.typed_at > removal.time || (self.written_at >= removal.time && removal.aftermath == Aftermath::Remains)
+    }
+}
+
+/// The last uploaded writes that would have replaced a tombstone which their device lacked. A member leaves such a write undecided,
+/// and gets it again together with the undo. It does that only once, since a device that leaves its scope downloads nothing.
+#[derive(Default)]
+pub(super) struct Postponed(VecDeque<WritePosition>);
+
+impl Postponed {
+    /// Returns whether the rows of a record must wait. `vector` is that of their device, or empty if that cannot wait.
+    pub(super) fn add_if_needed(&mut self, draft: &CopyDraft<'_>, rows: &[Row], vector: &Vector) -> Result<bool> {
+        let Some(row) = rows.iter().find(|row| row.content.generation().is_some()) else { return Ok(false) };
+        let Some(tombstone) = draft.current(row.record, &row.key)?.filter(|write| write.generation.is_none()) else {
+            return Ok(false);
+        };
+        let is_unseen = *vector != Vector::default() && !vector.covers(tombstone.timestamp.writer, tombstone.sequence);
+        if !is_unseen || row.timestamp.time <= tombstone.timestamp.time || self.0.contains(&row.position()) {
+            return Ok(false);
+        }
+
+        if self.0.len() == POSTPONED_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(row.position());
+        Ok(true)
     }
 }
 

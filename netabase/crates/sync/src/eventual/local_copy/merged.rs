@@ -22,6 +22,7 @@ use super::effect::Effect;
 use super::fate::{FATE, is_fate};
 use super::folds::Folds;
 use super::join::Join;
+use super::late_saves::Postponed;
 use super::moves::Moves;
 use super::pages::read_content;
 use super::recent_joins::RecentJoins;
@@ -53,6 +54,7 @@ pub(super) struct Merges {
     unjoined: BTreeSet<(RecordId, Bytes)>,
     pub(super) last_erased: LastErased,
     pub(super) moves: Moves,
+    pub(super) postponed: Postponed,
 }
 
 impl Merges {

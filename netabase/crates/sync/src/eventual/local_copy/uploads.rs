@@ -110,6 +110,10 @@ fn decide_upload(
             decisions.push(None);
             continue;
         }
+        if parts.merges.postponed.add_if_needed(&parts.draft, rows, &upload.above)? {
+            decisions.push(None);
+            continue;
+        }
 
         let before = stored_value(parts.draft.rows(), record, key)?;
         *work_bytes += before.as_ref().map_or(0, Bytes::len);
