@@ -144,6 +144,7 @@ fn a_client_restores_a_record_with_only_merge_fields() {
     });
 }
 
+/// Regression: the edit left its device before the removal arrived there, so other devices got an empty note until the undo.
 #[test]
 fn the_edit_of_a_device_never_shows_a_removed_record_without_its_text() {
     simulate(async |_| {
@@ -151,13 +152,15 @@ fn the_edit_of_a_device_never_shows_a_removed_record_without_its_text() {
         let cluster = Cluster::<Note>::start(1).await?;
         let node = &cluster.node(0);
         node.put_record(note("ada", "tea")).await?;
-        let phone = phone(&cluster).await?;
+        let ada = phone(&cluster).await?;
+        let bob = phone(&cluster).await?;
+        spread().await;
         cluster.delay_messages(3 * step..4 * step);
 
-        node.remove_record::<Note>(KEY).await?;
+        ada.remove_record::<Note>(KEY).await?;
         sleep(step).await;
-        phone.update_record::<Note>(KEY, |note| note.owner = "bob".into()).await?;
-        while node.get_record::<Note>(KEY).await?.is_none() {
+        bob.update_record::<Note>(KEY, |note| note.owner = "bob".into()).await?;
+        while node.get_record::<Note>(KEY).await?.is_none_or(|note| note.owner == "ada") {
             sleep(step).await;
         }
         assert_eq!(read(node).await?, note("bob", "tea"));
