@@ -147,7 +147,7 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
                 cluster.stop(0).await?;
             }
             cluster.crash_all(Unsynced::Torn { seed: random.next_number() }).await;
-            let files = damage(&mut cluster, 0, &mut random);
+            let mut files = damage(&mut cluster, 0, &mut random);
 
             let mut is_recovered = false;
             let mut started = cluster.restart(0).await;
@@ -156,7 +156,9 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
                 assert!(matches!(error, Error::DataDirectory { .. }), "{error}");
                 let advice = error.to_string();
                 if advice.contains("move `eventual.redb` away") {
+                    assert!(files.iter().any(|file| file.starts_with("eventual.")), "{error}");
                     cluster.damage(0, "eventual.redb", Damage::Missing, &mut random);
+                    files.push("eventual.redb");
                     started = cluster.restart(0).await;
                 } else if advice.contains("start it once with `recover_alone") {
                     assert!(!is_recovered, "the advice is a circle");
