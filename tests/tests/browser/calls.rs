@@ -7,7 +7,7 @@ use super::failed;
 use super::site::Site;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn each_call_has_its_result_with_a_copy_and_without_one() -> Result<(), TestError> {
     for offline in [false, true] {
         let mut site = Site::start("app").await?;
@@ -24,7 +24,7 @@ async fn each_call_has_its_result_with_a_copy_and_without_one() -> Result<(), Te
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_large_integer_in_untyped_json_keeps_its_digits() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let records = site.member.json().map_err(failed)?;
@@ -50,7 +50,7 @@ async fn a_large_integer_in_untyped_json_keeps_its_digits() -> Result<(), TestEr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_page_of_the_next_release_stores_what_it_has_read() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let records = site.member.json().map_err(failed)?;

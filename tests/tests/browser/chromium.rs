@@ -22,6 +22,17 @@ pub(crate) struct Chromium {
     commands: ChildStdin,
     messages: Receiver<Value>,
     last_command: u64,
+    /// The window of all tabs in `Mode::Private`.
+    private_window: Option<Value>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Mode {
+    Normal,
+    /// All tabs are private. Chromium then has files in memory, and the other engines refuse to open files.
+    Private,
+    /// The browser lacks the origin private file system.
+    WithoutFiles,
 }
 
 pub(crate) struct Tab {
@@ -63,6 +74,10 @@ impl Chromium {
 
     /// Starts a browser without a page. It stores its files in `dir`.
     pub(crate) fn start(dir: &Path) -> Result<Self, TestError> {
+        Self::start_in(dir, Mode::Normal)
+    }
+
+    pub(crate) fn start_in(dir: &Path, mode: Mode) -> Result<Self, TestError> {
         let mut command = Command::new("sh");
         command.args([
             "-c",
@@ -76,7 +91,12 @@ impl Chromium {
             "--disable-background-networking",
             "--disable-component-update",
             "--disable-sync",
+            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost",
         ]);
+        if mode == Mode::WithoutFiles {
+            command
+                .arg("--disable-blink-features=FileSystemAccess,FileSystemAccessLocal,FileSystemAccessOriginPrivate");
+        }
         // Chromium cannot use its sandbox as root, and refuses to start.
         #[cfg(target_os = "linux")]
         if rustix::process::geteuid().is_root() {
@@ -98,17 +118,30 @@ impl Chromium {
                 }
             }
         });
-        Ok(Chromium { process, commands, messages, last_command: 0 })
+
+        let mut chromium = Chromium { process, commands, messages, last_command: 0, private_window: None };
+        if mode == Mode::Private {
+            chromium.private_window = Some(chromium.open_private_window()?);
+        }
+        Ok(chromium)
     }
 
     pub(crate) fn open_tab(&mut self, url: &str) -> Result<Tab, TestError> {
-        self.open_target(&json!({ "url": url }))
+        let mut target = json!({ "url": url });
+        if let Some(window) = &self.private_window {
+            target["browserContextId"] = window.clone();
+        }
+        self.open_target(&target)
     }
 
     /// Opens a page in a private window, whose files are in memory.
     pub(crate) fn open_private_tab(&mut self, url: &str) -> Result<Tab, TestError> {
-        let window = self.ask("Target.createBrowserContext", &json!({}))?["browserContextId"].take();
+        let window = self.open_private_window()?;
         self.open_target(&json!({ "url": url, "browserContextId": window }))
+    }
+
+    fn open_private_window(&mut self) -> Result<Value, TestError> {
+        Ok(self.ask("Target.createBrowserContext", &json!({}))?["browserContextId"].take())
     }
 
     fn open_target(&mut self, target: &Value) -> Result<Tab, TestError> {
@@ -127,6 +160,12 @@ impl Chromium {
             Some(exception) => Err(failed(format!("{script}: {exception}"))),
             None => Ok(answer["result"]["value"].take()),
         }
+    }
+
+    /// Starts a script that leaves the page, as a click does.
+    pub(crate) fn leave(&mut self, tab: &Tab, script: &str) -> Result<(), TestError> {
+        let parameters = json!({ "expression": script, "userGesture": true });
+        self.send(json!({ "method": "Runtime.evaluate", "params": parameters, "sessionId": tab.session })).map(drop)
     }
 
     /// Sends keys to the element with the focus, and waits for the last one.

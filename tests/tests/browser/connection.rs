@@ -26,7 +26,7 @@ pub(crate) async fn open_account(site: &Site, id: u64, owner: &str) -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_live_query_continues_with_the_token_of_the_newest_tab() -> Result<(), TestError> {
     let mut site = site_with_rules().await?;
     let old = site.open_tab()?;
@@ -46,7 +46,7 @@ async fn a_live_query_continues_with_the_token_of_the_newest_tab() -> Result<(),
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_tab_gets_neither_the_rights_nor_the_options_of_another_one() -> Result<(), TestError> {
     let mut site = site_with_rules().await?;
     open_account(&site, 1, "first").await?;
@@ -66,7 +66,7 @@ async fn a_tab_gets_neither_the_rights_nor_the_options_of_another_one() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_page_connects_twice_with_one_invite() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let tab = site.open_tab()?;
@@ -80,14 +80,14 @@ async fn a_page_connects_twice_with_one_invite() -> Result<(), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_failed_load_of_the_module_ends_no_tab_and_keeps_the_invite() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let [first, second] = [site.open_tab()?, site.open_tab()?];
     site.run(&first, "start({ offline: true }).then(() => db.put('task', task(1)))")?;
     site.run(&second, "start({ offline: true })")?;
     site.page.withhold_module(true);
-    site.chromium.close(first)?;
+    site.browser.close(first)?;
     assert_eq!(site.run(&second, "db.count('task')")?, 1);
 
     let tab = site.reload(second)?;
@@ -99,7 +99,7 @@ async fn a_failed_load_of_the_module_ends_no_tab_and_keeps_the_invite() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_shared_invite_that_expires_is_replaced() -> Result<(), TestError> {
     let mut site = site_with_rules().await?;
     let mut invites = Vec::new();
@@ -118,7 +118,7 @@ async fn a_shared_invite_that_expires_is_replaced() -> Result<(), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_copy_refuses_the_invite_of_another_cluster() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let tab = site.open_tab()?;
@@ -134,7 +134,7 @@ async fn a_copy_refuses_the_invite_of_another_cluster() -> Result<(), TestError>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn connect_names_what_is_wrong() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let tab = site.open_tab()?;
@@ -150,7 +150,7 @@ async fn connect_names_what_is_wrong() -> Result<(), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_page_with_trusted_types_starts_its_worker_itself() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     site.page.set_policy("require-trusted-types-for 'script'");
@@ -164,7 +164,7 @@ async fn a_page_with_trusted_types_starts_its_worker_itself() -> Result<(), Test
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_policy_without_the_member_is_named_as_a_cause() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     site.page.set_policy("connect-src 'self'");

@@ -3,13 +3,13 @@
 use netabase::{Netabase, Record as _, Role};
 use netabase_tests::{TestError, wait_until};
 
-use super::chromium::Chromium;
+use super::browser::Browser;
 use super::memo::Memo;
 use super::page_server::PageServer;
 use super::{BROWSER_KILLS, NOTES, count, failed, page};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_copy_keeps_its_records_when_the_browser_is_killed() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
@@ -28,7 +28,7 @@ async fn a_copy_keeps_its_records_when_the_browser_is_killed() -> Result<(), Tes
     }
 
     let node = start_line.await.map_err(failed)?;
-    let _chromium = Chromium::open(&format!("{}#copy", page.url()), dir.path())?;
+    let _browser = Browser::open(&format!("{}#copy", page.url()), dir.path())?;
     page.stop();
     let hash = page.wait_for("done")?;
     wait_until(|| async { node.content_hash().await.is_ok_and(|own| own.to_string() == hash) }).await;
@@ -39,7 +39,7 @@ async fn a_copy_keeps_its_records_when_the_browser_is_killed() -> Result<(), Tes
 
 /// Opens the page, and kills the browser while the page writes. Returns how many memos the page has stored.
 fn write_until_killed(page: &PageServer, dir: &std::path::Path, stored: u64) -> Result<u64, TestError> {
-    let _chromium = Chromium::open(&format!("{}#copy", page.url()), dir)?;
+    let _browser = Browser::open(&format!("{}#copy", page.url()), dir)?;
     let found = count(&page.wait_for("opened")?)?;
     assert!(found >= stored, "{stored} memos were stored, and {found} are left");
     let mut stored = found;

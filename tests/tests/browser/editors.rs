@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use netabase_tests::{Random, TestError};
 use serde_json::json;
 
-use super::chromium::{Key, Tab};
+use super::browser::{Key, Tab};
 use super::failed;
 use super::site::Site;
 
@@ -26,7 +26,7 @@ async fn site_with_post(body: &str) -> Result<Site, TestError> {
 }
 
 fn open_editor(site: &mut Site, has_copy: bool) -> Result<Tab, TestError> {
-    let tab = site.open_private_tab()?;
+    let tab = site.open_separate_tab()?;
     site.run(&tab, &format!("start({{ offline: {has_copy}, worker: switched }}).then(() => editor.open(db))"))?;
     Ok(tab)
 }
@@ -50,11 +50,11 @@ impl Editor {
     }
 
     fn type_text(&mut self, text: &str) -> Result<(), TestError> {
-        self.site.chromium.press(&self.tab, &text.chars().map(Key::Character).collect::<Vec<_>>())
+        self.site.browser.press(&self.tab, &text.chars().map(Key::Character).collect::<Vec<_>>())
     }
 
     fn press(&mut self, key: Key, expected: &str) -> Result<(), TestError> {
-        self.site.chromium.press(&self.tab, &[key])?;
+        self.site.browser.press(&self.tab, &[key])?;
         self.expect(expected)
     }
 
@@ -79,7 +79,7 @@ impl Editor {
 
 /// Edits on both sides of the caret selected all text between them, and the next key deleted it.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn the_selection_stays_between_the_edits_of_others() -> Result<(), TestError> {
     let mut editor = Editor::open("one two three", 7).await?;
     editor.receive("😀one two[] three!").await?;
@@ -98,7 +98,7 @@ async fn the_selection_stays_between_the_edits_of_others() -> Result<(), TestErr
 
 /// After an edit of another user, Ctrl+Z did nothing.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn undo_and_redo_change_only_the_own_edits() -> Result<(), TestError> {
     let mut editor = Editor::open("one.", 4).await?;
     editor.press(Key::Backspace, "one[]")?;
@@ -124,16 +124,16 @@ async fn undo_and_redo_change_only_the_own_edits() -> Result<(), TestError> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn a_composition_outlasts_the_edits_of_others() -> Result<(), TestError> {
+async fn a_composition_outlasts_the_edits_of_others_in_chromium() -> Result<(), TestError> {
     let mut editor = Editor::open("one two", 3).await?;
-    editor.site.chromium.compose(&editor.tab, "に")?;
+    editor.site.browser.chromium()?.compose(&editor.tab, "に")?;
     editor.run("live = db.live('post'); live.next()")?;
     editor.edit_at_member("Xone two!").await?;
     editor.run("live.next().then(() => db.get('post', 1))")?;
 
-    editor.site.chromium.compose(&editor.tab, "にほん")?;
+    editor.site.browser.chromium()?.compose(&editor.tab, "にほん")?;
     editor.run("editor.shows('oneにほん[] two')")?;
-    editor.site.chromium.end_composition(&editor.tab, "日本")?;
+    editor.site.browser.chromium()?.end_composition(&editor.tab, "日本")?;
     editor.expect("Xone日本[] two!")?;
     editor.press(Key::Undo, "Xone[] two!")?;
     editor.site.stop().await
@@ -141,7 +141,7 @@ async fn a_composition_outlasts_the_edits_of_others() -> Result<(), TestError> {
 
 /// The keys whose write had failed disappeared from the area.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn keys_without_a_copy_wait_for_the_connection() -> Result<(), TestError> {
     let mut editor = Editor::open("one", 3).await?;
     editor.run("setOnline(false)")?;
@@ -155,7 +155,7 @@ async fn keys_without_a_copy_wait_for_the_connection() -> Result<(), TestError> 
 
 /// Three users who typed in separate lines lost most of the text.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn five_users_keep_each_character_that_nobody_has_removed() -> Result<(), TestError> {
     let (_, mut random) = Random::from_environment();
     let mut site = site_with_post("").await?;
@@ -181,7 +181,7 @@ async fn five_users_keep_each_character_that_nobody_has_removed() -> Result<(), 
                     Key::Character(letter)
                 }
             };
-            site.chromium.press(tab, &letters.by_ref().take(KEYS_OF_BURST).map(key).collect::<Vec<_>>())?;
+            site.browser.press(tab, &letters.by_ref().take(KEYS_OF_BURST).map(key).collect::<Vec<_>>())?;
         }
         site.run(offline, "setOnline(true)")?;
 
@@ -189,7 +189,7 @@ async fn five_users_keep_each_character_that_nobody_has_removed() -> Result<(), 
         let last_keys: String = letters.by_ref().take(USERS).collect();
         expected.extend(last_keys.chars());
         for (tab, letter) in tabs.iter().zip(last_keys.chars()) {
-            site.chromium.press(tab, &[Key::Character(letter)])?;
+            site.browser.press(tab, &[Key::Character(letter)])?;
         }
         for tab in &tabs {
             site.run(tab, &format!("until(() => [...'{last_keys}'].every((it) => editor.area.value.includes(it)))"))?;

@@ -14,7 +14,7 @@ impl Site {
     /// increments were acknowledged, and how many have an unknown outcome.
     fn count_with_freezes(&mut self, offline: bool) -> Result<(u64, u64), TestError> {
         let tabs = [self.open_tab()?, self.open_tab()?];
-        let chromium = &mut self.chromium;
+        let chromium = self.browser.chromium()?;
         for tab in &tabs {
             chromium.evaluate(tab, &format!("connectTo({offline}).then(start)"))?;
         }
@@ -40,19 +40,19 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn a_frozen_tab_hands_over_its_copy_and_each_write_counts_once() -> Result<(), TestError> {
+async fn a_frozen_tab_hands_over_its_copy_and_each_write_counts_once_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("lifecycle").await?;
     let (acknowledged, uncertain) = site.count_with_freezes(true)?;
     assert_eq!(uncertain, 0);
     wait_until(|| async { counted(&site.member, 0).await >= acknowledged }).await;
     let tab = site.open_tab()?;
-    assert_eq!(site.chromium.evaluate(&tab, "connectTo(true).then(read)")?["count"], acknowledged);
+    assert_eq!(site.browser.evaluate(&tab, "connectTo(true).then(read)")?["count"], acknowledged);
     site.member.shutdown().await.map_err(failed)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated() -> Result<(), TestError> {
+async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("lifecycle").await?;
     let (acknowledged, uncertain) = site.count_with_freezes(false)?;
     let counted = counted(&site.member, 0).await;
@@ -65,10 +65,10 @@ async fn a_frozen_tab_without_a_copy_hands_over_and_no_write_is_repeated() -> Re
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn calls_fail_while_the_owner_is_frozen_without_an_event() -> Result<(), TestError> {
+async fn calls_fail_while_the_owner_is_frozen_without_an_event_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("lifecycle").await?;
     let [owner, other, late] = [site.open_tab()?, site.open_tab()?, site.open_tab()?];
-    let chromium = &mut site.chromium;
+    let chromium = site.browser.chromium()?;
     chromium.evaluate(&owner, "document.addEventListener('freeze', (event) => event.stopImmediatePropagation())")?;
     chromium.evaluate(&owner, "connectTo(true)")?;
     chromium.evaluate(&other, "connectTo(true)")?;
@@ -84,10 +84,10 @@ async fn calls_fail_while_the_owner_is_frozen_without_an_event() -> Result<(), T
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn a_page_learns_whether_the_browser_keeps_its_copy() -> Result<(), TestError> {
+async fn a_page_learns_whether_the_browser_keeps_its_copy_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("lifecycle").await?;
     let tab = site.open_tab()?;
-    let chromium = &mut site.chromium;
+    let chromium = site.browser.chromium()?;
     assert_eq!(chromium.evaluate(&tab, "connectTo(true)")?, false);
     chromium.grant_persistence()?;
     assert_eq!(chromium.evaluate(&tab, "connectTo(true)")?, true);

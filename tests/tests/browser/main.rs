@@ -3,6 +3,7 @@
 //! open in several tabs. `tests/browser` has the pages, and `tests/browser/run` builds them and runs these tests. It also tests the
 //! console.
 
+mod browser;
 mod calls;
 mod chromium;
 mod connection;
@@ -22,7 +23,7 @@ mod users;
 
 use std::path::{Path, PathBuf};
 
-use chromium::Chromium;
+use browser::Browser;
 use netabase_tests::{Host, Note, Processes, TestError, failed};
 use page_server::PageServer;
 
@@ -38,7 +39,7 @@ fn page() -> PathBuf {
 }
 
 #[test]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 fn a_web_page_continues_at_another_member() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
@@ -47,7 +48,7 @@ fn a_web_page_continues_at_another_member() -> Result<(), TestError> {
     let invite = cluster.invite_client(0)?;
 
     let page = PageServer::start(page, vec![invite.to_string()])?;
-    let _chromium = Chromium::open(&page.url(), dir.path())?;
+    let _browser = Browser::open(&page.url(), dir.path())?;
     page.wait_for("connected")?;
     page.wait_for("used")?;
     // The page uses one of the nodes, and the test does not know which one.
@@ -67,7 +68,7 @@ fn a_web_page_continues_at_another_member() -> Result<(), TestError> {
 }
 
 #[test]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 fn a_store_keeps_its_notes_when_the_browser_is_killed() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
@@ -75,13 +76,13 @@ fn a_store_keeps_its_notes_when_the_browser_is_killed() -> Result<(), TestError>
     let page = PageServer::start(page, Vec::new())?;
     let mut stored = 0;
     for _ in 0..BROWSER_KILLS {
-        let chromium = Chromium::open(&format!("{}#store", page.url()), dir.path())?;
+        let browser = Browser::open(&format!("{}#store", page.url()), dir.path())?;
         let found = count(&page.wait_for("opened")?)?;
         assert!(found >= stored, "{stored} notes were stored, and {found} are left");
         for _ in 0..NOTES {
             stored = count(&page.wait_for("stored")?)?;
         }
-        drop(chromium);
+        drop(browser);
     }
     println!("the store has kept {stored} notes");
     Ok(())

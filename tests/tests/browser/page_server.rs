@@ -139,7 +139,7 @@ fn request(stream: &TcpStream) -> Option<(String, String)> {
     let mut lines = BufReader::new(stream);
     let mut line = String::new();
     lines.read_line(&mut line).ok()?;
-    let path = line.split(' ').nth(1)?.to_owned();
+    let path = line.split([' ', '?']).nth(1)?.to_owned();
     let mut body_bytes = 0;
     loop {
         line.clear();

@@ -5,7 +5,7 @@ use netabase_tests::TestError;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::chromium::{Chromium, Tab};
+use super::browser::{Browser, Mode, Tab};
 use super::page_server::PageServer;
 use super::records::Records;
 use super::tabs::{invite, member};
@@ -15,12 +15,12 @@ use super::{failed, page};
 const INVITES: usize = 6;
 
 pub(crate) struct Site {
-    pub(crate) chromium: Chromium,
+    pub(crate) browser: Browser,
     pub(crate) page: PageServer,
     pub(crate) member: Netabase<Records>,
     /// The address of each tab.
     url: String,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Site {
@@ -41,27 +41,45 @@ impl Site {
         }
         let page = PageServer::start(page(), invites)?;
         let url = format!("{}#{script}", page.url());
-        Ok(Site { chromium: Chromium::start(dir.path())?, page, member, url, _dir: dir })
+        Ok(Site { browser: Browser::start(dir.path(), Mode::Normal)?, page, member, url, dir })
+    }
+
+    /// Kills the browser, and starts it again with the same profile.
+    pub(crate) fn restart_browser(self, mode: Mode) -> Result<Self, TestError> {
+        drop(self.browser);
+        Ok(Site { browser: Browser::start(self.dir.path(), mode)?, ..self })
     }
 
     pub(crate) fn open_tab(&mut self) -> Result<Tab, TestError> {
-        let tab = self.chromium.open_tab(&self.url)?;
+        let tab = self.browser.open_tab(&self.url)?;
         self.page.wait_for("loaded").map(|_| tab)
     }
 
-    pub(crate) fn open_private_tab(&mut self) -> Result<Tab, TestError> {
-        let tab = self.chromium.open_private_tab(&self.url)?;
+    /// Opens a tab that shares nothing with the others, like that of another user.
+    pub(crate) fn open_separate_tab(&mut self) -> Result<Tab, TestError> {
+        let tab = self.browser.open_separate_tab(&self.url)?;
         self.page.wait_for("loaded").map(|_| tab)
     }
 
     /// Closes a tab, and opens a new one.
     pub(crate) fn reload(&mut self, tab: Tab) -> Result<Tab, TestError> {
-        self.chromium.close(tab)?;
+        self.browser.close(tab)?;
         self.open_tab()
     }
 
+    /// Goes to another page with the same script.
+    pub(crate) fn follow_link(&mut self, tab: &Tab) -> Result<(), TestError> {
+        self.navigate(tab, "location.search += 'next'")
+    }
+
+    /// Runs a script like `history.back()`, and waits until a page has loaded or has returned from the cache.
+    pub(crate) fn navigate(&mut self, tab: &Tab, script: &str) -> Result<(), TestError> {
+        self.browser.leave(tab, script)?;
+        self.page.wait_for("loaded").map(drop)
+    }
+
     pub(crate) fn run(&mut self, tab: &Tab, script: &str) -> Result<Value, TestError> {
-        self.chromium.evaluate(tab, script)
+        self.browser.evaluate(tab, script)
     }
 
     /// Returns the code and the message of the error with which a call of `app.js` fails.

@@ -6,7 +6,7 @@ use super::failed;
 use super::site::Site;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn many_puts_at_once_keep_the_file_small() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let records = site.member.json().map_err(failed)?;
@@ -22,7 +22,7 @@ async fn many_puts_at_once_keep_the_file_small() -> Result<(), TestError> {
 
 /// `putAll` made a commit for every 896 records. With scattered keys, each of them copied most pages of the file.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_bulk_put_with_scattered_keys_keeps_the_file_small() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let records = site.member.json().map_err(failed)?;
@@ -43,17 +43,17 @@ async fn a_bulk_put_with_scattered_keys_keeps_the_file_small() -> Result<(), Tes
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn a_full_quota_fails_writes_until_there_is_room() -> Result<(), TestError> {
+async fn a_full_quota_fails_writes_until_there_is_room_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
-    for tab in [site.open_tab()?, site.open_private_tab()?] {
-        site.chromium.set_quota(&tab, 8_000_000)?;
+    for tab in [site.open_tab()?, site.open_separate_tab()?] {
+        site.browser.chromium()?.set_quota(&tab, 8_000_000)?;
         site.run(&tab, "start({ offline: true }).then(() => db.put('post', post(1)))")?;
         let fill = "for (const id of range(100)) await db.put('task', task(id, { title: 'x'.repeat(200_000) }))";
         let error = site.error_of(&tab, &format!("(async () => {{ {fill} }})()"))?;
         assert!(error.contains("quota"), "{error}");
         assert_eq!(site.run(&tab, "db.count('post')")?, 1);
 
-        site.chromium.set_quota(&tab, 1_000_000_000)?;
+        site.browser.chromium()?.set_quota(&tab, 1_000_000_000)?;
         site.run(&tab, "until(async () => !(await errorOf(() => db.remove('post', 1))))")?;
         site.run(&tab, "db.removeAll('task', {})")?;
         site.run(&tab, "db.close()")?;
@@ -63,13 +63,13 @@ async fn a_full_quota_fails_writes_until_there_is_room() -> Result<(), TestError
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn no_write_goes_to_a_deleted_file() -> Result<(), TestError> {
+async fn no_write_goes_to_a_deleted_file_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let tab = site.open_tab()?;
     site.run(&tab, "start({ offline: true })")?;
     // The check of the file for this write once counted for all writes of the next second.
     site.run(&tab, "db.put('task', task(0))")?;
-    site.chromium.clear_data(&tab)?;
+    site.browser.chromium()?.clear_data(&tab)?;
     let error = site.error_of(&tab, "db.put('task', task(1))")?;
     assert!(error.contains("deleted the copy"), "{error}");
 

@@ -6,12 +6,12 @@ use std::path::Path;
 use netabase::{Netabase, Role};
 use netabase_tests::{Note, TestError, wait_until};
 
-use super::chromium::Chromium;
+use super::browser::{Browser, Mode};
 use super::page_server::PageServer;
 use super::records::{Records, Tally};
 use super::{NOTES, count, failed, page};
 
-/// How often the tab that owns the database is closed or killed. The variable `NETABASE_TAB_KILLS` changes it.
+/// How often the tab that owns the database is closed, or killed in Chromium. The variable `NETABASE_TAB_KILLS` changes it.
 const TAB_KILLS: u64 = 6;
 /// The ids of the notes of each tab begin with its number times this.
 const NOTES_OF_TAB_MAX: u64 = 1_000_000;
@@ -33,31 +33,31 @@ pub(crate) async fn counted(member: &Netabase<Records>, tab: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_page_without_rust_uses_the_npm_package() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let member = member(dir.path())?.await.map_err(failed)?;
     let page = PageServer::start(page, vec![invite(&member).await?, invite(&member).await?])?;
-    let _chromium = Chromium::open(&format!("{}#javascript", page.url()), dir.path())?;
+    let _browser = Browser::open(&format!("{}#javascript", page.url()), dir.path())?;
     page.wait_for("done").map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn other_tabs_continue_when_the_owner_of_the_database_ends() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let member = member(dir.path())?.await.map_err(failed)?;
     let page = PageServer::start(page, vec![invite(&member).await?])?;
-    let mut chromium = Chromium::start(dir.path())?;
+    let mut browser = Browser::start(dir.path(), Mode::Normal)?;
     let kills = std::env::var("NETABASE_TAB_KILLS").ok().and_then(|kills| kills.parse().ok()).unwrap_or(TAB_KILLS);
 
     // The tabs by number. The one that was opened first owns the database.
     let mut tabs = VecDeque::new();
     let mut stored = BTreeMap::new();
     for opened in 0..kills + 2 {
-        tabs.push_back((opened, chromium.open_tab(&format!("{}#tabs/{opened}", page.url()))?));
+        tabs.push_back((opened, browser.open_tab(&format!("{}#tabs/{opened}", page.url()))?));
         let mut reports = BTreeMap::new();
         page.wait_until("stored", |report| {
             let mut numbers = report.split(' ').map(|number| number.parse().unwrap_or(0));
@@ -70,7 +70,10 @@ async fn other_tabs_continue_when_the_owner_of_the_database_ends() -> Result<(),
         if tabs.len() > 2
             && let Some((_, owner)) = tabs.pop_front()
         {
-            if opened % 2 == 0 { chromium.close(owner)? } else { chromium.kill(owner)? }
+            match browser.chromium() {
+                Ok(chromium) if opened % 2 == 1 => chromium.kill(owner)?,
+                _ => browser.close(owner)?,
+            }
         }
     }
     page.stop();
@@ -90,24 +93,24 @@ async fn other_tabs_continue_when_the_owner_of_the_database_ends() -> Result<(),
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_page_counts_without_a_connection_and_after_a_reload() -> Result<(), TestError> {
     let page = page();
     let dir = tempfile::tempdir().map_err(failed)?;
     let start = member(dir.path())?;
     let member = start.clone().await.map_err(failed)?;
     let page = PageServer::start(page, vec![invite(&member).await?])?;
-    let mut chromium = Chromium::start(dir.path())?;
+    let mut browser = Browser::start(dir.path(), Mode::Normal)?;
     let url = format!("{}#offline", page.url());
 
-    let mut tab = chromium.open_tab(&url)?;
+    let mut tab = browser.open_tab(&url)?;
     page.wait_for("stored")?;
     member.shutdown().await.map_err(failed)?;
     page.forget_reports()?;
     for _ in 0..NOTES {
         let stored = count(&page.wait_for("stored")?)?;
-        chromium.close(tab)?;
-        tab = chromium.open_tab(&url)?;
+        browser.close(tab)?;
+        tab = browser.open_tab(&url)?;
         let found = count(&page.wait_for("opened")?)?;
         assert!(found >= stored, "the page had counted to {stored}, and begins at {found}");
     }

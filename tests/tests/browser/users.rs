@@ -2,7 +2,7 @@
 
 use netabase_tests::TestError;
 
-use super::chromium::Tab;
+use super::browser::Tab;
 use super::connection::{open_account, site_with_rules};
 use super::site::Site;
 
@@ -18,7 +18,7 @@ async fn site_with_tabs() -> Result<(Site, [Tab; 3]), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn each_tab_keeps_its_user_through_renewals_and_new_owners() -> Result<(), TestError> {
     let (mut site, [owner, ada, bob]) = site_with_tabs().await?;
     site.run(&owner, "start({ token: 'ada' })")?;
@@ -27,7 +27,7 @@ async fn each_tab_keeps_its_user_through_renewals_and_new_owners() -> Result<(),
     assert_eq!(site.run(&ada, OWNERS)?, "ada");
 
     site.run(&owner, "db.setToken('ada+')")?;
-    site.chromium.close(owner)?;
+    site.browser.close(owner)?;
     open_account(&site, 1, "nobody").await?;
     open_account(&site, 3, "ada").await?;
     site.run(&ada, "until(async () => (await live.next()).value.at(-1)?.id === 3)")?;
@@ -40,12 +40,12 @@ async fn each_tab_keeps_its_user_through_renewals_and_new_owners() -> Result<(),
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
-async fn a_frozen_tab_does_not_resume_as_another_user() -> Result<(), TestError> {
+async fn a_frozen_tab_does_not_resume_as_another_user_in_chromium() -> Result<(), TestError> {
     let (mut site, [ada, bob, renewed]) = site_with_tabs().await?;
     site.run(&ada, "start({ token: 'ada' })")?;
-    site.chromium.freeze(&ada)?;
+    site.browser.chromium()?.freeze(&ada)?;
     site.run(&bob, "start({ token: 'bob' })")?;
-    site.chromium.resume(&ada)?;
+    site.browser.chromium()?.resume(&ada)?;
     assert_eq!(site.run(&ada, OWNERS)?, "ada");
 
     site.run(&renewed, "start({ token: 'ada+' })")?;
@@ -55,7 +55,7 @@ async fn a_frozen_tab_does_not_resume_as_another_user() -> Result<(), TestError>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_login_does_not_reach_the_tabs_without_a_token() -> Result<(), TestError> {
     let (mut site, tabs) = site_with_tabs().await?;
     for tab in &tabs {
@@ -70,7 +70,7 @@ async fn a_login_does_not_reach_the_tabs_without_a_token() -> Result<(), TestErr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn an_expired_token_stops_no_other_tab() -> Result<(), TestError> {
     let (mut site, [ada, stale, _]) = site_with_tabs().await?;
     site.run(&ada, "start({ token: 'ada', user: 'ada' })")?;
@@ -84,7 +84,7 @@ async fn an_expired_token_stops_no_other_tab() -> Result<(), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_copy_syncs_after_tabs_have_brought_other_tokens_offline() -> Result<(), TestError> {
     let (mut site, [ada, renewed, stale]) = site_with_tabs().await?;
     site.run(&ada, "start({ token: 'ada', scoped: true, worker: switched }).then(() => db.subscribe(1))")?;
@@ -99,7 +99,7 @@ async fn a_copy_syncs_after_tabs_have_brought_other_tokens_offline() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_tab_without_a_token_does_not_use_the_login_of_a_copy() -> Result<(), TestError> {
     let (mut site, [owner, guest, ada]) = site_with_tabs().await?;
     site.run(&owner, "start({ token: 'ada', scoped: true })")?;
@@ -107,7 +107,7 @@ async fn a_tab_without_a_token_does_not_use_the_login_of_a_copy() -> Result<(), 
     site.run(&ada, "start({ token: 'ada', scoped: true })")?;
     assert!(site.error_of(&guest, OWNERS)?.starts_with("LoginRefused"));
 
-    site.chromium.close(owner)?;
+    site.browser.close(owner)?;
     assert_eq!(site.run(&ada, OWNERS)?, "ada");
     assert!(site.error_of(&guest, OWNERS)?.starts_with("LoginRefused"));
     site.run(&guest, "db.setToken('ada+')")?;
