@@ -14,18 +14,9 @@ pub(crate) fn invalid(reason: impl std::fmt::Display) -> JsError {
     with_code("InvalidCall", &reason.to_string())
 }
 
+/// `package/parts/advice.js` replaces the advice for Rust programs in the message.
 pub(crate) fn coded(error: Error) -> JsError {
-    const CHECK_CONNECTION: &str = ". Check the connection of the page, and its `connect-src`";
-
-    let code = code_of(&error);
-    // Pages may look for the words of the error itself.
-    let advice = match &error {
-        Error::NoQuorum => CHECK_CONNECTION,
-        Error::InvalidInvite { reason, .. } if reason.starts_with("no member accepted it") => CHECK_CONNECTION,
-        _ if code == "LoginRefused" => ", or call `setToken`",
-        _ => "",
-    };
-    with_code(code, &(error.to_string().replace("`data_dir`", "`offline`") + advice))
+    with_code(code_of(&error), &error.to_string())
 }
 
 /// A stream would retry without end while the page has too many of them.

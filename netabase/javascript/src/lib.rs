@@ -81,6 +81,9 @@ pub fn typescript<S: Schema>() -> Result<String, JsError> {
     Ok(netabase::typescript::<S>()?)
 }
 
+/// In place of the name of a copy, this keeps it in memory. No file can have this name.
+const IN_MEMORY: &str = "/memory";
+
 /// The options of `connect` in the npm package.
 #[doc(hidden)]
 #[derive(Debug, Default)]
@@ -125,8 +128,13 @@ impl Connection {
 
     #[doc(hidden)]
     pub async fn open_with<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
+        let kept: Invite = match settings.copy.as_deref() {
+            Some(copy) if invite.is_empty() && copy != IN_MEMORY => {
+                Netabase::<S>::invite_of_copy(copy).await.map_err(coded)?
+            }
+            _ => invite.parse().map_err(coded)?,
+        };
         // The copy refuses the invite of another cluster, which is better than writes that never arrive.
-        let kept: Invite = invite.parse().map_err(coded)?;
         let offered = settings.offered_invite.and_then(|invite| invite.parse::<Invite>().ok());
         let invite = offered.filter(|offered| !offered.is_for_same_cluster(&kept)).unwrap_or(kept);
 
@@ -137,7 +145,7 @@ impl Connection {
             connect = connect.identity(Keypair::ed25519_from_bytes(secret).map_err(invalid)?);
         }
         if let Some(copy) = settings.copy {
-            connect = connect.data_dir(copy);
+            connect = if copy == IN_MEMORY { connect.copy_in_memory() } else { connect.data_dir(copy) };
             connect = if settings.is_scoped { connect.scoped() } else { connect };
         }
         if let Some(user) = settings.user {

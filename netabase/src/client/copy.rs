@@ -94,9 +94,24 @@ impl CopyFiles {
         let name = name.to_string_lossy().into_owned();
         // In a task of its own, since the objects of the browser are not `Send`.
         let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name).await });
-        let engine: Arc<dyn Engine> = Arc::new(opened.await.ok_or(Error::ShutDown)??);
+        Self::in_engine(Arc::new(opened.await.ok_or(Error::ShutDown)??))
+    }
+
+    /// Opens the copy in this engine, or creates it.
+    #[cfg(target_family = "wasm")]
+    pub(crate) fn in_engine(engine: Arc<dyn Engine>) -> Result<Self> {
         let (identity, known) = (load_or_create_identity(&engine)?, KnownCluster::load(&engine)?);
         Ok(CopyFiles { identity, engine, is_admitted: known.is_some(), known, is_scoped: false, new_user: None })
+    }
+
+    /// Returns an invite that names the known members, and admits nobody.
+    #[cfg(target_family = "wasm")]
+    pub(crate) fn into_invite(self) -> Result<Invite> {
+        let Some(known) = self.known else {
+            let reason = "there is none, and this copy has never connected: ask a member for one";
+            return Err(Error::InvalidInvite { reason: reason.into() });
+        };
+        Invite::issue_now(&self.identity, known.id, crate::cluster::Role::Client, known.members, Invite::LASTS)
     }
 
     /// Returns whether a client has used this file. A node has one with the same name.
@@ -141,16 +156,16 @@ impl CopyFiles {
         Err(Error::DataDirectory { reason: reason.into() })
     }
 
-    /// Lets a device continue with this cluster. If that is a new one, the file changes only after it has admitted the device.
+    /// Lets the copy continue with this cluster. If that is a new one, the file changes only after it has admitted the client.
     pub(crate) fn moving_to(self, cluster: ClusterId) -> Self {
-        let known = self.known.filter(|known| known.id == cluster || !self.is_scoped);
+        let known = self.known.filter(|known| known.id == cluster);
         CopyFiles { is_admitted: self.is_admitted && known.is_some(), known, ..self }
     }
 
     /// Returns the members to connect to, if the client was admitted at an earlier start.
     pub(crate) fn target(&self, invite: &Invite) -> Result<Option<ClientTarget>> {
         let Some(known) = &self.known else { return Ok(None) };
-        if self.is_scoped && invite.cluster() != known.id {
+        if invite.cluster() != known.id {
             return Err(Error::InvalidInvite {
                 reason: format!(
                     "it is for cluster {}, but this device belongs to {}: if that cluster was restored or recovered, call \
@@ -160,7 +175,6 @@ impl CopyFiles {
                 ),
             });
         }
-        invite.check_cluster(known.id)?;
         Ok(self.is_admitted.then(|| ClientTarget::of(known.id, &known.members, invite)))
     }
 

@@ -60,7 +60,7 @@ pub struct Connect<S: Schema> {
     invite: Invite,
     identity: Option<Identity>,
     identity_file: Option<PathBuf>,
-    data_dir: Option<PathBuf>,
+    copy: Option<CopyPlace>,
     is_scoped: bool,
     accepts_restored_cluster: bool,
     user: Option<String>,
@@ -69,6 +69,14 @@ pub struct Connect<S: Schema> {
     #[cfg(feature = "discovery")]
     pub(super) discovery: Discovery,
     schema: PhantomData<fn() -> S>,
+}
+
+/// Where a client keeps its copy.
+#[derive(Clone, Debug)]
+enum CopyPlace {
+    DataDir(PathBuf),
+    #[cfg(target_family = "wasm")]
+    Memory,
 }
 
 impl<S: Schema> Netabase<S> {
@@ -116,7 +124,7 @@ impl<S: Schema> Netabase<S> {
             invite,
             identity: None,
             identity_file: None,
-            data_dir: None,
+            copy: None,
             is_scoped: false,
             accepts_restored_cluster: false,
             user: None,
@@ -172,6 +180,13 @@ impl<S: Schema> Netabase<S> {
     /// erased, and so are the damaged records of a node of a private network, which look the same.
     pub async fn erase_copy(data_dir: impl AsRef<Path>) -> Result<()> {
         erase_copy(data_dir.as_ref()).await
+    }
+
+    /// For the npm package: returns an invite that only opens this copy, for a page that has lost the real one.
+    #[cfg(target_family = "wasm")]
+    #[doc(hidden)]
+    pub async fn invite_of_copy(name: &str) -> Result<Invite> {
+        CopyFiles::open(Path::new(name)).await?.into_invite()
     }
 }
 
@@ -235,7 +250,15 @@ impl<S: Schema> Connect<S> {
     /// The members trust such a client with all these records, as they trust each other. So they refuse it if the cluster has
     /// [`ClientRules`](crate::ClientRules), unless the copy is [`scoped`](Self::scoped).
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {
-        self.data_dir = Some(path.as_ref().to_owned());
+        self.copy = Some(CopyPlace::DataDir(path.as_ref().to_owned()));
+        self
+    }
+
+    /// For the npm package: like `data_dir`, but the copy and its key end with the client.
+    #[cfg(target_family = "wasm")]
+    #[doc(hidden)]
+    pub fn copy_in_memory(mut self) -> Self {
+        self.copy = Some(CopyPlace::Memory);
         self
     }
 
@@ -257,11 +280,12 @@ impl<S: Schema> Connect<S> {
         self
     }
 
-    /// Lets a [`scoped`](Self::scoped) copy continue with the cluster of the invite, if that is another one than at the last start.
+    /// Lets a copy continue with the cluster of the invite, if that is another one than at the last start.
     /// A cluster gets a new id when it is restored from a backup, and from `recover_alone`.
     ///
     /// Such a start needs a member, like the first one. The device cannot tell a restored cluster from an unrelated one, and
-    /// uploads its writes to either. See [After a loss](crate::docs::scopes#after-a-loss).
+    /// uploads its writes to either. A copy without scopes uploads all its records.
+    /// See [After a loss](crate::docs::scopes#after-a-loss).
     pub fn accept_restored_cluster(mut self) -> Self {
         self.accepts_restored_cluster = true;
         self
@@ -308,13 +332,18 @@ impl<S: Schema> Connect<S> {
         }
     }
 
-    async fn open_copy(&self, data_dir: &Path) -> Result<CopyFiles> {
-        let files = CopyFiles::open(data_dir).await?.with_scopes(self.is_scoped)?.of_user(self.user.as_deref())?;
+    async fn open_copy(&self, place: &CopyPlace) -> Result<CopyFiles> {
+        let files = match place {
+            CopyPlace::DataDir(path) => CopyFiles::open(path).await?,
+            #[cfg(target_family = "wasm")]
+            CopyPlace::Memory => CopyFiles::in_engine(std::sync::Arc::new(crate::storage::MemoryEngine::default()))?,
+        };
+        let files = files.with_scopes(self.is_scoped)?.of_user(self.user.as_deref())?;
         Ok(if self.accepts_restored_cluster { files.moving_to(self.invite.cluster()) } else { files })
     }
 
     async fn run(self) -> Result<Netabase<S>> {
-        match self.data_dir {
+        match self.copy {
             None if self.is_scoped => {
                 let reason = "scopes are a part of a copy: also call `data_dir`".into();
                 return Err(Error::Configuration { option: "scoped", reason });
@@ -324,8 +353,8 @@ impl<S: Schema> Connect<S> {
         }
         #[cfg(target_family = "wasm")]
         self.invite.check_websocket()?;
-        let files = match &self.data_dir {
-            Some(data_dir) => Some(self.open_copy(data_dir).await?),
+        let files = match &self.copy {
+            Some(place) => Some(self.open_copy(place).await?),
             None => None,
         };
         // A client that has a key may have used its invite already. It then stays a member when the invite expires.
