@@ -6,8 +6,8 @@ mod chromium;
 #[expect(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/browser/page_server.rs"]
 mod page_server;
-#[path = "../../examples/tasks/src/lib.rs"]
-#[expect(unreachable_pub, reason = "the library of an example")]
+#[path = "../browser/bench_records/src/lib.rs"]
+#[expect(unreachable_pub, reason = "the library of the page")]
 mod records;
 
 use netabase::{Netabase, Role};
