@@ -40,6 +40,7 @@ pages! {
     teams: "clients/teams.md" needs "testing",
     http: "clients/http.md" needs "http",
     browser: "clients/browser.md",
+    editors: "clients/editors.md",
     cluster: "operate/cluster.md",
     rollouts: "operate/rollouts.md",
     recovery: "operate/recovery.md",

@@ -46,6 +46,57 @@ export interface StreamOptions {
     onError?: (error: NetabaseError) => void;
 }
 
+/** Replaces the range from `start` up to `end`. Positions count UTF-16 units, as those of a string do. */
+export interface NetabaseTextEdit {
+    start: number;
+    end: number;
+    text: string;
+}
+
+export interface NetabaseTextOptions {
+    /**
+     * Gets the first read, and then each change that this handle has not made. Apply it before you return. `value` is the new text, or
+     * `null` without a record. The `edits` ascend, and all have the positions of the previous `value`, where `null` counts as empty.
+     * They come from a comparison of two reads, so they can differ from the keys that others have pressed.
+     *
+     * An exception closes the handle, and goes to `onError`.
+     */
+    onChange: (change: { value: string | null; edits: NetabaseTextEdit[] }) => void;
+    /**
+     * By default `reportError`. If a write fails and is not retried, `onChange` returns to the stored text, and the error has the previous
+     * `value` in `text`. Under a read rule, that also happens to unsent edits if the key has got another record.
+     */
+    onError?: (error: NetabaseError & { text?: string }) => void;
+    /** Hides all line breaks, as an `<input>` does. Otherwise each one appears as `\n`. The field keeps its own, such as `\r\n`. */
+    singleLine?: boolean;
+}
+
+/** The text of one editor. `edit`, `undo` and `redo` throw while `value` is `null`, and within `onChange`. */
+export interface NetabaseText {
+    /** The text with the unsent edits. `null` before the first read, without a record, and after `close`. */
+    readonly value: string | null;
+    /**
+     * Changes `value` at once, and starts the write. Later calls for this record type wait for it. The edits can have any order, and all
+     * have the positions of `value` before the call. If they overlap or do not fit, it throws `InvalidCall`, and changes nothing.
+     *
+     * With `continuesStep`, one `undo` reverts them together with the previous ones.
+     */
+    edit(edits: readonly NetabaseTextEdit[], options?: { continuesStep?: boolean }): void;
+    /** Reverts the last step of this handle, and keeps the edits of others. Returns the edits that the editor must apply. */
+    undo(): NetabaseTextEdit[];
+    /** Reverts the last `undo`. Returns the edits that the editor must apply. */
+    redo(): NetabaseTextEdit[];
+    /**
+     * Holds back the edits of others, for example during a composition. `onChange` still reports `null`. Once an edit is held back, the
+     * writes of this handle wait for `resume` or `close`.
+     */
+    pause(): void;
+    /** Ends the pause, and passes the held edits to `onChange` before it returns. */
+    resume(): void;
+    /** Ends the calls of `onChange`. The unsent edits are still written, or handed to `onError`. */
+    close(): void;
+}
+
 /** The name of a record type. */
 export type Name = keyof Records;
 
@@ -216,6 +267,13 @@ export interface Database {
     putAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<void>;
     /** Changes the fields that the patch names, in one step. Returns whether the record exists. */
     update<N extends Name>(type: N, key: Input<Records[N]["key"]>, patch: Patch<Records[N]["record"]>): Promise<boolean>;
+    /** Connects any editor to a field of the type `Text`. `bindText` calls it for a `<textarea>` or an `<input>`. */
+    openText<N extends Name>(
+        type: N,
+        key: Input<Records[N]["key"]>,
+        field: keyof ReadRecords[N] & string,
+        options: NetabaseTextOptions,
+    ): NetabaseText;
     /**
      * Keeps an element and a field of the type `Text` equal, while this user and others type. The element is read-only while there is
      * no record. Returns a function that ends the binding.

@@ -5,7 +5,8 @@ import { encode, encodeQuery } from "./encode.js";
 import { failure } from "./errors.js";
 import { Saves } from "./saves.js";
 import { stream } from "./stream.js";
-import { TextBinding } from "./text_binding.js";
+import { TextEditor } from "./text_editor.js";
+import { textHandle } from "./text_handle.js";
 import { Turns } from "./turns.js";
 
 /** @typedef {import("./stream.js").StreamOptions} StreamOptions */
@@ -55,10 +56,28 @@ export function database(calls, persistent) {
     const live = (type, query = {}, options) =>
         results(async (id) => (await make("nextList", id, named(type), encodeQuery(query)))?.map(noteRead), options);
 
+    /** @type {(type: string, key: unknown, field: string, options: Parameters<typeof textHandle>[1]) => ReturnType<typeof textHandle>} */
+    const openText = (type, key, field, options) => {
+        const place = [named(type), encode(key, "key"), text(field, "the name of the field")];
+        /** @type {import("./text_binding.js").TextField} */
+        const source = {
+            async read() {
+                // The worker of a tab of 0.1.4 returns only the text.
+                const read = await make("getText", ...place, true);
+                return Array.isArray(read) ? { stored: read[0], stamp: read[1] } : { stored: read, stamp: null };
+            },
+            write: (before, after, edits, stamp) => make("editText", operation(), ...place, encode([before, after], field), edits, stamp),
+            delayCalls: (written) => turns.delay(type, written),
+            changes: (signal) => live(type, { equals: key }, { signal }),
+        };
+        return textHandle(source, options);
+    };
+
     /** @type {Record<string, ((...values: any[]) => unknown) | Promise<boolean>>} */
     const members = {
         persistent,
         live,
+        openText,
         get: async (type, key) => noteRead(await inTurn("get", named(type), encode(key, "key"))),
         query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
         count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
@@ -119,24 +138,9 @@ export function database(calls, persistent) {
             return stream({ next, end }, options);
         },
 
-        bindText(element, type, key, field, { onError = reportError } = {}) {
-            const place = [named(type), encode(key, "key"), text(field, "the name of the field")];
-            const binding = new AbortController();
-            const { signal } = binding;
-            /** @type {import("./text_binding.js").TextField} */
-            const source = {
-                async read() {
-                    // The worker of a tab of 0.1.4 returns only the text.
-                    const read = await make("getText", ...place, true);
-                    return Array.isArray(read) ? { stored: read[0], stamp: read[1] } : { stored: read, stamp: null };
-                },
-                write: (before, after, edits, stamp) =>
-                    make("editText", operation(), ...place, encode([before, after], field), edits, stamp),
-                delayCalls: (written) => turns.delay(type, written),
-                changes: live(type, { equals: key }, { signal }),
-            };
-            new TextBinding(element, source, signal, onError).follow().catch(onError);
-            return () => binding.abort();
+        bindText(element, type, key, field, { onError } = {}) {
+            const editor = new TextEditor(element, (options) => openText(type, key, field, { ...options, onError }));
+            return () => editor.close();
         },
 
         liveSyncStatus(options) {

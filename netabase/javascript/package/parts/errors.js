@@ -20,7 +20,7 @@ export function failure(code, message) {
 
 /** @type {Record<string, string>} The call of the page for each method of the worker that has another name. */
 const CALLS = {
-    withNewKey: "create", insert: "create", getText: "bindText", editText: "bindText",
+    withNewKey: "create", insert: "create", getText: "openText", editText: "openText",
     nextList: "live", nextChanges: "watch", open: "connect", nextSyncStatus: "liveSyncStatus", setSyncPaused: "pauseSync",
 };
 

@@ -1,14 +1,13 @@
 // @ts-check
-// Keeps an element and a field of the type `Text` equal, while this user and others type.
+// Keeps an editor and a field of the type `Text` equal, while this user and others type.
 //
-//     element ◀─▶ TextEditor ◀─▶ TextDraft ◀─▶ TextBinding ◀─▶ field
+//     editor ◀─▶ textHandle ◀─▶ TextDraft ◀─▶ TextBinding ◀─▶ field
 //
 // One exchange runs at a time: it writes the unsent edits, and then reads the field. So each write names a text that the field has
 // really had, and the database finds the exact characters. The keys that the user types meanwhile share the next write.
 
-import { isPassing, RETRY_MS } from "./errors.js";
+import { failure, isPassing, RETRY_MS } from "./errors.js";
 import { TextDraft } from "./text_draft.js";
-import { TextEditor } from "./text_editor.js";
 import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
 
 /**
@@ -22,21 +21,31 @@ import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
  * @property {() => Promise<Read>} read
  * @property {(before: string, after: string, edits: import("./text_edits.js").Edit[], stamp: string | null) => Promise<unknown>} write
  * @property {(written: Promise<void>) => void} delayCalls Lets the later calls of the page wait for an edit.
- * @property {AsyncIterable<unknown>} changes Has a value at the start and after each change. It ends with the signal.
+ * @property {(signal: AbortSignal) => AsyncIterable<unknown>} changes Has a value at the start and after each change.
+ */
+
+/** @typedef {{value: string | null, edits: import("./text_edits.js").Edit[]}} TextChange */
+
+/**
+ * @typedef {object} TextOptions
+ * @property {(change: TextChange) => void} onChange
+ * @property {(error: unknown) => void} onError
+ * @property {boolean} singleLine
  */
 
 export class TextBinding {
-    #element;
     #field;
-    #signal;
+    #onChange;
     #onError;
     #lineBreak;
-    #wasReadOnly;
-    /** @type {{draft: TextDraft, editor: TextEditor, stored: string, end: AbortController} | undefined} While there is a record. */
+    #closed = new AbortController();
+    #isPaused = false;
+    #isInOnChange = false;
+    /** @type {{draft: TextDraft, stored: string} | null | undefined} `undefined` before the first read, and `null` without a record. */
     #editing;
     /** @type {string | null} That of the record into which the user has typed the unsent edits. */
     #stamp = null;
-    /** @type {Read | undefined} The result of the last read, if it waits for the end of a composition. */
+    /** @type {Read | undefined} The result of the last read, if it waits for the end of a pause. */
     #deferred;
     #lastExchange = Promise.resolve();
     #isExchangeQueued = false;
@@ -44,37 +53,65 @@ export class TextBinding {
     #retry;
 
     /**
-     * @param {HTMLTextAreaElement | HTMLInputElement} element
      * @param {TextField} field
-     * @param {AbortSignal} signal Releases the element. The unsent edits are still written.
-     * @param {(error: unknown) => void} onError
+     * @param {TextOptions} options
      */
-    constructor(element, field, signal, onError) {
-        this.#element = element;
+    constructor(field, { onChange, onError, singleLine }) {
         this.#field = field;
-        this.#signal = signal;
+        this.#onChange = onChange;
         // An exception in the callback must not end the exchanges.
         this.#onError = (/** @type {unknown} */ error) => queueMicrotask(() => onError(error));
-        this.#lineBreak = element.type === "textarea" ? "\n" : "";
-        this.#wasReadOnly = element.readOnly;
-
-        // Until the text is there, the user would type into the wrong one.
-        element.readOnly = true;
-        signal.addEventListener("abort", () => {
-            this.#editing?.end.abort();
-            element.readOnly = this.#wasReadOnly;
-        });
+        this.#lineBreak = singleLine ? "" : "\n";
     }
 
-    /** Shows the field and its changes, until the signal aborts. */
+    get value() {
+        return this.#editing && !this.#isClosed ? this.#editing.draft.shown : null;
+    }
+
+    /** Reports the field and its changes, until `close`. */
     async follow() {
-        const changes = this.#field.changes[Symbol.asyncIterator]();
+        const changes = this.#field.changes(this.#closed.signal)[Symbol.asyncIterator]();
         while (!(await changes.next()).done) await this.#queueExchange();
     }
 
-    #onEdit() {
-        if (this.#deferred !== undefined) this.#receive(this.#deferred);
+    /**
+     * Lets the user change the draft, and starts to write the result.
+     *
+     * @template T
+     * @param {(draft: TextDraft) => T} change
+     */
+    change(change) {
+        if (this.#isClosed) throw failure("Closed", "the text is closed: call `openText` again");
+        // Two editors that sent the received edits back would repeat them forever.
+        if (this.#isInOnChange) throw failure("InvalidCall", "a text cannot be edited within its `onChange`: send only the edits of the user");
+        if (!this.#editing) {
+            throw failure("InvalidCall", "the record is missing or not read yet: keep the editor read-only while `value` is null");
+        }
+
+        const result = change(this.#editing.draft);
         this.#field.delayCalls(this.#queueExchange());
+        return result;
+    }
+
+    pause() {
+        this.#isPaused = !this.#isClosed;
+    }
+
+    resume() {
+        this.#isPaused = false;
+        if (this.#deferred === undefined) return;
+        this.#receive(this.#deferred);
+        this.#field.delayCalls(this.#queueExchange());
+    }
+
+    /** The unsent edits are still written. */
+    close() {
+        this.#closed.abort();
+        this.resume();
+    }
+
+    get #isClosed() {
+        return this.#closed.signal.aborted;
     }
 
     #queueExchange() {
@@ -88,7 +125,7 @@ export class TextBinding {
         clearTimeout(this.#retry);
         try {
             await this.#write();
-            if (!this.#signal.aborted || this.#isExchangeQueued) this.#receive(await this.#field.read());
+            if (!this.#isClosed || this.#isExchangeQueued) this.#receive(await this.#field.read());
         } catch (error) {
             if (isPassing(error)) this.#retry = setTimeout(() => this.#queueExchange(), RETRY_MS);
             this.#onError(error);
@@ -121,40 +158,39 @@ export class TextBinding {
     #receive(read) {
         const { stored, stamp } = read;
         this.#deferred = undefined;
-        if (stored === null) return this.#endEditing();
-        const editing = this.#editing ?? this.#beginEditing();
-        if (!editing) return;
-        if (editing.editor.isComposing) {
-            if (stored !== editing.stored) this.#deferred = read;
+        if (stored === null) return this.#dropDraft();
+        if (this.#isPaused) {
+            if (stored !== this.#editing?.stored) this.#deferred = read;
             return;
         }
 
+        const isNew = !this.#editing;
+        const editing = (this.#editing ??= { draft: new TextDraft(), stored });
         if (!editing.draft.hasUnsentEdits) this.#stamp = stamp;
         editing.stored = stored;
         const edits = editing.draft.receive(withLineBreaks(stored, this.#lineBreak));
-        if (!this.#signal.aborted) editing.editor.show(edits);
-    }
-
-    #beginEditing() {
-        if (this.#signal.aborted) return undefined;
-        const stored = this.#element.value;
-        const draft = new TextDraft();
-        draft.receive(stored);
-
-        const end = new AbortController();
-        const editor = new TextEditor(this.#element, draft, end.signal, () => this.#onEdit());
-        this.#element.readOnly = this.#wasReadOnly;
-        return (this.#editing = { draft, editor, stored, end });
+        if (isNew || edits.length > 0) this.#report(edits);
     }
 
     #dropDraft() {
-        this.#editing?.end.abort();
-        this.#editing = undefined;
-        if (!this.#signal.aborted) this.#element.readOnly = true;
+        if (this.#editing === null) return;
+        const { value } = this;
+        this.#editing = null;
+        this.#report(value ? [{ start: 0, end: value.length, text: "" }] : []);
     }
 
-    #endEditing() {
-        this.#dropDraft();
-        if (!this.#signal.aborted) this.#element.value = "";
+    /** @param {TextChange["edits"]} edits */
+    #report(edits) {
+        if (this.#isClosed) return;
+        this.#isInOnChange = true;
+        try {
+            this.#onChange({ value: this.value, edits });
+        } catch (error) {
+            // The editor may show another text now, so its next edits would change the wrong characters.
+            this.close();
+            this.#onError(error);
+        } finally {
+            this.#isInOnChange = false;
+        }
     }
 }

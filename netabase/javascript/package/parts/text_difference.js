@@ -4,7 +4,7 @@
 // The fewest changed characters are not enough: from "two" to "ten two", inserting "en t" is as short as inserting "ten ", but splits
 // the old word. So each run of changes has a cost, too (an alignment with affine gap costs). Long texts are first cut at common parts.
 
-import { pushEdit } from "./text_edits.js";
+import { pushEdit, splitsCharacter } from "./text_edits.js";
 
 /** @typedef {import("./text_edits.js").Edit} Edit */
 
@@ -53,9 +53,6 @@ export function differences(old, value) {
 }
 
 /** @typedef {{at: number, from: string, to: string}} Part A part of the old text with its position, and what it has become. */
-
-/** @type {(text: string, position: number) => boolean} */
-const splitsCharacter = (text, position) => (text.codePointAt(position - 1) ?? 0) > 0xffff;
 
 /**
  * @param {Part} part

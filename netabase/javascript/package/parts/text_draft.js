@@ -55,8 +55,9 @@ export class TextDraft {
      * @param {boolean} continuesStep Whether one undo reverts them together with the previous ones.
      */
     edit(edits, continuesStep) {
+        if (edits.length === 0) return;
         this.#history = this.#history.filter(({ isDone }) => isDone).slice(-UNDO_STEPS_MAX);
-        if (!continuesStep) this.#history.push({ isDone: true });
+        if (!continuesStep || this.#history.length === 0) this.#history.push({ isDone: true });
         const step = this.#history[this.#history.length - 1];
 
         for (const { start, end, text } of edits.toReversed()) {

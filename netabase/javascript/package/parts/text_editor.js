@@ -1,5 +1,5 @@
 // @ts-check
-// Connects an element to a draft: keys, input methods, undo and the selection.
+// Connects an element to the result of `openText`: keys, input methods, undo and the selection.
 //
 // A browser drops its own undo history, and ends a composition, when a script changes the text. So the draft has the history, and the
 // edits of others wait for the end of a composition.
@@ -14,8 +14,10 @@ const SERIAL_INPUTS = ["insertText", "deleteContentBackward", "deleteContentForw
 
 export class TextEditor {
     #element;
-    #draft;
-    #onEdit;
+    #text;
+    #wasReadOnly;
+    #closed = new AbortController();
+    #hasRecord = false;
     #isComposing = false;
     /** @type {Span | undefined} The selection before the current input or composition. */
     #replaced;
@@ -24,17 +26,18 @@ export class TextEditor {
 
     /**
      * @param {HTMLTextAreaElement | HTMLInputElement} element
-     * @param {import("./text_draft.js").TextDraft} draft
-     * @param {AbortSignal} signal
-     * @param {() => void} onEdit Called after each input outside a composition, and at the end of one.
+     * @param {(options: Partial<import("./text_binding.js").TextOptions>) => import("./text_handle.js").TextHandle} openText
      */
-    constructor(element, draft, signal, onEdit) {
+    constructor(element, openText) {
         this.#element = element;
-        this.#draft = draft;
-        this.#onEdit = onEdit;
+        this.#wasReadOnly = element.readOnly;
+        this.#text = openText({ singleLine: element.type !== "textarea", onChange: (change) => this.#show(change) });
+        // Until the text is there, the user would type into the wrong one.
+        element.readOnly = true;
 
+        const { signal } = this.#closed;
         /** @type {(type: string, listener: (event: any) => void) => void} */
-        const on = (type, listener) => element.addEventListener(type, listener, { signal });
+        const on = (type, listener) => element.addEventListener(type, (event) => this.#hasRecord && listener(event), { signal });
         // With an empty history of its own, a browser sends no `beforeinput` for these keys.
         on("keydown", (event) => this.#onCommand(event, commandOf(event)));
         on("beforeinput", (event) => {
@@ -45,30 +48,56 @@ export class TextEditor {
         on("compositionstart", () => {
             this.#replaced = this.#selection();
             this.#isComposing = true;
+            this.#text.pause();
         });
         on("compositionend", () => this.#endComposition());
-        signal.addEventListener("abort", () => this.#isComposing && this.#endComposition());
     }
 
-    get isComposing() {
-        return this.#isComposing;
+    /** Releases the element. */
+    close() {
+        if (this.#closed.signal.aborted) return;
+        this.#closed.abort();
+        if (this.#isComposing) this.#endComposition();
+        this.#text.close();
+        this.#element.readOnly = this.#wasReadOnly;
     }
 
-    /** @param {import("./text_edits.js").Edit[]} edits Shows the draft, in which others have made these. */
-    show(edits) {
+    get #shown() {
+        return this.#text.value ?? "";
+    }
+
+    /** @param {import("./text_binding.js").TextChange} change */
+    #show({ value, edits }) {
+        if (value === null) return this.#clear();
+        if (!this.#hasRecord) {
+            this.#hasRecord = true;
+            this.#element.readOnly = this.#wasReadOnly;
+            // The element may have a text and a selection already, for example from an earlier binding.
+            edits = differences(this.#element.value, value);
+        }
+
         if (this.#series) this.#series.caret = moveSelection(this.#series.caret, edits);
         this.#render(moveSelection(this.#selection(), edits));
+    }
+
+    #clear() {
+        this.#hasRecord = false;
+        this.#isComposing = false;
+        this.#series = undefined;
+        this.#text.resume();
+        Object.assign(this.#element, { value: "", readOnly: true });
     }
 
     #endComposition() {
         this.#isComposing = false;
         this.#onInput("insertCompositionText");
+        this.#text.resume();
     }
 
     /** @param {string} inputType */
     #onInput(inputType) {
         if (this.#isComposing) return;
-        const old = this.#draft.shown;
+        const old = this.#shown;
         const { value } = this.#element;
         const replaced = this.#replaced;
         this.#replaced = undefined;
@@ -78,10 +107,9 @@ export class TextEditor {
             const typed = replaced && editAtCaret(old, replaced, value, caret.end);
             const last = this.#series?.inputType === inputType ? this.#series?.caret : undefined;
             const continuesStep = typed && last?.start === replaced.start && last.end === replaced.end && typed.text !== " ";
-            this.#draft.edit(typed ? [typed] : differences(old, value), Boolean(continuesStep));
+            this.#text.edit(typed ? [typed] : differences(old, value), { continuesStep: Boolean(continuesStep) });
             this.#series = SERIAL_INPUTS.includes(inputType) ? { inputType, caret } : undefined;
         }
-        this.#onEdit();
     }
 
     /**
@@ -94,11 +122,11 @@ export class TextEditor {
         event.preventDefault();
         this.#series = undefined;
 
-        const oldLength = this.#draft.shown.length;
-        const last = (inputType === "historyUndo" ? this.#draft.undo() : this.#draft.redo()).at(-1);
+        const oldLength = this.#shown.length;
+        const last = (inputType === "historyUndo" ? this.#text.undo() : this.#text.redo()).at(-1);
         if (!last) return;
 
-        const caret = this.#draft.shown.length - (oldLength - last.end);
+        const caret = this.#shown.length - (oldLength - last.end);
         this.#render({ start: caret, end: caret });
         // The listeners of the page get this event after an undo of the browser, too.
         this.#element.dispatchEvent(new InputEvent("input", { inputType, bubbles: true, composed: true }));
@@ -111,7 +139,7 @@ export class TextEditor {
     /** @param {Span} selection */
     #render({ start, end }) {
         const element = this.#element;
-        const { shown } = this.#draft;
+        const shown = this.#shown;
         if (element.value === shown) return;
 
         const { selectionDirection, scrollTop, scrollLeft } = element;

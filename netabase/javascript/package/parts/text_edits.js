@@ -25,6 +25,26 @@ export function applyEdits(old, edits) {
     return parts.join("") + old.slice(edits.at(-1)?.end ?? 0);
 }
 
+/** @type {(text: string, position: number) => boolean} */
+export const splitsCharacter = (text, position) => (text.codePointAt(position - 1) ?? 0) > 0xffff;
+
+/**
+ * Widens the edits that start or end within a surrogate pair. From 😀 to 😁, an editor may replace only the second unit.
+ *
+ * @param {string} old
+ * @param {Edit[]} edits No two of them touch each other.
+ */
+export function withWholeCharacters(old, edits) {
+    /** @type {Edit[]} */
+    const widened = [];
+    for (const { start, end, text } of edits) {
+        const before = splitsCharacter(old, start) ? old[start - 1] : "";
+        const after = splitsCharacter(old, end) ? old[end] : "";
+        pushEdit(widened, { start: start - before.length, end: end + after.length, text: before + text + after });
+    }
+    return widened;
+}
+
 /**
  * Returns where a selection is after the edits. New text at its borders stays outside, since the next key would delete it. A caret
  * stays before new text, so that the words of two users at one place do not mix.
