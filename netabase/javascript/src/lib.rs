@@ -76,9 +76,12 @@ macro_rules! export {
     };
 }
 
+/// Returns the types of the records. A last comment has their versions, by which `package/parts/release.js` orders releases.
 #[doc(hidden)]
 pub fn typescript<S: Schema>() -> Result<String, JsError> {
-    Ok(netabase::typescript::<S>()?)
+    let types = netabase::typescript::<S>()?;
+    let versions: Value = S::__RECORDS.iter().map(|record| (record.name, record.version)).collect();
+    Ok(format!("{types}\n// Versions: {versions}\n"))
 }
 
 /// In place of the name of a copy, this keeps it in memory. No file can have this name.
