@@ -16,6 +16,8 @@ const RETRY_MS = 1000;
  * @property {boolean} [scoped] Whether the copy stores only the subscribed scopes.
  * @property {string} [user] The user to whom the copy belongs.
  * @property {boolean} [acceptRestoredCluster]
+ * @property {boolean} [isAlone] Whether the browser refuses locks, so that this tab shares its connection with no other one.
+ * @property {boolean} [wasOpen] Whether `connect` has succeeded.
  *
  * @typedef {object} Page
  * @property {() => Worker} [worker] Starts the worker.
@@ -27,6 +29,15 @@ const RETRY_MS = 1000;
  * @property {(error: {code: string, message: string}) => void} onFailure Called if the worker cannot open the database.
  * @property {(owner: string) => void} onWithdrawn Called when the worker no longer accepts calls.
  */
+
+/** @param {string} owner Returns the name of a lock that a page has while its worker owns a database under this id. */
+const proofOf = (owner) => `netabase-owner/${owner}`;
+
+/** @param {string} owner Checks the claim of a worker. After a freeze, it may answer a question before it learns that it has lost the lock. */
+export async function isCurrentOwner(owner) {
+    const locks = await navigator.locks.query().catch(() => undefined);
+    return locks?.held?.some(({ name }) => name === proofOf(owner)) ?? false;
+}
 
 /** Waits for the lock. Then the worker of this tab owns the database, until the tab withdraws. */
 export class Candidate {
@@ -46,8 +57,9 @@ export class Candidate {
     #onLoaded = () => {};
     /** @type {Promise<void>} Resolves when the first worker has loaded its module. */
     loaded = new Promise((loaded) => (this.#onLoaded = loaded));
-    /** The types of the records in that module. */
-    schema = "";
+    /** @type {import("./parts/release.js").Release | undefined} That of this module. */
+    release;
+    #onRetired = () => {};
 
     /**
      * @param {Settings} settings The worker gets their values each time that it becomes the owner.
@@ -64,10 +76,7 @@ export class Candidate {
         return this.#owner !== null;
     }
 
-    /**
-     * The id of the owner, if that is the worker of this tab and it accepts calls. The worker must not announce the id itself:
-     * after it was frozen, it may receive a question before it learns that it has lost the lock.
-     */
+    /** The id of the owner, if that is the worker of this tab and it accepts calls. */
     get servingOwner() {
         return this.#isServing ? this.#owner : null;
     }
@@ -90,9 +99,10 @@ export class Candidate {
         const worker = this.#worker;
         const { signal } = (this.#request = new AbortController());
         const withdrawn = new Promise((release) => signal.addEventListener("abort", release));
+        const owner = crypto.randomUUID();
         const own = () => {
             if (signal.aborted) return;
-            this.#owner = crypto.randomUUID();
+            this.#owner = owner;
             this.#isServing = false;
             const { port1, port2 } = new MessageChannel();
             port1.onmessage = this.#listener.onAnswers;
@@ -100,10 +110,21 @@ export class Candidate {
             worker.postMessage({ ...this.#settings, owner: this.#owner }, [port2]);
             return withdrawn;
         };
-        navigator.locks.request(this.#settings.name, { signal }, own).catch((error) => {
+        if (this.#settings.isAlone) return void own();
+
+        const ownWithProof = () => navigator.locks.request(proofOf(owner), own);
+        navigator.locks.request(this.#settings.name, { signal }, ownWithProof).catch((error) => {
             const message = `the browser refuses the lock of the database: ${error.message}`;
             if (!signal.aborted) this.#fail({ code: "Unavailable", message });
         });
+    }
+
+    /** @returns {Promise<void>} Lets the worker ignore further calls, and resolves when it has answered its writes. */
+    async retire() {
+        if (!this.servingOwner) return;
+        this.#isServing = false;
+        this.#worker?.postMessage({ mustRetire: true });
+        return new Promise((retired) => (this.#onRetired = retired));
     }
 
     /** Leaves the database to other tabs. */
@@ -122,6 +143,7 @@ export class Candidate {
         // The other tabs must get this before the next owner announces itself, or they would send their writes again.
         if (owner && !this.#isClosed) this.#listener.onWithdrawn(owner);
         request?.abort();
+        this.#onRetired();
     }
 
     close() {
@@ -137,8 +159,9 @@ export class Candidate {
             if (worker !== this.#worker) return;
             if ("failure" in data) return this.#fail(data.failure);
             if ("mustReopen" in data) return this.#restart();
+            if ("hasRetired" in data) return this.#onRetired();
             if ("schema" in data) {
-                this.schema = data.schema;
+                this.release = data;
                 return this.#onLoaded();
             }
             if (data.serving !== this.#owner) return;
@@ -160,7 +183,7 @@ export class Candidate {
     /** @param {{code: string, message: string}} error */
     async #fail(error) {
         // Otherwise another tab answers the calls.
-        const affectsCalls = this.hasLock || !this.schema;
+        const affectsCalls = this.hasLock || !this.release;
         this.#endWorker();
         this.withdraw();
         if (affectsCalls) this.#listener.onFailure(error);

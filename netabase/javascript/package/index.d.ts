@@ -30,12 +30,13 @@ export interface NetabaseError extends Error {
      * - `OutcomeUnknown`, `NotDurable`: the write may still take effect.
      * - `Storage`: the browser refuses the file, for example at its quota. The package opens it again.
      * - `SchemaMismatch`, `OtherTab`: the members or another tab have other records, options or users.
+     * - `Outdated`: a newer release of the app has the copy in another tab. Reload the page.
      * - `Closed`, `Failed`: this database is closed, or any other cause.
      */
     code:
         | "InvalidCall" | "InvalidRecord" | "TooLarge" | "AlreadyExists" | "UniqueViolation" | "MissingReference" | "StillReferenced"
         | "NotAuthorized" | "LoginRefused" | "InvalidInvite" | "Unavailable" | "UpgradePending" | "ShutDown" | "OutcomeUnknown"
-        | "NotDurable" | "Storage" | "SchemaMismatch" | "OtherTab" | "Closed" | "Failed";
+        | "NotDurable" | "Storage" | "SchemaMismatch" | "OtherTab" | "Outdated" | "Closed" | "Failed";
 }
 
 /** A live query or a watch continues by itself after a lost connection, and after an expired token is replaced. */
@@ -380,8 +381,19 @@ export interface Database {
     /** Makes a refused write again, and dismisses it. This undoes what others have changed in the record since. */
     retryRefusedWrite(id: number): Promise<void>;
     dismissRefusedWrite(id: number): Promise<void>;
-    /** Ends the calls and watches of this tab with an error. Other tabs continue. */
-    close(): void;
+    /**
+     * Finishes the earlier writes and text edits, and closes the database in this tab. Later calls, watches and unfinished reads fail
+     * with `Closed`. A `connect` with the same `name` in this page waits for it. It does not wait for a copy to sync.
+     *
+     * The promise never rejects: each write reports its own error. One without an answer after 15 s fails with `OutcomeUnknown`,
+     * except that calls like `putAll` run to their end.
+     */
+    close(): Promise<void>;
+    /**
+     * Resolves with the reason when the database has closed: by `close`, by `eraseCopy`, or with `Outdated` for a newer release. That
+     * is one with a later version of a record type, or with the same versions and a further type.
+     */
+    readonly closed: Promise<NetabaseError>;
 }
 
 export interface Options {

@@ -1,20 +1,20 @@
 // The worker of a tab. While the tab has the lock, it owns the database, and makes the calls of all tabs.
 
 import load, { connect, typescript } from "./netabase.js";
+import { openChannel } from "./parts/channel.js";
 import { describe, failure } from "./parts/errors.js";
 import { Login } from "./parts/login.js";
+import { READS, SINGLE_WRITES, WRITES } from "./parts/methods.js";
 import { Order } from "./parts/order.js";
+import { parseRelease, releaseMismatch } from "./parts/release.js";
 
 /** After these errors, the copy has stopped. */
 const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
-/** Their first values are the id of the write and the record type. */
-const SINGLE_WRITES = ["put", "insert", "update", "editText", "saveChanges", "remove"];
-const READS = ["get", "getText", "getWithToken", "query", "count", "countBy", "totals", "totalsBy"];
 
 // Every tab loads the module at once, since the network may be gone when it becomes the owner.
-const loaded = load().then(() => typescript());
+const loaded = load().then(() => parseRelease(typescript()));
 loaded.then(
-    (schema) => postMessage({ schema }),
+    (release) => postMessage(release),
     (error) => postMessage({ failure: { code: "Unavailable", message: `the WebAssembly module did not load: ${error.message}` } }),
 );
 
@@ -24,21 +24,27 @@ let opened;
 let openedInvite;
 /** @type {AbortController | undefined} Ends the current ownership. */
 let ownership;
+/** @type {{owner: string, sessions: Map<string, Session>} | undefined} While this worker accepts calls. */
+let service;
 
 // The tab sends an id and a port for its own calls when it gets the lock, and `null` when it has released the lock.
-onmessage = async ({ data: { owner, name, ...settings }, ports: [ownTab] }) => {
+onmessage = async ({ data: { owner, name, mustRetire, ...settings }, ports: [ownTab] }) => {
+    if (mustRetire) return retire();
+    service = undefined;
     ownership?.abort();
     if (!owner) return;
     const { signal } = (ownership = new AbortController());
-    const requests = new BroadcastChannel(name);
+    const requests = openChannel(name);
     signal.addEventListener("abort", () => [requests, ownTab].forEach((channel) => channel.close()));
     // The page cannot give this answer: Chromium delivers messages to a frozen page, but not to its worker.
-    requests.addEventListener("message", ({ data }) => data.isQuestion && requests.postMessage({ isRunning: true }));
+    requests.addEventListener("message", ({ data }) => {
+        if (data.isQuestion) requests.postMessage({ isRunning: true, serving: service?.owner ?? null });
+    });
     try {
         const connection = await (opened ??= open(settings));
         // The invite and the token may have changed while another tab was the owner.
         if (settings.invite !== openedInvite) await connection.setInvite(settings.invite).catch(() => {});
-        const current = { ...settings, schema: await loaded };
+        const current = { ...settings, ...(await loaded) };
         if (!signal.aborted) serve({ name, owner, requests, ownTab, signal }, connection, current);
     } catch (error) {
         postMessage({ failure: describe(error) });
@@ -46,9 +52,11 @@ onmessage = async ({ data: { owner, name, ...settings }, ports: [ownTab] }) => {
 };
 
 /** @param {import("./candidate.js").Settings} settings */
-async function open({ invite, offered, secret, token, copy, scoped, user, acceptRestoredCluster }) {
+async function open({ invite, offered, secret, token, copy, scoped, user, acceptRestoredCluster, wasOpen }) {
     openedInvite = invite;
     await loaded;
+    // A page in the cache has missed `eraseCopy`. Back must not download the records again after a logout.
+    if (wasOpen) await checkFile(copy);
     if (copy !== undefined) {
         // The previous worker ends a moment after its tab has released the database. Until then, it has the file, and this lock.
         await new Promise((granted, refused) => {
@@ -63,14 +71,14 @@ async function open({ invite, offered, secret, token, copy, scoped, user, accept
  *
  * @param {{name: string, owner: string, requests: BroadcastChannel, ownTab: MessagePort, signal: AbortSignal}} ownership
  * @param {object} connection
- * @param {import("./candidate.js").Settings & {schema: string}} settings
+ * @param {import("./candidate.js").Settings & import("./parts/release.js").Release} settings
  */
 function serve({ name, owner, requests, ownTab, signal }, connection, settings) {
     const sessions = new Map();
     const login = new Login(connection, settings, signal);
     const onCall = ({ data: call, target }) => {
         // A call to an earlier owner is sent again after the announcement.
-        if (call.owner !== owner) return;
+        if (!service || call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
         if (!sessions.has(tabName)) {
             const session = new Session(connection, login, owner, target === ownTab ? ownTab : new BroadcastChannel(tabName), settings);
@@ -80,14 +88,24 @@ function serve({ name, owner, requests, ownTab, signal }, connection, settings) 
                 sessions.delete(tabName);
             };
             // The tab has this lock until it ends.
-            navigator.locks.request(tabName, { signal }, () => {}).then(end, end);
+            if (settings.isAlone) signal.addEventListener("abort", end);
+            else navigator.locks.request(tabName, { signal }, () => {}).then(end, end);
         }
         fileCheck = undefined;
         // A tab of 0.1.2 sends one call per message, and expects its answer likewise.
         for (const each of call.calls ?? [call]) sessions.get(tabName).answer(each, "calls" in call);
     };
     requests.onmessage = ownTab.onmessage = onCall;
+    service = { owner, sessions };
     postMessage({ serving: owner });
+}
+
+/** Prepares the end of this worker. Without it, the writes of other tabs could have an unknown outcome. */
+async function retire() {
+    const { sessions } = service;
+    service = undefined;
+    await Promise.all([...sessions.values()].map((session) => session.retire()));
+    postMessage({ hasRetired: true });
 }
 
 /** @type {Promise<void> | undefined} The writes of one message share it. An earlier check would miss a deletion just before them. */
@@ -119,6 +137,10 @@ class Session {
     /** @type {Map<string, Order>} By record type. */
     #orders = new Map();
     #unsent = [];
+    /** The highest number of a call so far. */
+    #lastReceived = 0;
+    /** @type {Set<Promise<void>>} Each one resolves when a write has its answer. */
+    #writes = new Set();
     /** `null` after the end. */
     #answers;
     /** The watches by id. Each one is a promise of an object with `next` and `end`. */
@@ -132,7 +154,20 @@ class Session {
         this.#answers = answers;
     }
 
-    async answer({ number, method, values, isRepeated }, takesLists) {
+    answer(call, takesLists) {
+        this.#lastReceived = Math.max(this.#lastReceived, call.number);
+        const answered = this.#answer(call, takesLists);
+        if (!WRITES.includes(call.method)) return;
+        this.#writes.add(answered);
+        answered.finally(() => this.#writes.delete(answered));
+    }
+
+    async retire() {
+        await Promise.all(this.#writes);
+        this.#answers?.postMessage({ owner: this.#owner, answers: this.#unsent.splice(0), lastReceived: this.#lastReceived });
+    }
+
+    async #answer({ number, method, values, isRepeated }, takesLists) {
         const answer = { number };
         try {
             if (this.#mismatch) throw this.#mismatch;
@@ -238,9 +273,10 @@ class Session {
             reason = "for another user: use another `name` for each user";
         } else if (theirs && ((theirs.hasCopy && ours.copy === undefined) || theirs.scoped !== ours.scoped)) {
             reason = "with another value of `offline` or `scoped`: use the same one, or another `name`";
-        } else if (theirs && theirs.schema !== ours.schema) {
-            reason = "with another release of the app: reload or close the older tab";
         } else {
+            this.#mismatch = theirs && releaseMismatch(ours, theirs);
+            if (this.#mismatch) throw this.#mismatch;
+
             const current = this.#login.token;
             // A tab of an earlier release does not always send its token.
             const token = theirs?.token ?? current;

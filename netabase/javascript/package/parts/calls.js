@@ -1,20 +1,20 @@
 // @ts-check
 // The calls of this tab to the worker that owns the database.
 
-import { Candidate } from "../candidate.js";
+import { Candidate, isCurrentOwner } from "../candidate.js";
 import { SILENCE_MAX_S, Watchdog } from "../watchdog.js";
-import { failure, timeout, withCallName } from "./errors.js";
+import { openChannel } from "./channel.js";
+import { earlierCloses } from "./closing.js";
+import { failure } from "./errors.js";
+import { Line } from "./line.js";
 import { followsToken, namesUser } from "./login.js";
-
-const WRITES = ["put", "putAll", "insert", "update", "editText", "saveChanges", "remove", "removeAll", "restore", "importAll"];
-/** The writes that an owner cannot recognise as repeated. A second run would undo the writes that others have made since the first. */
-const BULK_WRITES = ["putAll", "removeAll", "restore", "importAll"];
-/** The calls that wait for a change, for any time. */
-const WATCHES = ["nextChanges", "nextList", "nextResult", "nextSyncStatus", "endWatch"];
+import { BULK_WRITES, WRITES } from "./methods.js";
+import { isNewerRelease, OTHER_RELEASE, outdated } from "./release.js";
+import { Unfinished } from "./unfinished.js";
 
 /**
- * @typedef {{tab: string, number: number, method: string, values: string, isRepeated?: boolean}} Call
- * @typedef {{number: number, value?: unknown, error?: string, code?: string}} Answer
+ * @typedef {import("./unfinished.js").Call} Call
+ * @typedef {import("./unfinished.js").Answer} Answer
  * @typedef {import("../candidate.js").Settings} Settings
  */
 
@@ -23,15 +23,18 @@ const openSettings = new Set();
 
 export class Calls {
     tab = crypto.randomUUID();
+    /** That of the database. The settings have the name of the current connection. */
+    name;
+    /** @type {(reason: Error) => void} */
+    #onReplaced = () => {};
+    /** @type {Promise<Error>} Resolves when a newer release asks for the copy. */
+    replaced = new Promise((resolve) => (this.#onReplaced = resolve));
     #settings;
     #candidate;
     #watchdog;
     /** Reaches all tabs with this `name`, whichever connection they use. */
     #allTabs;
-    /** @type {BroadcastChannel | undefined} Reaches the tabs and the owner of one connection. */
-    #requests;
-    /** Ends the use of that connection. */
-    #leave = () => {};
+    #line;
     /** How often this tab has moved to another connection. */
     #moves = 0;
     /** The token of this tab. The settings have the newest one of its user. */
@@ -40,9 +43,9 @@ export class Calls {
     #owner = null;
     /** The owners of 0.1.2 take one call per message. */
     #takesLists = false;
-    #isOpen = false;
-    /** @type {Map<number, {call: Call, resolve: (value: any) => void, reject: (error: Error) => void}>} By number. */
-    #unfinished = new Map();
+    /** @type {string | undefined} The refusal of an owner with an older release, while this tab waits for it to close. */
+    #olderOwner;
+    #unfinished = new Unfinished();
     /** @type {Call[]} They are sent together, so that their writes share a commit. */
     #unsent = [];
     #lastNumber = 0;
@@ -56,10 +59,11 @@ export class Calls {
      * @param {import("../candidate.js").Page} page
      */
     constructor(settings, page) {
+        this.name = settings.name;
         this.#settings = settings;
         this.#token = settings.token ?? "";
         openSettings.add(settings);
-        this.#allTabs = new BroadcastChannel(settings.name);
+        this.#allTabs = openChannel(settings.name);
         this.#allTabs.onmessage = ({ data }) => this.#onNotice(data);
         this.#candidate = new Candidate(settings, page, {
             onServing: () => this.#announce(),
@@ -69,15 +73,18 @@ export class Calls {
         });
         this.#watchdog = new Watchdog(() => settings.name, {
             // The worker of this tab may take long to load, and is frozen only together with the tab.
-            isWaiting: () => !this.#candidate.hasLock && this.#waiting().length > 0,
-            ask: () => this.#requests?.postMessage({ isQuestion: true }),
+            isWaiting: () => !settings.isAlone && !this.#candidate.hasLock && this.#unfinished.exceptWatches().length > 0,
+            ask: () => this.#line.postMessage({ isQuestion: true }),
             onSilence: () => this.#onSilence(),
         });
 
         const { signal } = this.#closing;
         globalThis.document?.addEventListener("freeze", () => this.#candidate.withdraw(), { signal });
         globalThis.document?.addEventListener("resume", () => this.#join(), { signal });
-        this.#enter();
+        // Only Chromium has those events for a page that it keeps for Back and Forward.
+        globalThis.addEventListener("pagehide", ({ persisted }) => persisted && this.#candidate.withdraw(), { signal });
+        globalThis.addEventListener("pageshow", ({ persisted }) => persisted && this.#reenter(), { signal });
+        this.#line = this.#enter();
     }
 
     /** Aborts when the database is closed. */
@@ -88,11 +95,11 @@ export class Calls {
     /** Waits for an owner whose user, options and schema are those of this tab. */
     async open() {
         const closed = new Promise((_, reject) => this.signal.addEventListener("abort", () => reject(this.signal.reason)));
-        await Promise.race([this.#candidate.loaded, closed]);
+        await Promise.race([Promise.all([this.#candidate.loaded, earlierCloses(this.name)]), closed]);
         // An owner of 0.1.3 only reports another token, and does not refuse it.
         let usesOtherToken;
         while ((usesOtherToken = await this.#compare()) && !namesUser(this.#settings)) this.#move();
-        this.#isOpen = true;
+        this.#settings.wasOpen = true;
         if (usesOtherToken && this.#token !== "") await this.setToken(this.#token);
     }
 
@@ -103,7 +110,7 @@ export class Calls {
 
     #description() {
         const { user, copy, scoped } = this.#settings;
-        return [user, { hasCopy: copy !== undefined, scoped, schema: this.#candidate.schema, token: this.#token }];
+        return [user, { hasCopy: copy !== undefined, scoped, ...this.#candidate.release, token: this.#token }];
     }
 
     /**
@@ -116,8 +123,8 @@ export class Calls {
         new Promise((resolve, reject) => {
             this.signal.throwIfAborted();
             // As text, since the page may change the values before the call is sent again.
-            const call = { tab: this.tab, number: ++this.#lastNumber, method, values: JSON.stringify(values) };
-            this.#unfinished.set(call.number, { call, resolve, reject });
+            const call = { number: ++this.#lastNumber, method, values: JSON.stringify(values) };
+            this.#unfinished.add({ call, resolve, reject });
             if (this.#unsent.push(call) === 1) queueMicrotask(() => this.#send());
         });
 
@@ -146,7 +153,12 @@ export class Calls {
         this.#allTabs.postMessage({ newInvite: invite, name: this.#settings.name });
     }
 
-    /** @param {unknown} error */
+    /** Resolves when the worker of this tab can end without interrupting a write of another one. */
+    retire() {
+        return this.#candidate.retire();
+    }
+
+    /** @param {unknown} error Ends all calls at once. */
     close(error) {
         if (this.signal.aborted) return;
         this.#candidate.close();
@@ -155,43 +167,35 @@ export class Calls {
         this.#leave();
         openSettings.delete(this.#settings);
         this.#closing.abort(error);
-        this.#fail([...this.#unfinished.keys()], () => this.signal.reason);
+        this.#unfinished.fail(this.#unfinished.all(), this.signal.reason);
     }
 
     /** Starts to use the connection that the settings name. */
     #enter() {
-        const { name } = this.#settings;
-        const ownName = `${name}/${this.tab}`;
-        const left = new AbortController();
-        this.#leave = () => left.abort();
-
-        // When the lock is free, the owner ends the watches of this tab.
-        navigator.locks.request(ownName, () => {
-            if (left.signal.aborted) return;
-            const answers = new BroadcastChannel(ownName);
-            answers.onmessage = ({ data }) => this.#onAnswers(data);
-            this.#requests = new BroadcastChannel(name);
-            this.#requests.onmessage = ({ data }) => this.#onRequest(data);
-
-            return new Promise((release) => {
-                left.signal.addEventListener("abort", () => {
-                    answers.close();
-                    this.#requests?.close();
-                    this.#requests = undefined;
-                    release(undefined);
-                });
-                this.#join();
-            });
+        return new Line(this.#settings, {
+            onOpen: () => this.#join(),
+            onRequest: (message) => this.#onRequest(message),
+            onAnswers: (message) => this.#onAnswers(message),
         });
     }
 
-    /** Leaves a connection with another token. This tab shares the next one, owns it, or moves again. */
-    #move() {
-        // The owner continues, and may still send these writes.
-        const sent = this.#waiting((method) => WRITES.includes(method)).filter((number) => number <= this.#lastSent);
-        this.#timeOut(sent, "this tab has moved to another connection, since another tab has another token");
+    #leave() {
         this.#owner = null;
         this.#candidate.withdraw();
+        this.#line.close();
+    }
+
+    /** A page in the cache may have lost its locks, its session and any message. So it sends its unfinished calls again. */
+    #reenter() {
+        this.#leave();
+        this.#line = this.#enter();
+    }
+
+    /** Leaves a connection with another token or release. This tab shares the next one, owns it, or moves again. */
+    #move() {
+        // The owner continues, and may still send these writes.
+        const reason = "this tab has moved to another connection, since another tab has another token or release";
+        this.#unfinished.timeOut(this.#sent(WRITES), reason);
         this.#leave();
 
         // Two connections with one key would be one client for the members.
@@ -199,14 +203,14 @@ export class Calls {
         const sharesKey = [...openSettings].some((other) => other !== settings && other.secret === settings.secret);
         if (sharesKey) settings.secret = crypto.getRandomValues(new Uint8Array(32));
 
-        settings.name = `${++this.#moves}/${this.#allTabs.name}`;
-        this.#enter();
+        settings.name = `${++this.#moves}/${this.name}`;
+        this.#line = this.#enter();
     }
 
     #join() {
-        if (!this.#requests) return;
+        if (!this.#line.isOpen) return;
         this.#candidate.compete();
-        this.#requests.postMessage({ isQuestion: true });
+        this.#line.postMessage({ isQuestion: true });
     }
 
     /** Tells all tabs if this one is the owner. */
@@ -217,16 +221,16 @@ export class Calls {
 
     /** @param {object} message A channel does not deliver it to its sender. */
     #broadcast(message) {
-        this.#requests?.postMessage(message);
+        this.#line.postMessage(message);
         this.#onRequest(message);
     }
 
     /** @param {Error} error Why the worker of this tab cannot own the database now. The candidate tries again. */
     #onFailure(error) {
-        if (!this.#isOpen) return this.close(error);
+        if (!this.#settings.wasOpen) return this.close(error);
         // An earlier owner may have made these writes.
-        const unknown = `${error.message}. The write may still take effect: read the record before you repeat it`;
-        this.#fail(this.#waiting(), (method) => (WRITES.includes(method) ? timeout(unknown) : error));
+        this.#unfinished.timeOut(this.#unfinished.of(WRITES), error.message);
+        this.#unfinished.fail(this.#unfinished.exceptWatches(), error);
     }
 
     /** @param {string} owner */
@@ -235,39 +239,18 @@ export class Calls {
         this.#owner = null;
         if (this.#settings.copy !== undefined) return;
         // The frozen worker may still send these writes. Only a copy detects each repeated write.
-        const writes = this.#waiting((method) => WRITES.includes(method));
-        this.#timeOut(writes, "the browser has frozen the tab with the connection");
+        this.#unfinished.timeOut(this.#unfinished.of(WRITES), "the browser has frozen the tab with the connection");
     }
 
     #onSilence() {
+        if (this.#olderOwner) return this.close(failure("OtherTab", this.#olderOwner));
         const reason = `the tab that has the database open has not responded for ${SILENCE_MAX_S} s: show or close that tab`;
-        this.#timeOut(this.#waiting(), reason);
+        this.#unfinished.timeOut(this.#unfinished.exceptWatches(), reason);
     }
 
-    /** Returns the numbers of the unfinished calls, by default except for those of watches. */
-    #waiting(isWanted = (/** @type {string} */ method) => !WATCHES.includes(method)) {
-        return [...this.#unfinished.values()].filter(({ call }) => isWanted(call.method)).map(({ call }) => call.number);
-    }
-
-    /**
-     * @param {number[]} numbers
-     * @param {string} reason
-     */
-    #timeOut(numbers, reason) {
-        const advice = ". The write may still take effect: read the record before you repeat it";
-        this.#fail(numbers, (method) => timeout(WRITES.includes(method) ? reason + advice : reason));
-    }
-
-    /**
-     * @param {number[]} numbers
-     * @param {(method: string) => Error} error
-     */
-    #fail(numbers, error) {
-        for (const number of numbers) {
-            const unfinished = this.#unfinished.get(number);
-            this.#unfinished.delete(number);
-            unfinished?.reject(error(unfinished.call.method));
-        }
+    /** @param {string[]} methods Returns their unfinished calls that an owner may have received. */
+    #sent(methods) {
+        return this.#unfinished.of(methods).filter(({ number }) => number <= this.#lastSent);
     }
 
     #send() {
@@ -275,15 +258,17 @@ export class Calls {
         const owner = this.#owner;
         if (!owner || calls.length === 0 || this.signal.aborted) return;
         this.#lastSent = this.#lastNumber;
-        if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#requests)?.postMessage({ owner, tab: this.tab, calls });
-        else calls.forEach((call) => this.#requests?.postMessage({ ...call, owner }));
+        const tab = this.#line.id;
+        if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#line).postMessage({ owner, tab, calls });
+        else calls.forEach((call) => this.#line.postMessage({ ...call, tab, owner }));
     }
 
     /** @param {any} message What applies to all tabs with this `name`. */
-    #onNotice({ renewal, newToken, isDuplicate, newInvite, name = this.#allTabs.name, isErased, isDeleted }) {
+    #onNotice({ renewal, newToken, isDuplicate, newInvite, name = this.name, isErased, isDeleted, newVersions }) {
         if (isErased) return this.close(failure("Closed", "the page has erased the copy of this database"));
         if (isDeleted) return this.close(failure("Closed", "the browser has deleted the copy of this database: load the page again"));
         if (renewal) this.#onRenewal(renewal);
+        if (isNewerRelease(newVersions, this.#candidate.release?.versions)) this.#onNewerRelease();
 
         // A tab of an earlier release sends only the token.
         if (newToken !== undefined && !isDuplicate && namesUser(this.#settings)) this.#settings.token = newToken;
@@ -291,6 +276,13 @@ export class Calls {
         if (newInvite === undefined) return;
         this.#settings.invite = newInvite;
         if (name !== this.#settings.name) this.#forward("setInvite", newInvite);
+    }
+
+    /** The older tabs have queued for the lock before the newer one. So each of them can still finish its writes. */
+    #onNewerRelease() {
+        if (this.#settings.copy === undefined) return;
+        if (this.#settings.wasOpen) this.#onReplaced(outdated());
+        else this.close(outdated());
     }
 
     /** @param {{token: string, replaced: string, user?: string, name: string, isNamed: boolean}} renewal From another tab. */
@@ -302,6 +294,8 @@ export class Calls {
         if (followsToken(settings, this.#token, replaced, token)) {
             this.#token = settings.token = token;
             if (name !== settings.name) this.#forward("setToken", token);
+        } else if (isNamed && name !== settings.name) {
+            this.#forward("setToken", token);
         } else if (!isNamed && name === settings.name && this.#token === "" && token !== "") {
             this.#move();
         }
@@ -318,11 +312,22 @@ export class Calls {
     }
 
     /** @param {any} message A question, or what an owner announces. The calls of other tabs are ignored. */
-    #onRequest({ isQuestion, isRunning, newOwner, takesLists, frozenOwner }) {
+    #onRequest({ isQuestion, isRunning, serving, newOwner, takesLists, frozenOwner }) {
         if (isQuestion) this.#announce();
-        if (isRunning) this.#watchdog.reset();
+        if (isRunning) this.#onRunning(serving);
         if (frozenOwner) this.#onFrozenOwner(frozenOwner);
         if (newOwner && newOwner !== this.#owner) this.#onOwner(newOwner, Boolean(takesLists));
+    }
+
+    /** @param {string | null | undefined} serving The id of the worker, if it accepts calls. One of 0.1.4 does not say that. */
+    async #onRunning(serving) {
+        const known = this.#owner;
+        const canAnswer = known !== null || serving !== undefined;
+        if (canAnswer && !this.#olderOwner) this.#watchdog.reset();
+
+        // A page that shows a dialog cannot announce its worker.
+        if (!serving || serving === known) return;
+        if ((await isCurrentOwner(serving)) && this.#owner === known) this.#onOwner(serving, true);
     }
 
     /**
@@ -330,40 +335,48 @@ export class Calls {
      * @param {boolean} takesLists
      */
     #onOwner(owner, takesLists) {
-        const interrupted = this.#waiting((method) => BULK_WRITES.includes(method)).filter((number) => number <= this.#lastSent);
-        this.#timeOut(interrupted, "the database was opened again during this call, which may have changed only some records");
+        const interrupted = this.#sent(BULK_WRITES);
+        this.#unfinished.timeOut(interrupted, "the database was opened again during this call, which may have changed only some records");
 
         // The token may have changed since the first attempt.
-        for (const { call } of this.#unfinished.values()) {
-            if (call.method === "open") call.values = JSON.stringify(this.#description());
-        }
-        const unfinished = [...this.#unfinished.values()].map(({ call }) => ({ ...call, isRepeated: call.number <= this.#lastSent }));
+        for (const call of this.#unfinished.of(["open"])) call.values = JSON.stringify(this.#description());
+        const unfinished = this.#unfinished.all().map((call) => ({ ...call, isRepeated: call.number <= this.#lastSent }));
         this.#owner = owner;
+        this.#olderOwner = undefined;
         this.#takesLists = takesLists;
         this.#unsent = [];
         // While this tab was frozen, one with another release of the app may have become the owner. It then refuses all later calls.
-        if (this.#isOpen) this.#compare().catch((error) => error.code === "OtherTab" && this.close(error));
+        if (this.#settings.wasOpen) this.#compare().catch((error) => ["OtherTab", "Outdated"].includes(error.code) && this.close(error));
         this.#unsent = this.#unsent.concat(unfinished);
         this.#send();
     }
 
-    /** @param {Answer & {answers?: Answer[], owner?: string}} message */
+    /** @param {Answer & {answers?: Answer[], owner?: string, lastReceived?: number}} message */
     #onAnswers(message) {
         // The workers of earlier releases send one answer, and the first ones do not name the owner.
-        const { answers = [message], owner = this.#owner } = message;
+        const { answers = [message], owner = this.#owner, lastReceived } = message;
         // A watch would repeat or skip changes if it took the answer of a former owner.
         if (owner !== this.#owner) return;
-        this.#watchdog.reset();
-        for (const { number, value, error, code = "Failed" } of answers) {
-            if (code === "OtherToken") return this.#move();
-            if (code === "NotRepeated") {
-                this.#timeOut([number], String(error));
-                continue;
-            }
-            const unfinished = this.#unfinished.get(number);
-            this.#unfinished.delete(number);
-            if (error === undefined) unfinished?.resolve(value);
-            else unfinished?.reject(failure(code, withCallName(error, unfinished.call)));
+        if (!this.#olderOwner) this.#watchdog.reset();
+        for (const answer of answers) {
+            const { code, error = "" } = answer;
+            const isOtherRelease = code === "OtherTab" && error.includes(OTHER_RELEASE);
+            if (code === "OtherToken" || (isOtherRelease && this.#settings.copy === undefined)) return this.#move();
+
+            if (code === "OlderOwner") this.#askForCopy(error);
+            else if (code === "NotRepeated") this.#unfinished.timeOut([answer], error);
+            else this.#unfinished.answer(answer);
         }
+
+        // The owner has retired. The calls that it has ignored are new to the next one.
+        if (lastReceived === undefined) return;
+        this.#lastSent = lastReceived;
+        this.#owner = null;
+    }
+
+    /** @param {string} refusal The calls remain unfinished, so the next owner gets them. */
+    #askForCopy(refusal) {
+        this.#olderOwner = refusal;
+        this.#allTabs.postMessage({ newVersions: this.#candidate.release?.versions });
     }
 }

@@ -1,6 +1,7 @@
 // @ts-check
 // What `connect` returns. It has functions without `this`, so it also works through the proxies of Vue and MobX.
 
+import { Closing } from "./closing.js";
 import { encode, encodeQuery } from "./encode.js";
 import { failure } from "./errors.js";
 import { Saves } from "./saves.js";
@@ -28,12 +29,14 @@ const named = (type) => text(type, "the first argument, the name of a record typ
  * @param {Promise<boolean>} persistent
  */
 export function database(calls, persistent) {
-    const { make } = calls;
+    const turns = new Turns();
+    const closing = new Closing(calls, turns);
+    const { make } = closing;
+
     /** Identifies a write. So it counts once, although it may be sent to several owners. */
     let lastWrite = 0;
     const operation = () => ({ tab: calls.tab, number: ++lastWrite });
 
-    const turns = new Turns();
     /** @type {(method: string, type: string, ...values: unknown[]) => Promise<any>} */
     const inTurn = (method, type, ...values) => turns.send(type, () => make(method, type, ...values));
     /** @type {typeof inTurn} */
@@ -73,11 +76,7 @@ export function database(calls, persistent) {
         return textHandle(source, options);
     };
 
-    /** @type {Record<string, ((...values: any[]) => unknown) | Promise<boolean>>} */
-    const members = {
-        persistent,
-        live,
-        openText,
+    const requests = closing.whileOpen({
         get: async (type, key) => noteRead(await inTurn("get", named(type), encode(key, "key"))),
         query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
         count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
@@ -126,6 +125,30 @@ export function database(calls, persistent) {
             return inTurn("removeAll", named(type), encoded);
         },
 
+        syncStatus: () => turns.sendLast(() => make("syncStatus")),
+        synced: () => turns.sendLast(() => make("synced")),
+        pauseSync: () => make("setSyncPaused", true),
+        resumeSync: () => make("setSyncPaused", false),
+        syncProgress: () => make("syncProgress"),
+        setToken: async (token) => void (await calls.setToken(text(token, "the token"))),
+        setInvite: async (invite) => void (await calls.setInvite(text(invite, "the invite"))),
+        subscribe: async (scope) => make("subscribe", encode(scope, "scope")),
+        unsubscribe: async (scope) => make("unsubscribe", encode(scope, "scope")),
+        scopes: () => turns.sendLast(() => make("scopes")),
+        refusedWrites: async (type) => make("refusedWrites", named(type)),
+        retryRefusedWrite: async (id) => make("retryRefusedWrite", encode(id, "id")),
+        dismissRefusedWrite: async (id) => make("dismissRefusedWrite", encode(id, "id")),
+    });
+
+    /** @type {Record<string, ((...values: any[]) => unknown) | Promise<unknown>>} */
+    const members = {
+        ...requests,
+        persistent,
+        live,
+        openText,
+        liveScopes: (options) => results((id) => make("nextResult", id, "scopes"), options),
+        liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)), options),
+
         watch(type, query = {}, after = null, options) {
             // Another owner continues after this change. If it cannot, it reports that changes were missed, and starts again.
             let last = after && { cursor: after };
@@ -149,22 +172,8 @@ export function database(calls, persistent) {
             return results(async () => structuredClone((last = await make("nextSyncStatus", last))), options);
         },
 
-        syncStatus: () => turns.sendLast(() => make("syncStatus")),
-        synced: () => turns.sendLast(() => make("synced")),
-        pauseSync: () => make("setSyncPaused", true),
-        resumeSync: () => make("setSyncPaused", false),
-        syncProgress: () => make("syncProgress"),
-        setToken: async (token) => void (await calls.setToken(text(token, "the token"))),
-        setInvite: async (invite) => void (await calls.setInvite(text(invite, "the invite"))),
-        subscribe: async (scope) => make("subscribe", encode(scope, "scope")),
-        unsubscribe: async (scope) => make("unsubscribe", encode(scope, "scope")),
-        scopes: () => turns.sendLast(() => make("scopes")),
-        liveScopes: (options) => results((id) => make("nextResult", id, "scopes"), options),
-        refusedWrites: async (type) => make("refusedWrites", named(type)),
-        liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)), options),
-        retryRefusedWrite: async (id) => make("retryRefusedWrite", encode(id, "id")),
-        dismissRefusedWrite: async (id) => make("dismissRefusedWrite", encode(id, "id")),
-        close: () => calls.close(failure("Closed", "the page has closed the database")),
+        close: () => closing.close(failure("Closed", "the page has closed the database: call `connect` again")),
+        closed: closing.closed,
     };
     return members;
 }

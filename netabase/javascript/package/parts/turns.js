@@ -6,6 +6,10 @@ export class Turns {
     /** @type {Map<string, Promise<unknown>>} By record type: resolves when the last delayed call is ready, and all before it. */
     #delays = new Map();
 
+    get hasDelays() {
+        return this.#delays.size > 0;
+    }
+
     /**
      * Sends a call after the earlier ones. It does not wait for their results.
      *
