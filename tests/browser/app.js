@@ -4,6 +4,7 @@ import * as calls from "./calls.js";
 import * as editor from "./editor.js";
 import * as helpers from "./helpers.js";
 import { connect, eraseCopy } from "./index.js";
+import * as life from "./life.js";
 
 /** Returns an invite from the web server. */
 const newInvite = async () => (await fetch("/invite")).text();
@@ -14,6 +15,7 @@ Object.assign(globalThis, helpers, {
     connect,
     editor,
     eraseCopy,
+    life,
     newInvite,
     nextRelease: () => new Worker("next_worker.js", { type: "module" }),
     switched: () => new Worker("switched_worker.js", { type: "module" }),

@@ -54,9 +54,7 @@ async fn a_tab_gets_neither_the_rights_nor_the_options_of_another_one() -> Resul
     site.run(&first, "start({ token: 'first' })")?;
     assert_eq!(site.run(&first, "db.count('account')")?, 1);
 
-    for (options, cause) in
-        [("user: 'second'", "user"), ("scoped: true", "`scoped`"), ("worker: nextRelease", "release")]
-    {
+    for (options, cause) in [("user: 'second'", "user"), ("scoped: true", "`scoped`")] {
         let error = site.error_of(&second, &format!("start({{ {options} }}, 'an unused invite')"))?;
         assert!(error.starts_with("OtherTab") && error.contains(cause), "{error}");
     }

@@ -13,6 +13,7 @@ mod editors;
 mod lifecycle;
 #[path = "../../browser/src/memo.rs"]
 pub mod memo;
+mod page_life;
 mod page_server;
 #[path = "../../browser/src/records.rs"]
 mod records;
