@@ -8,11 +8,12 @@ const RETRY_MS = 1000;
 /**
  * @typedef {object} Settings
  * @property {string} name The name of the lock, and of the channel for calls.
- * @property {string} invite
+ * @property {string} invite Empty if a stored copy has lost it.
  * @property {string} [offered] The invite that the page has passed, if the copy uses its own.
  * @property {Uint8Array} [secret] The key of a client without a copy.
  * @property {string} [token]
  * @property {string} [copy] The name of the file with the copy, if there is one.
+ * @property {boolean} [isInMemory] Whether the worker has a copy without a file.
  * @property {boolean} [scoped] Whether the copy stores only the subscribed scopes.
  * @property {string} [user] The user to whom the copy belongs.
  * @property {boolean} [acceptRestoredCluster]
@@ -125,6 +126,16 @@ export class Candidate {
         this.#isServing = false;
         this.#worker?.postMessage({ mustRetire: true });
         return new Promise((retired) => (this.#onRetired = retired));
+    }
+
+    /** @type {(invite: string, isOtherCluster: boolean) => void} */
+    takeInvite(invite, isOtherCluster) {
+        // A copy that has opened without an invite uses its own key, but may need that of a shared invite.
+        const mustReopen = isOtherCluster || this.#settings.invite === "";
+        this.#settings.invite = invite;
+        if (!mustReopen || !this.hasLock) return;
+        if (isOtherCluster) this.#settings.acceptRestoredCluster = true;
+        this.#restart();
     }
 
     /** Leaves the database to other tabs. */

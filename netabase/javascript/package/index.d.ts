@@ -198,11 +198,13 @@ export interface SyncStatus {
     reason?: string;
     /** What no member has yet: records with `scoped`, and otherwise writes. Those are `null` until a member has answered. */
     unsent: number | null;
-    /** How many refused writes the app has neither retried nor dismissed. */
+    /** How many refused writes the app has neither retried nor dismissed. Only the copy has them, also in the state `Synced`. */
     refused: number;
     /** Whether the copy was complete once. Until then, a missing record may exist at the members. */
     isDownloaded: boolean;
     isPaused: boolean;
+    /** Whether the copy ends with the page, because of `memoryFallback`. */
+    isInMemory: boolean;
 }
 
 /** A subscribed scope. */
@@ -416,13 +418,22 @@ export interface Options {
      */
     scoped?: boolean;
     /**
+     * Keeps the copy of `offline` or `scoped` in memory if the browser stores no files, as in some private windows. A file that is
+     * busy or damaged remains an error.
+     *
+     * Each tab then has its own copy, subscriptions, token and pause, and each load needs a connection and a new or shared invite.
+     * The copy lasts and syncs until the end of the page or `eraseCopy`, also after `close`. It cannot move to a restored cluster.
+     * While it has unsent or refused writes, the browser asks before the user leaves, and `eraseCopy` fails in other tabs.
+     */
+    memoryFallback?: boolean;
+    /**
      * Names the user of the token. The tabs of this user share their newest token that the members accept. While one is open, a
      * `connect` with this `name` fails for another user, and for none. A copy remains bound to its user.
      */
     user?: string;
     /**
-     * Lets a `scoped` copy continue with the cluster of the invite, if that has a new id after a restore. This needs a connection.
-     * The copy accepts any cluster, and uploads its writes there.
+     * Lets a stored copy continue with the cluster of the invite, if that has a new id after a restore. This needs a connection.
+     * The copy accepts any cluster, and uploads its writes there. Without `scoped`, it uploads all its records.
      */
     acceptRestoredCluster?: boolean;
     /** Starts the module `netabase_worker.js`, if the browser refuses its usual address: on another origin, or with Trusted Types. */

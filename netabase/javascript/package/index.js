@@ -8,18 +8,20 @@
 //
 // `build` copies the files in `parts` into those that import them, since the service workers of pages list the files of the package.
 
-import { Calls } from "./parts/calls.js";
+import { openChannel } from "./parts/channel.js";
 import { database, text } from "./parts/database.js";
-import { failure, timeout } from "./parts/errors.js";
-import { newInvite, renewFailingInvite, renewSharedInvite, secretFor } from "./parts/invites.js";
+import { failure } from "./parts/errors.js";
+import { newInvite } from "./parts/invites.js";
+import { eraseMemoryCopy, openMemoryCopy } from "./parts/memory_copy.js";
+import { openCalls, openStoredCopy } from "./parts/opening.js";
 import { placeInList, positionBetween } from "./parts/position.js";
-import { SILENCE_MAX_S } from "./watchdog.js";
+import { eraseFile, persist, siteFiles } from "./parts/site_data.js";
 
 export const Position = { between: positionBetween, place: placeInList };
 
 /** Connects to a cluster with an invite for a client. All tabs of one user with the same `name` share one connection. */
 export async function connect(invite, options = {}) {
-    const { token, name = "netabase", scoped = false, offline = scoped, user, acceptRestoredCluster = false, worker } = options;
+    const { token, name = "netabase", scoped = false, offline = scoped, user, acceptRestoredCluster = false, memoryFallback, worker } = options;
     if (globalThis.isSecureContext === undefined) {
         const advice = "call `connect` in the page, not on the server";
         throw failure("InvalidCall", `this package runs only in browsers, not in Node.js: ${advice}`);
@@ -28,42 +30,26 @@ export async function connect(invite, options = {}) {
         throw failure("InvalidCall", "browsers allow a database only on secure pages: use HTTPS, or localhost");
     }
     if (scoped && !offline) throw failure("InvalidCall", "`scoped` needs a copy in the browser: remove `offline: false`");
-    if (offline && globalThis.localStorage === undefined) {
+    if (memoryFallback && !offline) throw failure("InvalidCall", "`memoryFallback` needs a copy: add `offline` or `scoped`");
+    if (offline && !("localStorage" in globalThis)) {
         throw failure("InvalidCall", "a web worker cannot open a copy: connect in the page, which starts a worker for the database");
     }
     for (const [option, value] of Object.entries({ name, user, token: token ?? undefined })) {
         if (value !== undefined) text(value, `\`${option}\``);
     }
+    if (offline && name.includes("/")) throw failure("Storage", "the browser cannot open the file: use a `name` without `/`");
 
     const copy = offline ? name : undefined;
     const shared = { name: `netabase/${name}`, token: token ?? undefined, copy, scoped: Boolean(scoped), user, acceptRestoredCluster };
     const offered = typeof invite === "function" ? undefined : await newInvite(invite);
-    // Without a network, a page gets no new invite. The copy of the records accepts the one with which it was created.
-    // A scoped copy may depend on a shared invite, which expires. So the page can replace it.
-    const kept = offline && !(scoped && offered) && localStorage.getItem(shared.name);
+    const opening = { settings: { ...shared, offered }, source: invite, worker };
 
-    const open = async (used) => {
-        const settings = { ...shared, offered };
-        const use = (invite) => Object.assign(settings, { invite, secret: offline ? undefined : secretFor(invite) });
-        const calls = new Calls(use(used), { worker, replaceInvite: async () => void use(await newInvite(invite)) });
-        try {
-            await calls.open();
-        } catch (error) {
-            calls.close(error);
-            throw error;
-        }
-        if (offline) localStorage.setItem(shared.name, used);
-        if (!offered) renewSharedInvite(calls, invite);
-        if (offline) renewFailingInvite(calls, invite, settings);
-        return database(calls, offline ? persist() : Promise.resolve(false));
-    };
+    if (!offline) return database(await openCalls(opening, await newInvite(invite)), Promise.resolve(false));
+    if (await siteFiles(name)) return database(await openStoredCopy(name, opening), persist());
+    if (memoryFallback) return database(await openMemoryCopy(name, opening), Promise.resolve(false));
 
-    if (!kept) return open(await newInvite(invite));
-    return open(kept).catch(async (error) => {
-        if (!navigator.onLine || ["OutcomeUnknown", "OtherTab"].includes(error.code)) throw error;
-        // The browser may have deleted the copy. Then a new invite is needed. The kept one stays until that has worked.
-        return open(await newInvite(invite).catch(() => Promise.reject(error)));
-    });
+    const advice = "connect with `memoryFallback: true`, or open the page in a normal window, and allow it to store data";
+    throw failure("Storage", `the browser refuses to store files for this page: ${advice}`);
 }
 
 /**
@@ -73,42 +59,10 @@ export async function connect(invite, options = {}) {
  * @returns {Promise<void>}
  */
 export async function eraseCopy(name = "netabase") {
-    const database = `netabase/${name}`;
-    const requests = new BroadcastChannel(database);
-    requests.postMessage({ isErased: true });
-    requests.close();
+    await eraseMemoryCopy(name);
 
-    const signal = AbortSignal.timeout(SILENCE_MAX_S * 1000);
-    const erase = async () => {
-        const directory = await navigator.storage.getDirectory();
-        for (;;) {
-            try {
-                await directory.removeEntry(name);
-                break;
-            } catch (error) {
-                if (error.name === "NotFoundError") break;
-                // The browser may close the file of an ended worker a moment after it has released its lock.
-                if (error.name !== "NoModificationAllowedError") throw error;
-                signal.throwIfAborted();
-                await new Promise((resolve) => setTimeout(resolve, 20));
-            }
-        }
-        localStorage.removeItem(database);
-    };
-    await navigator.locks.request(`netabase-file/${name}`, { signal }, erase).catch((error) => {
-        throw signal.aborted ? timeout("another tab has the copy open: close that tab") : error;
-    });
-}
-
-/**
- * Asks the browser not to delete the files of this origin. Some browsers ask the user, who may never answer.
- *
- * @returns {Promise<boolean>} Whether the browser has agreed.
- */
-async function persist() {
-    try {
-        return await navigator.storage.persist();
-    } catch {
-        return false;
-    }
+    const allTabs = openChannel(`netabase/${name}`);
+    allTabs.postMessage({ isErased: true });
+    allTabs.close();
+    await eraseFile(name);
 }

@@ -8,6 +8,8 @@ import { READS, SINGLE_WRITES, WRITES } from "./parts/methods.js";
 import { Order } from "./parts/order.js";
 import { parseRelease, releaseMismatch } from "./parts/release.js";
 
+/** The module takes this in place of the name of a file. */
+const IN_MEMORY = "/memory";
 /** After these errors, the copy has stopped. */
 const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
 
@@ -52,7 +54,7 @@ onmessage = async ({ data: { owner, name, mustRetire, ...settings }, ports: [own
 };
 
 /** @param {import("./candidate.js").Settings} settings */
-async function open({ invite, offered, secret, token, copy, scoped, user, acceptRestoredCluster, wasOpen }) {
+async function open({ invite, offered, secret, token, copy, isInMemory, scoped, user, acceptRestoredCluster, wasOpen }) {
     openedInvite = invite;
     await loaded;
     // A page in the cache has missed `eraseCopy`. Back must not download the records again after a logout.
@@ -63,7 +65,7 @@ async function open({ invite, offered, secret, token, copy, scoped, user, accept
             navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
         });
     }
-    return connect(invite, token, copy, scoped, user, acceptRestoredCluster, offered, secret);
+    return connect(invite, token, isInMemory ? IN_MEMORY : copy, scoped, user, acceptRestoredCluster, offered, secret);
 }
 
 /**

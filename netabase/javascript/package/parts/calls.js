@@ -5,11 +5,12 @@ import { Candidate, isCurrentOwner } from "../candidate.js";
 import { SILENCE_MAX_S, Watchdog } from "../watchdog.js";
 import { openChannel } from "./channel.js";
 import { earlierCloses } from "./closing.js";
-import { failure } from "./errors.js";
+import { erased, failure } from "./errors.js";
 import { Line } from "./line.js";
 import { followsToken, namesUser } from "./login.js";
 import { BULK_WRITES, WRITES } from "./methods.js";
 import { isNewerRelease, OTHER_RELEASE, outdated } from "./release.js";
+import { keepInvite } from "./site_data.js";
 import { Unfinished } from "./unfinished.js";
 
 /**
@@ -147,10 +148,15 @@ export class Calls {
     /** @param {string} invite All tabs store it, after the owner has accepted it. */
     async setInvite(invite) {
         await this.make("setInvite", invite);
+        this.shareInvite(invite, false);
+    }
+
+    /** @type {(invite: string, isOtherCluster: boolean) => void} Gives all tabs the invite for the next start. */
+    shareInvite(invite, isOtherCluster) {
         if (this.signal.aborted) return;
-        if (this.#settings.copy !== undefined) localStorage.setItem(this.#settings.name, invite);
-        this.#settings.invite = invite;
-        this.#allTabs.postMessage({ newInvite: invite, name: this.#settings.name });
+        if (this.#settings.copy !== undefined) keepInvite(this.#settings.copy, invite);
+        this.#allTabs.postMessage({ newInvite: invite, isOtherCluster, name: this.#settings.name });
+        this.#candidate.takeInvite(invite, isOtherCluster);
     }
 
     /** Resolves when the worker of this tab can end without interrupting a write of another one. */
@@ -228,6 +234,9 @@ export class Calls {
     /** @param {Error} error Why the worker of this tab cannot own the database now. The candidate tries again. */
     #onFailure(error) {
         if (!this.#settings.wasOpen) return this.close(error);
+        if (this.#settings.isInMemory) {
+            return this.close(failure("Closed", `${error.message}. The copy in memory is lost with its unsent writes: call \`connect\` again`));
+        }
         // An earlier owner may have made these writes.
         this.#unfinished.timeOut(this.#unfinished.of(WRITES), error.message);
         this.#unfinished.fail(this.#unfinished.exceptWatches(), error);
@@ -264,8 +273,8 @@ export class Calls {
     }
 
     /** @param {any} message What applies to all tabs with this `name`. */
-    #onNotice({ renewal, newToken, isDuplicate, newInvite, name = this.name, isErased, isDeleted, newVersions }) {
-        if (isErased) return this.close(failure("Closed", "the page has erased the copy of this database"));
+    #onNotice({ renewal, newToken, isDuplicate, newInvite, isOtherCluster, name = this.name, isErased, isDeleted, newVersions }) {
+        if (isErased) return this.close(erased());
         if (isDeleted) return this.close(failure("Closed", "the browser has deleted the copy of this database: load the page again"));
         if (renewal) this.#onRenewal(renewal);
         if (isNewerRelease(newVersions, this.#candidate.release?.versions)) this.#onNewerRelease();
@@ -274,7 +283,7 @@ export class Calls {
         if (newToken !== undefined && !isDuplicate && namesUser(this.#settings)) this.#settings.token = newToken;
 
         if (newInvite === undefined) return;
-        this.#settings.invite = newInvite;
+        this.#candidate.takeInvite(newInvite, isOtherCluster);
         if (name !== this.#settings.name) this.#forward("setInvite", newInvite);
     }
 

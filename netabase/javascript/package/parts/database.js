@@ -1,6 +1,7 @@
 // @ts-check
 // What `connect` returns. It has functions without `this`, so it also works through the proxies of Vue and MobX.
 
+import { withPageReason } from "./advice.js";
 import { Closing } from "./closing.js";
 import { encode, encodeQuery } from "./encode.js";
 import { failure } from "./errors.js";
@@ -11,6 +12,7 @@ import { textHandle } from "./text_handle.js";
 import { Turns } from "./turns.js";
 
 /** @typedef {import("./stream.js").StreamOptions} StreamOptions */
+/** @typedef {import("./closing.js").Closable & Pick<import("./calls.js").Calls, "tab" | "setToken" | "setInvite"> & {isInMemory?: true}} Backend */
 
 /**
  * @param {unknown} value
@@ -25,7 +27,7 @@ export function text(value, what) {
 const named = (type) => text(type, "the first argument, the name of a record type,");
 
 /**
- * @param {import("./calls.js").Calls} calls
+ * @param {Backend} calls
  * @param {Promise<boolean>} persistent
  */
 export function database(calls, persistent) {
@@ -43,6 +45,9 @@ export function database(calls, persistent) {
     const writeNow = (method, type, ...values) => make(method, operation(), type, ...values);
     /** @type {typeof inTurn} */
     const write = (method, type, ...values) => turns.send(type, () => writeNow(method, type, ...values));
+
+    const shownStatus = (/** @type {object} */ status) => ({ ...withPageReason(status), isInMemory: calls.isInMemory ?? false });
+    const withReasons = (/** @type {object[] | undefined} */ list) => list?.map(withPageReason);
 
     const saves = new Saves(turns);
     const { noteRead } = saves;
@@ -125,7 +130,7 @@ export function database(calls, persistent) {
             return inTurn("removeAll", named(type), encoded);
         },
 
-        syncStatus: () => turns.sendLast(() => make("syncStatus")),
+        syncStatus: () => turns.sendLast(() => make("syncStatus")).then(shownStatus),
         synced: () => turns.sendLast(() => make("synced")),
         pauseSync: () => make("setSyncPaused", true),
         resumeSync: () => make("setSyncPaused", false),
@@ -134,8 +139,8 @@ export function database(calls, persistent) {
         setInvite: async (invite) => void (await calls.setInvite(text(invite, "the invite"))),
         subscribe: async (scope) => make("subscribe", encode(scope, "scope")),
         unsubscribe: async (scope) => make("unsubscribe", encode(scope, "scope")),
-        scopes: () => turns.sendLast(() => make("scopes")),
-        refusedWrites: async (type) => make("refusedWrites", named(type)),
+        scopes: () => turns.sendLast(() => make("scopes")).then(withReasons),
+        refusedWrites: async (type) => make("refusedWrites", named(type)).then(withReasons),
         retryRefusedWrite: async (id) => make("retryRefusedWrite", encode(id, "id")),
         dismissRefusedWrite: async (id) => make("dismissRefusedWrite", encode(id, "id")),
     });
@@ -146,8 +151,8 @@ export function database(calls, persistent) {
         persistent,
         live,
         openText,
-        liveScopes: (options) => results((id) => make("nextResult", id, "scopes"), options),
-        liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)), options),
+        liveScopes: (options) => results((id) => make("nextResult", id, "scopes").then(withReasons), options),
+        liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)).then(withReasons), options),
 
         watch(type, query = {}, after = null, options) {
             // Another owner continues after this change. If it cannot, it reports that changes were missed, and starts again.
@@ -169,7 +174,7 @@ export function database(calls, persistent) {
         liveSyncStatus(options) {
             /** @type {unknown} */
             let last = null;
-            return results(async () => structuredClone((last = await make("nextSyncStatus", last))), options);
+            return results(async () => shownStatus((last = await make("nextSyncStatus", last))), options);
         },
 
         close: () => closing.close(failure("Closed", "the page has closed the database: call `connect` again")),

@@ -1,6 +1,8 @@
 // @ts-check
 // Each error of the package has a `code`. index.d.ts lists them.
 
+import { withPageAdvice } from "./advice.js";
+
 /** The pause after an error that passes. */
 export const RETRY_MS = 500;
 
@@ -17,6 +19,8 @@ export function isPassing({ code }) {
 export function failure(code, message) {
     return Object.assign(new Error(message), { code });
 }
+
+export const erased = () => failure("Closed", "the page has erased the copy of this database: `connect` creates a new one");
 
 /** @type {Record<string, string>} The call of the page for each method of the worker that has another name. */
 const CALLS = {
@@ -45,5 +49,5 @@ export function timeout(message) {
 /** @param {unknown} error Returns it as data, for a message. */
 export function describe(error) {
     const { message = String(error), code } = Object(error);
-    return { message, code: typeof code === "string" ? code : "Failed" };
+    return { message: withPageAdvice(message), code: typeof code === "string" ? code : "Failed" };
 }

@@ -49,14 +49,14 @@ export async function renewSharedInvite(calls, source) {
 }
 
 /**
- * Asks for a new invite while a copy reaches no member: they may have moved, or dropped its invite. Closes the database if the new one
- * is for another cluster, where its writes would never arrive.
+ * Asks for a new invite while a copy reaches no member: they may have moved, or dropped its invite. If the new one is for another
+ * cluster, a stored copy moves there if the page allows it. Otherwise its database closes, since its writes would never arrive.
  *
  * @param {import("./calls.js").Calls} calls
  * @param {InviteSource} source
- * @param {{name: string, acceptRestoredCluster: boolean}} settings
+ * @param {import("../candidate.js").Settings} settings
  */
-export async function renewFailingInvite(calls, source, { name, acceptRestoredCluster }) {
+export async function renewFailingInvite(calls, source, { isInMemory, acceptRestoredCluster }) {
     const isStuck = (/** @type {any} */ status) => !status.isPaused && ["Offline", "Blocked"].includes(status.state);
     for (let pauseMs = STUCK_MS; !calls.signal.aborted; pauseMs = Math.min(2 * pauseMs, STUCK_MAX_MS)) {
         await new Promise((next) => setTimeout(next, pauseMs));
@@ -66,10 +66,11 @@ export async function renewFailingInvite(calls, source, { name, acceptRestoredCl
             if (navigator.onLine && isStuck(await calls.make("nextSyncStatus", null))) await calls.setInvite((invite = await newInvite(source)));
             else pauseMs = STUCK_MS / 2;
         } catch (/** @type {any} */ error) {
-            if (!error?.message?.includes("it is for cluster")) continue;
-            // The next `connect` then moves the copy.
-            if (acceptRestoredCluster) localStorage.setItem(name, invite);
-            calls.close(error);
+            // Closing would discard a copy in memory.
+            if (isInMemory || !error?.message?.includes("it is for cluster")) continue;
+            // A fixed invite would lead back to the cluster from which another tab has moved the copy.
+            if (acceptRestoredCluster && typeof source === "function") calls.shareInvite(invite, true);
+            else calls.close(error);
         }
     }
 }

@@ -1,0 +1,103 @@
+// @ts-check
+// What the browser stores for a copy: a file, and the invite in the local storage. A browser may refuse or delete either one.
+
+import { SILENCE_MAX_S } from "../watchdog.js";
+import { failure, timeout } from "./errors.js";
+
+/** @param {string} key */
+function readItem(key) {
+    try {
+        return localStorage.getItem(key);
+    } catch {
+        return null;
+    }
+}
+
+/**
+ * @param {string} key
+ * @param {string} value An empty one removes it.
+ */
+function writeItem(key, value) {
+    try {
+        // If a new invite does not fit, none is better than that of an earlier cluster.
+        localStorage.removeItem(key);
+        if (value) localStorage.setItem(key, value);
+    } catch {
+        // The storage is full or switched off. The copy also opens without an invite.
+    }
+}
+
+/** @param {string} copy */
+export const keptInvite = (copy) => readItem(`netabase/${copy}`);
+
+/** @type {(copy: string, invite: string) => void} */
+export const keepInvite = (copy, invite) => writeItem(`netabase/${copy}`, invite);
+
+/** @param {string} copy Returns a value that changes whenever a page erases the copies in memory with this name. */
+export const lastErasure = (copy) => readItem(`netabase-erased/${copy}`);
+
+/**
+ * Returns the files of this origin, or `null` if the browser stores none here. Fails if it has stored this copy before, since that
+ * may still exist, and have unsent writes.
+ *
+ * @param {string} copy
+ */
+export async function siteFiles(copy) {
+    try {
+        return await navigator.storage.getDirectory();
+    } catch (error) {
+        if (keptInvite(copy) === null) return null;
+        throw unusableFile(error);
+    }
+}
+
+/** @param {unknown} cause */
+function unusableFile(cause) {
+    const advice = "restart the browser. If that does not help, clear the data of this site, which discards the unsent writes";
+    return failure("Storage", `the browser refuses the file of the copy (${cause}): ${advice}`);
+}
+
+/** @param {string} copy */
+export async function hasFile(copy) {
+    const files = await siteFiles(copy);
+    return Boolean(await files?.getFileHandle(copy).catch(() => null));
+}
+
+/** @param {string} copy Deletes its file and its invite, as soon as no worker has it open. */
+export async function eraseFile(copy) {
+    const files = await siteFiles(copy);
+    if (!files) return writeItem(`netabase-erased/${copy}`, crypto.randomUUID());
+
+    const signal = AbortSignal.timeout(SILENCE_MAX_S * 1000);
+    const erase = async () => {
+        for (;;) {
+            try {
+                await files.removeEntry(copy);
+                break;
+            } catch (/** @type {any} */ error) {
+                if (error.name === "NotFoundError") break;
+                // The browser may close the file of an ended worker a moment after it has released its lock.
+                if (!["NoModificationAllowedError", "InvalidStateError"].includes(error.name)) throw error;
+                signal.throwIfAborted();
+                await new Promise((resolve) => setTimeout(resolve, 20));
+            }
+        }
+        keepInvite(copy, "");
+    };
+    await navigator.locks.request(`netabase-file/${copy}`, { signal }, erase).catch((error) => {
+        throw signal.aborted ? timeout("another tab has the copy open: close that tab") : unusableFile(error);
+    });
+}
+
+/**
+ * Asks the browser not to delete the files of this origin. Some browsers ask the user, who may never answer.
+ *
+ * @returns {Promise<boolean>} Whether the browser has agreed.
+ */
+export async function persist() {
+    try {
+        return await navigator.storage.persist();
+    } catch {
+        return false;
+    }
+}
