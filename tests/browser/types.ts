@@ -24,7 +24,10 @@ await db.subscribe(1);
 const end: () => void = db.bindText(document.createElement("textarea"), "post", 1, "body");
 const onError = (error: NetabaseError) => error.code === "LoginRefused" && end();
 for await (const tasks of db.live("task", {}, { signal: AbortSignal.timeout(1), onError })) tasks.map(({ title }) => title.length);
-await eraseCopy("user-1");
+// React has such a type for the clean-up of an effect.
+const cleanUp: () => void | { isVoid: never } = () => db.close();
+db.closed.then(({ code }) => code === "Outdated" && cleanUp());
+await db.close().then(() => eraseCopy("user-1"));
 
 // @ts-expect-error: the owner and the balance are missing
 await db.create("account", {});

@@ -390,7 +390,7 @@ export interface Database {
      * The promise never rejects: each write reports its own error. One without an answer after 15 s fails with `OutcomeUnknown`,
      * except that calls like `putAll` run to their end.
      */
-    close(): Promise<void>;
+    close(): Promise<void> & void; // With `void`, the clean-up of a React effect can return it.
     /**
      * Resolves with the reason when the database has closed: by `close`, by `eraseCopy`, or with `Outdated` for a newer release. That
      * is one with a later version of a record type, or with the same versions and a further type.
