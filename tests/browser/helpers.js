@@ -43,3 +43,13 @@ export async function fileBytes(name = "netabase") {
     const directory = await navigator.storage.getDirectory();
     return (await (await directory.getFileHandle(name)).getFile()).size;
 }
+
+/** Cuts off the file of a closed copy. */
+export async function damageFile(name = "netabase") {
+    const directory = await navigator.storage.getDirectory();
+    const file = await directory.getFileHandle(name);
+    // The browser closes the file a moment after the end of its worker.
+    const writer = await until(() => file.createWritable({ keepExistingData: true }).catch(() => null));
+    await writer.truncate(5000);
+    await writer.close();
+}

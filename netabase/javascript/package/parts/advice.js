@@ -54,7 +54,7 @@ export function withPageAdvice(message) {
 
 /**
  * @template {{reason?: string}} T
- * @param {T} status Of a copy, a scope or a refused write.
+ * @param {T} status Of a copy or a scope.
  * @returns {T}
  */
 export function withPageReason(status) {

@@ -1,7 +1,7 @@
 // @ts-check
 // What `connect` returns. It has functions without `this`, so it also works through the proxies of Vue and MobX.
 
-import { withPageReason } from "./advice.js";
+import { withPageAdvice, withPageReason } from "./advice.js";
 import { Closing } from "./closing.js";
 import { encode, encodeQuery } from "./encode.js";
 import { failure } from "./errors.js";
@@ -48,6 +48,8 @@ export function database(calls, persistent) {
 
     const shownStatus = (/** @type {object} */ status) => ({ ...withPageReason(status), isInMemory: calls.isInMemory ?? false });
     const withReasons = (/** @type {object[] | undefined} */ list) => list?.map(withPageReason);
+    const withMessages = (/** @type {{message: string}[] | undefined} */ writes) =>
+        writes?.map((write) => ({ ...write, message: withPageAdvice(write.message) }));
 
     const saves = new Saves(turns);
     const { noteRead } = saves;
@@ -140,7 +142,7 @@ export function database(calls, persistent) {
         subscribe: async (scope) => make("subscribe", encode(scope, "scope")),
         unsubscribe: async (scope) => make("unsubscribe", encode(scope, "scope")),
         scopes: () => turns.sendLast(() => make("scopes")).then(withReasons),
-        refusedWrites: async (type) => make("refusedWrites", named(type)).then(withReasons),
+        refusedWrites: async (type) => make("refusedWrites", named(type)).then(withMessages),
         retryRefusedWrite: async (id) => make("retryRefusedWrite", encode(id, "id")),
         dismissRefusedWrite: async (id) => make("dismissRefusedWrite", encode(id, "id")),
     });
@@ -152,7 +154,7 @@ export function database(calls, persistent) {
         live,
         openText,
         liveScopes: (options) => results((id) => make("nextResult", id, "scopes").then(withReasons), options),
-        liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)).then(withReasons), options),
+        liveRefusedWrites: (type, options) => results((id) => make("nextResult", id, "refusedWrites", named(type)).then(withMessages), options),
 
         watch(type, query = {}, after = null, options) {
             // Another owner continues after this change. If it cannot, it reports that changes were missed, and starts again.
