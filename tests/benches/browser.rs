@@ -28,7 +28,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let invite = member.invite(Role::Client).await?.to_string();
 
         let server = PageServer::start(page.clone().into(), vec![invite])?;
-        let chromium = Chromium::open(&format!("{}#bench", server.url()), dir.path())?;
+        let mut chromium = Chromium::start(dir.path())?;
+        chromium.open_tab(&format!("{}#bench", server.url()))?;
         println!("{}", server.wait_for("done")?);
         drop(chromium);
         member.shutdown().await?;

@@ -35,9 +35,17 @@ pub(crate) enum Mode {
     WithoutFiles,
 }
 
+#[derive(PartialEq, Eq, Hash)]
 pub(crate) struct Tab {
     id: Value,
     session: Value,
+}
+
+impl Tab {
+    /// Returns a tab of another engine, which has no DevTools session.
+    pub(crate) fn named(name: &str) -> Self {
+        Tab { id: name.into(), session: Value::Null }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -65,13 +73,6 @@ impl Key {
 }
 
 impl Chromium {
-    /// Starts a browser with one page. The browser stores its files in `dir`.
-    pub(crate) fn open(url: &str, dir: &Path) -> Result<Self, TestError> {
-        let mut chromium = Self::start(dir)?;
-        chromium.open_tab(url)?;
-        Ok(chromium)
-    }
-
     /// Starts a browser without a page. It stores its files in `dir`.
     pub(crate) fn start(dir: &Path) -> Result<Self, TestError> {
         Self::start_in(dir, Mode::Normal)

@@ -135,7 +135,7 @@ impl Content {
 }
 
 /// Reads the path and the body of a request. `None` if the connection ends before.
-fn request(stream: &TcpStream) -> Option<(String, String)> {
+pub(crate) fn request(stream: &TcpStream) -> Option<(String, String)> {
     let mut lines = BufReader::new(stream);
     let mut line = String::new();
     lines.read_line(&mut line).ok()?;
