@@ -148,8 +148,8 @@ async fn connect_names_what_is_wrong() -> Result<(), TestError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
-async fn a_page_with_trusted_types_starts_its_worker_itself() -> Result<(), TestError> {
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_page_with_trusted_types_starts_its_worker_itself_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     site.page.set_policy("require-trusted-types-for 'script'");
     let tab = site.open_tab()?;
@@ -162,8 +162,8 @@ async fn a_page_with_trusted_types_starts_its_worker_itself() -> Result<(), Test
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
-async fn a_policy_without_the_member_is_named_as_a_cause() -> Result<(), TestError> {
+#[ignore = "needs Chromium and a built web page: `tests/browser/run` runs it"]
+async fn a_policy_without_the_member_is_named_as_a_cause_in_chromium() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     site.page.set_policy("connect-src 'self'");
     let tab = site.open_tab()?;

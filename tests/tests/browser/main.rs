@@ -1,7 +1,10 @@
-//! Web pages in Chromium. One uses a cluster of three nodes, while each of them is killed once. Another one writes to a store of
+//! Web pages in a browser. One uses a cluster of three nodes, while each of them is killed once. Another one writes to a store of
 //! the browser, which is killed, and a third one to the copy of a client. The others are written in JavaScript, and one of them is
 //! open in several tabs. `tests/browser` has the pages, and `tests/browser/run` builds them and runs these tests. It also tests the
 //! console.
+//!
+//! `.ci/long engines` runs them in Firefox and WebKitGTK, except for the console and the names that end with `_in_chromium`. Those
+//! need the DevTools protocol, or set a Content Security Policy, which would block the commands of the test.
 
 mod browser;
 mod calls;
