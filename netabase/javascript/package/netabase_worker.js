@@ -3,6 +3,7 @@
 import load, { connect, typescript } from "./netabase.js";
 import { openChannel } from "./parts/channel.js";
 import { describe, failure } from "./parts/errors.js";
+import { LiveResult } from "./parts/live_result.js";
 import { Login } from "./parts/login.js";
 import { READS, SINGLE_WRITES, WRITES } from "./parts/methods.js";
 import { Order } from "./parts/order.js";
@@ -343,37 +344,5 @@ class Session {
         // Without a start, there is nothing to end.
         this.#watches.get(id)?.then((watch) => watch.end(), () => {});
         this.#watches.delete(id);
-    }
-}
-
-/** Repeats a read after each event, and returns the results that differ from the previous one. */
-class LiveResult {
-    #events;
-    #read;
-    /** @type {string | undefined} The previous result, as JSON. */
-    #previous;
-
-    /**
-     * @param {{next: () => Promise<true | undefined>, end: () => void}} events They start before the first read.
-     * @param {() => Promise<unknown>} read
-     */
-    constructor(events, read) {
-        this.#events = events;
-        this.#read = read;
-    }
-
-    /** Returns `undefined` after the end. */
-    async next() {
-        while (this.#previous === undefined || (await this.#events.next())) {
-            const result = await this.#read();
-            const json = JSON.stringify(result);
-            if (json === this.#previous) continue;
-            this.#previous = json;
-            return result;
-        }
-    }
-
-    end() {
-        this.#events.end();
     }
 }
