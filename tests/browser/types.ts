@@ -41,3 +41,5 @@ await db.totals("task", {}, "title");
 await db.restore(post);
 // @ts-expect-error: a title is a text
 await db.put("task", { id: 1, title: 1, list: 1 });
+// @ts-expect-error: an edit has a start, an end and a text
+body.edit([{ from: 0, insert: "" }]);

@@ -16,6 +16,7 @@ mod editors;
 mod lifecycle;
 #[path = "../../browser/src/memo.rs"]
 pub mod memo;
+mod open_text;
 mod page_life;
 mod page_server;
 #[path = "../../browser/src/records.rs"]
