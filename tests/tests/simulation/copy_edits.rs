@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation, set_protocol_level};
-use netabase::{Counter, Error, Result, Schema};
+use netabase::{Counter, Error, Result, Schema, Text};
 use netabase_tests::{deploy, scoped};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -82,6 +82,110 @@ fn the_edits_of_an_old_copy_keep_the_new_fields() {
         let merged = |id| Merged { id, title: 1, likes: Counter::default(), due: 7 };
         edit::<OldMerged, Merged>(async |db, id| db.put_record(merged(id)).await.map(drop)).await
     });
+}
+
+/// The calls with which a web page changes a record.
+#[derive(Clone, Copy, Debug)]
+enum PageCall {
+    Update,
+    PutChanged,
+    SaveChanges,
+    UndoRemovalAndUpdate,
+}
+
+impl PageCall {
+    const ALL: [Self; 4] = [Self::Update, Self::PutChanged, Self::SaveChanges, Self::UndoRemovalAndUpdate];
+
+    async fn apply(self, page: &Netabase<impl Schema>, key: &Value, patch: &Value) -> Result<()> {
+        let records = page.json()?;
+        let before = records.get_record("user", key).await?.expect("it exists");
+        let after = patched(&before, patch);
+        match self {
+            Self::Update => records.update_record("user", key, patch).await.map(drop),
+            Self::PutChanged => records.put_changed_record("user", &before, &after).await.map(drop),
+            Self::SaveChanges => records.save_changes("user", &before, &after).await.map(drop),
+            Self::UndoRemovalAndUpdate => {
+                let removed = records.take_record("user", key).await?.expect("it exists");
+                records.restore_record(&removed).await?;
+                records.update_record("user", key, patch).await.map(drop)
+            }
+        }
+    }
+}
+
+fn patched(record: &Value, patch: &Value) -> Value {
+    let mut record = record.clone();
+    for (field, value) in patch.as_object().expect("a patch is an object") {
+        record[field] = value.clone();
+    }
+    record
+}
+
+/// A page stays open during a release that adds `colour`. It then applies the patch offline, with each call, to records of that
+/// release with and without a colour.
+fn edit_after_release<Old: Schema, New: Schema>(fields: &Value, patch: &Value) {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = Cluster::<Old>::start(1).await?;
+        let device = Device::default();
+        let page = cluster.start_copy_with::<Old>(&device).await?;
+        page.synced().await?;
+        let db = deploy::<New>(&mut cluster, 0).await?;
+        sleep(SYNC).await;
+
+        let mut cases = Vec::new();
+        for call in PageCall::ALL {
+            for colour in [None, Some("red")] {
+                let record = patched(fields, &json!({ "id": cases.len(), "colour": colour }));
+                db.json()?.put_record("user", &record).await?;
+                cases.push((call, record));
+            }
+        }
+        page.synced().await?;
+
+        cluster.take_offline(&device);
+        for (call, record) in &cases {
+            call.apply(&page, &record["id"], patch).await?;
+        }
+        cluster.heal();
+        sleep(SYNC).await;
+
+        for (call, record) in &cases {
+            let stored = db.json()?.get_record("user", &record["id"]).await?;
+            assert_eq!(stored, Some(patched(record, patch)), "{call:?}");
+            let shown = page.json()?.get_record("user", &record["id"]).await?.expect("it exists");
+            assert_eq!(shown, patched(&shown, patch), "{call:?}");
+        }
+        cluster.shutdown().await
+    });
+}
+
+#[test]
+fn each_call_of_an_old_page_keeps_a_new_field_in_both_encodings() {
+    scoped!(Coloured() { title: u8, #[netabase(since = 2)] colour: Option<String> });
+    scoped!(OldJson(json) { title: u8 });
+    scoped!(Json(json) { title: u8, #[netabase(since = 2)] colour: Option<String> });
+    scoped!(NewlyJson(json(since = 2)) { title: u8, #[netabase(since = 2)] colour: Option<String> });
+
+    let fields = json!({ "title": 1 });
+    let patch = json!({ "title": 2 });
+    edit_after_release::<First, Coloured>(&fields, &patch);
+    edit_after_release::<OldJson, Json>(&fields, &patch);
+    edit_after_release::<First, NewlyJson>(&fields, &patch);
+}
+
+#[test]
+fn an_old_page_edits_merged_fields_next_to_new_ones() {
+    scoped!(Old(merge_fields) { title: u8, #[netabase(merge)] body: Text });
+    scoped!(New(merge_fields) {
+        title: u8,
+        #[netabase(merge)] body: Text,
+        #[netabase(merge, since = 2)] likes: Counter,
+        #[netabase(since = 2)] colour: Option<String>,
+    });
+
+    let fields = json!({ "title": 1, "body": "milk", "likes": 3 });
+    edit_after_release::<Old, New>(&fields, &json!({ "body": "milk and tea" }));
+    edit_after_release::<Old, New>(&fields, &json!({ "title": 2, "body": "tea" }));
 }
 
 #[test]
