@@ -113,7 +113,11 @@ export class Candidate {
         };
         if (this.#settings.isAlone) return void own();
 
-        const ownWithProof = () => navigator.locks.request(proofOf(owner), own);
+        const ownWithProof = () => {
+            // The locks are not nested: a page that enters the cache may run no further task to release the outer one.
+            navigator.locks.request(proofOf(owner), () => withdrawn).catch(() => {});
+            return own();
+        };
         navigator.locks.request(this.#settings.name, { signal }, ownWithProof).catch((error) => {
             const message = `the browser refuses the lock of the database: ${error.message}`;
             if (!signal.aborted) this.#fail({ code: "Unavailable", message });
