@@ -2,6 +2,9 @@
 
 const DEADLINE_MS = 40_000;
 
+/** The options of `connect` that this browser needs. */
+export const defaults = new URLSearchParams(location.search).has("memoryFallback") ? { memoryFallback: true } : {};
+
 export const task = (id, fields) => ({ id, title: "", list: 1, ...fields });
 export const post = (id, fields) => ({ id, title: "old", likes: 0, tags: [], body: "", ...fields });
 export const account = (id, fields) => ({ id, owner: `user ${id}`, balance: 0, ...fields });

@@ -1,6 +1,6 @@
 //! A browser of the engine that `NETABASE_BROWSER` names: `chromium`, which is the default, `firefox` or `webkit`.
 //!
-//! Automation changes the cache for Back and the files of Firefox and WebKitGTK. So these two start as they do for a user, on a
+//! Automation changes the cache for Back and the storage of Firefox and WebKitGTK. So these two start as they do for a user, on a
 //! virtual screen. Each page fetches its commands from the test, and the keys come from the X server.
 
 mod desktop;
@@ -55,7 +55,7 @@ impl Browser {
         }
     }
 
-    /// Opens a tab that has files, and shares nothing with the others.
+    /// Opens a tab that shares nothing with the others.
     pub(crate) fn open_separate_tab(&mut self, url: &str) -> Result<Tab, TestError> {
         match self {
             Browser::Chromium(chromium) => chromium.open_private_tab(url),

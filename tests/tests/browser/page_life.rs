@@ -66,7 +66,7 @@ async fn close_finishes_the_writes_and_typed_keys() -> Result<(), TestError> {
     for offline in [false, true] {
         let mut site = Site::start("app").await?;
         let tab = site.open_tab()?;
-        site.run(&tab, &format!("life.closeAndConnect(newInvite(), {{ offline: {offline} }})"))?;
+        site.run(&tab, &format!("life.closeAndConnect(newInvite(), {{ ...defaults, offline: {offline} }})"))?;
         site.stop().await?;
     }
     Ok(())

@@ -50,14 +50,14 @@ impl Desktop {
         };
 
         let remote = RemoteTab::listen()?;
-        let script = format!("open({}, '_blank', 'noopener')", json!(remote.address_of(url)?));
+        let script = format!("open({}, '_blank', 'noopener')", json!(remote.address_of(&self.page(url))?));
         self.opener.insert(opener).call("evaluate", script)?;
         Ok(self.add(remote))
     }
 
     pub(super) fn open_separate_tab(&mut self, url: &str) -> Result<Tab, TestError> {
         let remote = RemoteTab::listen()?;
-        self.launch(&remote.title(), &remote, &remote.address_of(url)?)?;
+        self.launch(&remote.title(), &remote, &remote.address_of(&self.page(url))?)?;
         Ok(self.add(remote))
     }
 
@@ -84,6 +84,15 @@ impl Desktop {
 
     pub(super) fn close(&self, tab: Tab) -> Result<(), TestError> {
         self.tabs[&tab].call("close", ()).map(drop)
+    }
+
+    /// WebKitGTK stores no files. Even with its features `FileSystem` and `AccessHandle`, `createSyncAccessHandle` fails.
+    /// So the address tells `helpers.js` to allow a copy in memory, unless the test is about missing files.
+    fn page(&self, url: &str) -> String {
+        match (self.engine, self.mode) {
+            (Engine::WebKit, Mode::Normal) => url.replace('#', "?memoryFallback#"),
+            _ => url.to_owned(),
+        }
     }
 
     fn add(&mut self, remote: RemoteTab) -> Tab {
@@ -137,9 +146,6 @@ fn set_up_webkit(command: &mut Command, mode: Mode) -> Result<(), TestError> {
 
     command.env("WEBKIT_DISABLE_COMPOSITING_MODE", "1");
     command.arg(program).arg("--javascript-can-open-windows-automatically=true");
-    if mode != Mode::WithoutFiles {
-        command.arg("--features=+AccessHandle,+FileSystem,+StorageAPI,+StorageAPIEstimate");
-    }
     if mode == Mode::Private {
         command.arg("--private");
     }
