@@ -24,7 +24,9 @@ async fn a_page_continues_after_back_and_forward() -> Result<(), TestError> {
     for (offline, is_owner) in [(false, true), (true, true), (false, false), (true, false)] {
         let mut site = Site::start("app").await?;
         let start = format!("start({{ offline: {offline} }})");
-        let follow = format!("{start}.then(() => life.follow(db))");
+        // A copy in memory belongs to one page, so the next page gets its writes from the member.
+        let sync = if offline { "db.synced()" } else { "0" };
+        let follow = format!("{start}.then(() => {sync}).then(() => life.follow(db))");
         if !is_owner {
             let owner = site.open_tab()?;
             site.run(&owner, &start)?;
@@ -33,10 +35,13 @@ async fn a_page_continues_after_back_and_forward() -> Result<(), TestError> {
         site.run(&tab, &follow)?;
         site.run(&tab, "life.change(db, 0).then(() => life.catchUp(db, 0))")?;
 
+        site.run(&tab, sync)?;
         site.follow_link(&tab)?;
         site.run(&tab, &format!("{follow}.then(() => life.change(db, 1))"))?;
+        site.run(&tab, sync)?;
         revisit(&mut site, &tab, "back", &follow)?;
         site.run(&tab, "life.catchUp(db, 1).then(() => life.change(db, 2))")?;
+        site.run(&tab, sync)?;
         revisit(&mut site, &tab, "forward", &follow)?;
         site.run(&tab, "life.catchUp(db, 2)")?;
         site.stop().await?;
@@ -49,12 +54,20 @@ async fn a_page_continues_after_back_and_forward() -> Result<(), TestError> {
 async fn back_does_not_create_an_erased_copy_again() -> Result<(), TestError> {
     let mut site = Site::start("app").await?;
     let tab = site.open_tab()?;
-    site.run(&tab, "start({ offline: true })")?;
+    let other = site.open_tab()?;
+    site.run(&tab, "start({ offline: true }).then(() => life.follow(db))")?;
 
-    // With these events, the test also covers an engine that does not cache the page. A cached one gets no notice of `eraseCopy`.
-    site.run(&tab, "dispatchEvent(new PageTransitionEvent('pagehide', { persisted: true }))")?;
+    // Of the tested engines, those with files keep no such page in their cache. So the test sends the events.
+    let hide = "dispatchEvent(new PageTransitionEvent('pagehide', { persisted: true }))";
+    let show = "dispatchEvent(new PageTransitionEvent('pageshow', { persisted: true }))";
+    site.run(&tab, hide)?;
+    site.run(&other, "start({ offline: true }).then(() => life.change(db, 0)).then(() => db.close())")?;
+    site.run(&tab, &format!("{show}; life.catchUp(db, 0)"))?;
+
+    // A page in the cache gets no notice of `eraseCopy`.
+    site.run(&tab, hide)?;
     site.run(&tab, "until(async () => !await errorOf(async () => (await navigator.storage.getDirectory()).removeEntry('netabase')))")?;
-    site.run(&tab, "dispatchEvent(new PageTransitionEvent('pageshow', { persisted: true }))")?;
+    site.run(&tab, show)?;
     site.run(&tab, "fails(() => db.count('task'), /^Closed/)")?;
     assert_eq!(site.run(&tab, "fileBytes().catch(({ name }) => name)")?, "NotFoundError");
     site.stop().await
@@ -146,6 +159,7 @@ async fn two_releases_without_a_copy_both_work() -> Result<(), TestError> {
     site.run(&old, "start({ user: 'ada' }).then(() => life.follow(db))")?;
     site.run(&new, "start({ user: 'ada', worker: nextRelease }).then(() => life.change(db, 0))")?;
     site.run(&old, "life.catchUp(db, 0)")?;
-    assert_eq!(site.run(&new, "db.get('task', 0).then((task) => 'colour' in task)")?, true);
+    site.run(&old, "life.change(db, 1)")?;
+    assert_eq!(site.run(&new, "db.count('task')")?, 2);
     site.stop().await
 }
