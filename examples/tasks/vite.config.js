@@ -2,13 +2,24 @@ import { VitePWA } from "vite-plugin-pwa";
 
 export default {
     server: {
-        proxy: { "/invite": process.env.SERVER_URL },
-        watch: { ignored: ["**/netabase-data/**", "**/target/**"] },
+        proxy: { "/api": process.env.SERVER_URL },
+        watch: { ignored: ["*-data", "release", "target", "vendor"].map((folder) => `${import.meta.dirname}/${folder}/**`) },
         // The other folders have the key and the records of the node.
         fs: { allow: ["index.html", "page", "records", "node_modules"] },
     },
+    optimizeDeps: { entries: ["index.html"] },
     plugins: [
-        // A service worker keeps all files, so that the finished page loads without a network.
-        VitePWA({ workbox: { globPatterns: ["**/*.{html,css,js,wasm}"], maximumFileSizeToCacheInBytes: 100e6 } }),
+        // A service worker keeps all files, so that the finished page loads without a network. `page/releases.js` registers it.
+        VitePWA({
+            registerType: "prompt",
+            injectRegister: false,
+            manifest: { name: "Tasks", short_name: "Tasks", theme_color: "#3557d4", icons: [{ src: "icon.svg", sizes: "any" }] },
+            workbox: {
+                globPatterns: ["**/*.{html,css,js,wasm}"],
+                maximumFileSizeToCacheInBytes: 100e6,
+                navigateFallbackDenylist: [/^\/LICENSE/],
+                clientsClaim: true,
+            },
+        }),
     ],
 };

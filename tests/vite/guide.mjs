@@ -1,139 +1,124 @@
-// @ts-check
-// Runs the commands of the guide, in the current folder. Then uses the page, also offline.
+// Runs the commands of the guide in the current folder, deploys the result, and uses it.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { readFileSync } from "node:fs";
-import { createServer } from "node:net";
-import { createInterface } from "node:readline";
+import { execFileSync, spawnSync } from "node:child_process";
+import { readdirSync, readFileSync, realpathSync, statSync, unlinkSync, writeFileSync } from "node:fs";
 import { chromium } from "playwright-core";
-
-/** The longest step is a build of the member. */
-const OUTPUT_TIMEOUT_MS = 30 * 60_000;
-const PAGE_TIMEOUT_MS = 90_000;
+import { DESKTOP, Device, PHONE } from "./device.mjs";
+import { Program } from "./program.mjs";
+import { Site } from "./site.mjs";
+import * as users from "./users.mjs";
 
 const guide = readFileSync("netabase/netabase/docs/clients/browser.md", "utf8");
 
-/** A command of the guide that runs until it is stopped. */
-class Program {
-    /** @type {Set<Program>} */
-    static running = new Set();
-    #process;
-    #lines;
+async function follow(command) {
+    assert(guide.includes(command), `the guide has the command ${command}`);
+    assert.equal(await new Program(command.split(" ")).exitCode, 0);
+}
 
-    /**
-     * @param {string} command
-     * @param {Record<string, string>} variables
-     */
-    constructor(command, variables) {
-        assert(guide.includes(command), `the guide has the command ${command}`);
-        const env = { ...process.env, NO_COLOR: "1", ...variables };
-        // Its own process group lets one signal stop all its processes.
-        this.#process = spawn(command, { env, shell: true, detached: true, stdio: ["pipe", "pipe", "inherit"] });
-        this.#lines = createInterface(this.#process.stdout)[Symbol.asyncIterator]();
-        Program.running.add(this);
-        this.#process.on("close", () => Program.running.delete(this));
+async function copyProject() {
+    await follow("netabase/examples/tasks/run copy my-app");
+    const search = ["-rlF", "--exclude-dir=vendor", "-e", `${realpathSync("netabase")}/`, "-e", process.cwd(), "my-app"];
+    assert.equal(spawnSync("grep", search, { stdio: "inherit" }).status, 1, "the copy has no absolute path");
+    assert.doesNotMatch(readFileSync("my-app/Cargo.toml", "utf8"), /path = "[./]/);
+    assert.equal(execFileSync("find", ["my-app", "-type", "l"], { encoding: "utf8" }), "");
+    // A colleague has no clone.
+    unlinkSync("netabase");
+}
+
+function edit(file, text, replacement) {
+    const source = readFileSync(`my-app/${file}`, "utf8");
+    assert(source.includes(text), `${file} has ${text}`);
+    writeFileSync(`my-app/${file}`, source.replace(text, replacement));
+}
+
+async function release(site) {
+    await follow("my-app/run build");
+    assert.match(readFileSync("my-app/release/dist/LICENSE.txt", "utf8"), /GNU GENERAL PUBLIC LICENSE/);
+    await site.deploy("my-app/release");
+}
+
+function addField() {
+    edit("src/lib.rs", "pub done: bool,", "$& #[netabase(since = 2)] pub note: Option<String>,");
+    edit("page/list.js", "{ done: this.#done.checked", '$&, note: "ticked"');
+    edit("page/list.js", "show(task) {", "$& this.element.dataset.note = task.note;");
+    edit("index.html", "<h1>Tasks", "$& 2");
+}
+
+async function useInProduction(browser) {
+    const site = new Site(import.meta.dirname);
+    await release(site);
+    const scene = {
+        site,
+        phone: await Device.visit(browser, site, PHONE),
+        laptop: await Device.visit(browser, site, DESKTOP),
+        other: await Device.visit(browser, site, DESKTOP),
+        async releaseNewField() {
+            addField();
+            await release(site);
+        },
+    };
+    for (const step of [
+        users.accountsCheckTheirInput,
+        users.thePageFitsBothScreens,
+        users.eachChangeSyncsAndCanBeUndone,
+        users.usersSeeOnlyTheirOwnTasks,
+        users.anExpiredLoginLosesNothing,
+        users.aLogoutAsksBeforeItErasesChanges,
+        users.aPhoneWorksOfflineThroughARelease,
+    ]) {
+        await step(scene);
+        console.log(`ok: ${step.name}`);
     }
 
-    /**
-     * Waits for a line that matches, and returns the match.
-     *
-     * @param {RegExp} pattern
-     */
-    async output(pattern) {
-        const timer = setTimeout(() => this.stop(), OUTPUT_TIMEOUT_MS).unref();
-        for (;;) {
-            const { value, done } = await this.#lines.next();
-            assert(!done, `the program has ended without printing ${pattern}`);
-            const match = value.match(pattern);
-            if (!match) continue;
-            clearTimeout(timer);
-            return match[0];
-        }
+    await site.server.stop("SIGINT");
+    await Promise.all(browser.contexts().map((context) => context.close()));
+}
+
+function buildTimes() {
+    const files = ["my-app/records", "my-app/dist"].flatMap((folder) => readdirSync(folder).map((name) => `${folder}/${name}`));
+    return [...files, "my-app/node_modules/.package-lock.json"].map((file) => [file, statSync(file).mtimeMs]);
+}
+
+/** With `--release`, these starts find everything built. */
+async function useInDevelopment(browser) {
+    const built = buildTimes();
+    const titles = [];
+    for (const [mode, signal] of [["preview", "SIGTERM"], ["dev", "SIGTERM"], ["dev", "SIGINT"]]) {
+        const app = new Program(["my-app/run", mode, "--release"]);
+        const url = await app.printed(/http:\/\/localhost:\d+\//);
+        assert.doesNotMatch(app.output, /Compiling|up to date/);
+        assert.deepEqual(buildTimes(), built);
+
+        const device = await Device.open(browser, url, DESKTOP);
+        await device.enter(titles.length === 0 ? "Sign up" : "Log in", "demo");
+        await device.shows(...titles);
+        titles.push(`${mode} ${signal}`);
+        await device.add(titles.at(-1));
+        await device.shows(...titles);
+        // The sign of a new page cannot be older than the write.
+        await device.page.reload();
+        await device.says(/Synced\s/);
+        assert.equal((await fetch(`${url}tasks-data/store.redb`)).status, mode === "dev" ? 403 : 404);
+
+        await app.stop(signal);
+        await assert.rejects(fetch(url));
+        await device.page.context().close();
+        console.log(`ok: ${mode} rebuilds nothing, and stops at ${signal}`);
     }
-
-    async stop() {
-        if (!Program.running.delete(this)) return;
-        process.kill(-Number(this.#process.pid), "SIGKILL");
-        await once(this.#process, "close");
-    }
 }
 
-function copyProject() {
-    const command = guide.match(/^.* copy my-app$/m)?.[0];
-    assert(command, "the guide copies the example");
-    execFileSync("bash", ["-euxc", command], { stdio: "inherit" });
-}
-
-async function freePort() {
-    const server = createServer().listen(0, "127.0.0.1");
-    await once(server, "listening");
-    const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-    server.close();
-    return String(port);
-}
-
-/**
- * Opens the page as a new user.
- *
- * @param {import("playwright-core").Browser} browser
- * @param {Program} app
- */
-async function visit(browser, app) {
-    const url = await app.output(/http:\/\/localhost:\d+\//);
-    const page = await browser.newPage();
-    page.setDefaultTimeout(PAGE_TIMEOUT_MS);
-    page.on("pageerror", (error) => console.error(error));
-    await page.goto(url);
-    await page.getByText("Synced").waitFor();
-    return page;
-}
-
-/**
- * @param {import("playwright-core").Page} page
- * @param {string} title
- */
-async function add(page, title) {
-    await page.getByLabel("New task").fill(title);
-    await page.keyboard.press("Enter");
-    await page.getByText(title).waitFor();
-}
-
-/** @param {import("playwright-core").Browser} browser */
-async function usePage(browser) {
-    const variables = { NODE_PORT: await freePort() };
-    const finished = new Program("my-app/run preview", variables);
-    const user = await visit(browser, finished);
-    await add(user, "from home");
-    await user.evaluate("navigator.serviceWorker.ready.then(() => {})");
-    assert.equal(readFileSync("my-app/records/LICENSE", "utf8"), readFileSync("netabase/LICENSE", "utf8"));
-    console.log("the finished page works");
-
-    await finished.stop();
-    // Otherwise the cache of the browser could take the place of the service worker.
-    await (await user.context().newCDPSession(user)).send("Network.clearBrowserCache");
-    await user.reload();
-    await user.getByText("Offline").waitFor();
-    await user.getByLabel("from home").click();
-    await add(user, "from a train");
-    console.log("it works offline");
-
-    const developer = await visit(browser, new Program("my-app/run", variables));
-    await developer.getByText("from a train").waitFor();
-    await developer.getByRole("checkbox", { name: "from home", checked: true }).waitFor();
-    await add(developer, "from the dev server");
-    await user.getByText("from the dev server").waitFor();
-    assert.equal((await fetch(new URL("netabase-data/store.redb", developer.url()))).status, 403);
-    console.log("it sends its tasks later, and the dev server works");
-}
-
-copyProject();
-// Playwright closes the browser at a signal. Then the next step fails, and the programs are stopped.
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-quic"], handleSIGINT: false });
-process.on("SIGINT", () => browser.close());
+process.on("exit", Program.killAll);
+process.on("SIGTERM", () => process.exit(1));
+await copyProject();
+const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-quic", "--ignore-certificate-errors"] });
 try {
-    await usePage(browser);
+    await useInProduction(browser);
+    await useInDevelopment(browser);
+    assert.deepEqual(Device.uncaughtErrors, []);
+} catch (error) {
+    for (const page of browser.contexts().flatMap((context) => context.pages())) console.error([await page.innerText("body")]);
+    throw error;
 } finally {
-    await Promise.all([browser.close(), ...[...Program.running].map((program) => program.stop())]);
+    await browser.close();
 }

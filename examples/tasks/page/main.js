@@ -1,65 +1,58 @@
-// Shows the tasks of the copy in this browser, and whether that copy has synced.
+// Opens the copy of the user who is logged in, and erases it at a logout.
 
-import { connect } from "#records";
+import { connect, eraseCopy } from "#records";
+import { Account } from "./account.js";
+import { find, report } from "./elements.js";
+import { showList } from "./list.js";
+import { offerReleases } from "./releases.js";
+import { showRefusals, showSync } from "./sync.js";
+import { Tasks } from "./tasks.js";
 
-/** @typedef {Awaited<ReturnType<typeof connect>>} Database */
+/** @type {{user: string, db: import("#records").Database, tasks: Tasks} | undefined} */
+let opened;
+const account = new Account(() => followLogin().catch(report));
 
-const [form] = document.getElementsByTagName("form");
-const [input] = document.getElementsByTagName("input");
-const [list] = document.getElementsByTagName("ul");
-const [status] = document.getElementsByTagName("output");
-const [notice] = document.getElementsByTagName("p");
+/** @param {string} user */
+const copyOf = (user) => `tasks-${user}`;
 
-/** @param {Error} error */
-function report(error) {
-    notice.textContent = error.message;
+/** @param {import("./account.js").Login} login */
+async function open({ user, token }) {
+    const options = { name: copyOf(user), user, token, scoped: true, memoryFallback: true, acceptRestoredCluster: true };
+    const db = await connect(() => account.fetchInvite(), options);
+    await db.subscribe(user);
+
+    const tasks = new Tasks(db, user);
+    opened = { user, db, tasks };
+    await Promise.all([showList(tasks), showSync(db), showRefusals(db)]);
 }
 
-/**
- * The copy calls this at the first visit, and whenever its invite stops working.
- *
- * @returns {Promise<string>}
- */
-async function fetchInvite() {
-    const response = await fetch("/invite", { method: "POST" });
-    if (!response.ok) throw new Error(`The server gives no invite: ${response.status} ${await response.text()}`);
-    return response.text();
+/** After a login has expired, the same user continues with the unsent changes. Another user gets another copy. */
+async function followLogin() {
+    if (opened && account.login?.user === opened.user) await opened.db.setToken(account.login.token);
+    else await reload();
 }
 
-/** @param {Database} db */
-async function showTasks(db) {
-    for await (const tasks of db.live("task", { order_by: "created_ms" })) {
-        list.replaceChildren();
-        for (const task of tasks) {
-            const box = Object.assign(document.createElement("input"), { type: "checkbox", checked: task.done });
-            box.onchange = () => db.put("task", { ...task, done: box.checked }).catch(report);
-
-            const item = list.appendChild(document.createElement("li"));
-            item.appendChild(document.createElement("label")).append(box, task.title);
-        }
-    }
+async function reload() {
+    await opened?.tasks.settled();
+    location.reload();
 }
 
-/** @param {Database} db */
-async function showStatus(db) {
-    for await (const { state, reason, unsent } of db.liveSyncStatus()) {
-        status.textContent = [state, reason, unsent && `${unsent} unsent`].filter(Boolean).join(", ");
-    }
+async function logOut() {
+    const user = account.login?.user;
+    if (!user) return;
+
+    await opened?.tasks.settled();
+    // A copy that is not open may also have unsent changes.
+    const status = await opened?.db.syncStatus().catch(() => null);
+    const isSaved = status?.unsent === 0 && status.refused === 0;
+    if (!isSaved && !confirm("Some changes may exist only in this browser. Log out and discard them?")) return;
+
+    await eraseCopy(copyOf(user));
+    // The list now fails, as expected.
+    find("#error").hidden = true;
+    await account.logOut();
 }
 
-async function main() {
-    const db = await connect(fetchInvite, { offline: true });
-    db.persistent.then((isGranted) => {
-        if (!isGranted) notice.textContent = "The browser may delete tasks that are not sent yet.";
-    });
-
-    form.onsubmit = (event) => {
-        event.preventDefault();
-        db.put("task", { id: crypto.randomUUID(), title: input.value, done: false, created_ms: Date.now() }).catch(report);
-        form.reset();
-    };
-    input.disabled = false;
-    await Promise.all([showTasks(db), showStatus(db)]);
-}
-
-main().catch(report);
+find("#log-out").onclick = () => logOut().catch(report);
+offerReleases(reload).catch(report);
+if (account.login) open(account.login).catch(report);

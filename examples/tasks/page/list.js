@@ -1,0 +1,137 @@
+// Shows the tasks, and turns clicks and keys into changes.
+
+import { clearError, find, fromTemplate, report } from "./elements.js";
+import { makeMovable } from "./reorder.js";
+
+/** @import { Task } from "#records" */
+/** @import { Tasks } from "./tasks.js" */
+
+const DRAFT_KEY = "tasks/draft";
+
+/** @param {Tasks} tasks */
+export async function showList(tasks) {
+    enableAdding(tasks);
+    enableUndo(tasks);
+
+    /** @type {Map<string, Row>} */
+    let rows = new Map();
+    for await (const records of tasks.live()) {
+        rows = new Map(records.map((task) => [task.id, rows.get(task.id) ?? new Row(tasks, task)]));
+        for (const task of records) rows.get(task.id)?.show(task);
+        arrange([...rows.values()].map((row) => row.element));
+
+        const done = records.filter((task) => task.done).length;
+        find("#count").textContent = records.length > 0 ? `${done} of ${records.length} done` : "No tasks";
+    }
+}
+
+class Row {
+    element = fromTemplate("#task");
+    /** @type {HTMLInputElement} */
+    #done = find("input", this.element);
+    /** @type {HTMLTextAreaElement} */
+    #title = find("textarea", this.element);
+    #task;
+    /** While the user types, the stored title may lack the last keys. */
+    #isTyping = false;
+
+    /**
+     * @param {Tasks} tasks
+     * @param {Task} task
+     */
+    constructor(tasks, task) {
+        const { id } = task;
+        this.#task = task;
+        makeMovable(this.element, find(".move", this.element), (rows) => track(tasks, tasks.move(id, rows)));
+        find(".delete", this.element).onclick = () => track(tasks, tasks.remove(id));
+        this.#done.onchange = () => track(tasks, tasks.edit(id, { done: this.#done.checked }, { done: !this.#done.checked }));
+
+        // Each key is stored at once. One undo covers all of them.
+        this.#title.oninput = () => {
+            const title = this.#title.value;
+            track(tasks, tasks.edit(id, { title }, this.#isTyping ? undefined : { title: this.#task.title }));
+            this.#isTyping = true;
+            this.show({ ...this.#task, title });
+        };
+        this.#title.onkeydown = (event) => {
+            if (event.key !== "Enter" || event.isComposing) return;
+            event.preventDefault();
+            this.#title.blur();
+        };
+        this.#title.onblur = () => {
+            this.#isTyping = false;
+            this.show(this.#task);
+        };
+    }
+
+    /** @param {Task} task */
+    show(task) {
+        this.#task = task;
+        this.#done.checked = task.done;
+        this.#done.ariaLabel = task.title;
+        if (!this.#isTyping) this.#title.value = task.title;
+        find(".title", this.element).dataset.text = this.#title.value;
+    }
+}
+
+/** @param {Element[]} rows */
+function arrange(rows) {
+    const list = find("ul");
+    const wanted = new Set(rows);
+    for (const row of [...list.children]) {
+        if (!wanted.has(row)) row.remove();
+    }
+
+    // A row that is inserted again loses the focus, so the others move around it.
+    let next = null;
+    for (const row of rows.toReversed()) {
+        const isInPlace = row.isConnected && row.nextElementSibling === next;
+        if (!isInPlace && !row.contains(document.activeElement)) list.insertBefore(row, next);
+        next = row;
+    }
+}
+
+/** @param {Tasks} tasks */
+function enableAdding(tasks) {
+    const form = find("#new");
+    /** @type {HTMLInputElement} */
+    const input = find("input", form);
+    // The draft survives the reload for a new release, but not a logout.
+    input.value = sessionStorage.getItem(DRAFT_KEY) ?? "";
+    addEventListener("pagehide", () => sessionStorage.setItem(DRAFT_KEY, find("main").hidden ? "" : input.value));
+
+    form.inert = false;
+    form.onsubmit = (event) => {
+        event.preventDefault();
+        const title = input.value.trim();
+        input.value = "";
+        if (!title) return;
+
+        const added = tasks.add(title);
+        added.catch(() => (input.value = `${title} ${input.value}`.trim()));
+        track(tasks, added);
+    };
+}
+
+/** @param {Tasks} tasks */
+function enableUndo(tasks) {
+    find("#undo").onclick = () => track(tasks, tasks.undo());
+    addEventListener("keydown", (event) => {
+        const isUndo = (event.ctrlKey || event.metaKey) && !event.shiftKey && event.key === "z";
+        // A text field has its own undo.
+        if (!isUndo || document.activeElement?.matches(":read-write")) return;
+        event.preventDefault();
+        track(tasks, tasks.undo());
+    });
+}
+
+/**
+ * Shows the outcome of a change.
+ *
+ * @param {Tasks} tasks
+ * @param {Promise<void>} change
+ */
+async function track(tasks, change) {
+    await change.then(clearError, report);
+    find("#undo").toggleAttribute("disabled", !tasks.canUndo);
+}

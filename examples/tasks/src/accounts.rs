@@ -1,0 +1,163 @@
+//! Accounts and logins. A name and a password are exchanged for a token, and a token for an invite.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use argon2::Argon2;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router};
+use netabase::{Error, Invite, Netabase, NetabaseSchema, Role};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::App;
+use crate::failure::Failure;
+
+const DAY: Duration = Duration::from_secs(86_400);
+const LOGIN_DAYS: u32 = 30;
+const NAME_CHARS_MAX: usize = 64;
+const PASSWORD_CHARS_MIN: usize = 8;
+/// Each hash takes a core and 19 MiB.
+const PARALLEL_HASHES_MAX: usize = 2;
+
+const INVALID_NAME: Failure = Failure(StatusCode::BAD_REQUEST, "Choose a name with 1 to 64 characters.");
+const SHORT_PASSWORD: Failure = Failure(StatusCode::BAD_REQUEST, "Choose a password with at least 8 characters.");
+const NAME_TAKEN: Failure = Failure(StatusCode::CONFLICT, "This name is taken: log in, or choose another one.");
+const WRONG_LOGIN: Failure = Failure(StatusCode::UNAUTHORIZED, "The name or the password is wrong.");
+const EXPIRED: Failure = Failure(StatusCode::UNAUTHORIZED, "Your login has expired: log in again.");
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+pub(crate) struct Account {
+    #[netabase(key)]
+    name: String,
+    /// A random id. So a later account with the same name gets neither the tasks nor the copies of this one.
+    user: String,
+    salt: String,
+    password_hash: [u8; 32],
+}
+
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(ttl = "expires")]
+pub(crate) struct Login {
+    /// A backup does not reveal the token.
+    #[netabase(key)]
+    token_hash: [u8; 32],
+    pub(crate) user: String,
+    expires: SystemTime,
+}
+
+#[derive(Deserialize)]
+struct Credentials {
+    name: String,
+    password: String,
+}
+
+#[derive(Serialize)]
+struct NewLogin {
+    name: String,
+    user: String,
+    token: String,
+}
+
+#[derive(Deserialize)]
+struct Token {
+    token: String,
+}
+
+struct Accounts {
+    db: Netabase<App>,
+    /// All pages share one invite. It only lets them connect: their tokens decide what they may access.
+    invite: Mutex<Option<Invite>>,
+}
+
+type Shared = State<Arc<Accounts>>;
+
+pub(crate) fn routes(db: Netabase<App>) -> Router {
+    Router::new()
+        .route("/sign-up", post(sign_up))
+        .route("/log-in", post(log_in))
+        .route("/log-out", post(log_out))
+        .route("/invite", post(invite))
+        .with_state(Arc::new(Accounts { db, invite: Mutex::default() }))
+}
+
+async fn sign_up(accounts: Shared, Json(entered): Json<Credentials>) -> Result<Json<NewLogin>, Failure> {
+    let name = normal_name(&entered.name)?;
+    if entered.password.chars().count() < PASSWORD_CHARS_MIN {
+        return Err(SHORT_PASSWORD);
+    }
+
+    let salt = random_id()?;
+    let password_hash = hash_password(entered.password, salt.clone()).await?.into();
+    let account = Account { name, user: random_id()?, salt, password_hash };
+    match accounts.db.insert_record(account.clone()).await {
+        Ok(_) => new_login(&accounts.db, account).await,
+        Err(Error::AlreadyExists { .. }) => Err(NAME_TAKEN),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn log_in(accounts: Shared, Json(entered): Json<Credentials>) -> Result<Json<NewLogin>, Failure> {
+    let name = normal_name(&entered.name)?;
+    let account = accounts.db.get_record::<Account>(name).await?.ok_or(WRONG_LOGIN)?;
+    if hash_password(entered.password, account.salt.clone()).await? != account.password_hash {
+        return Err(WRONG_LOGIN);
+    }
+    new_login(&accounts.db, account).await
+}
+
+async fn log_out(accounts: Shared, Json(Token { token }): Json<Token>) -> Result<(), Failure> {
+    accounts.db.remove_record::<Login>(token_hash(&token)).await?;
+    Ok(())
+}
+
+async fn invite(accounts: Shared, Json(Token { token }): Json<Token>) -> Result<String, Failure> {
+    accounts.db.get_record::<Login>(token_hash(&token)).await?.ok_or(EXPIRED)?;
+
+    let mut current = accounts.invite.lock().await;
+    let invite = match current.take() {
+        Some(invite) if invite.expires_at() > SystemTime::now() + DAY / 2 => invite,
+        _ => accounts.db.shared_invite(Role::Client, DAY).await?,
+    };
+    Ok(current.insert(invite).to_string())
+}
+
+async fn new_login(db: &Netabase<App>, account: Account) -> Result<Json<NewLogin>, Failure> {
+    let token = random_id()?;
+    let expires = SystemTime::now() + LOGIN_DAYS * DAY;
+    db.insert_record(Login { token_hash: token_hash(&token), user: account.user.clone(), expires }).await?;
+    Ok(Json(NewLogin { name: account.name, user: account.user, token }))
+}
+
+/// The keyboards of phones add capitals and spaces.
+fn normal_name(entered: &str) -> Result<String, Failure> {
+    let name = entered.trim().to_lowercase();
+    if (1..=NAME_CHARS_MAX).contains(&name.chars().count()) { Ok(name) } else { Err(INVALID_NAME) }
+}
+
+pub(crate) fn token_hash(token: &str) -> [u8; 32] {
+    blake3::hash(token.as_bytes()).into()
+}
+
+/// Hashes with Argon2id. The type of the result compares in constant time.
+async fn hash_password(password: String, salt: String) -> Result<blake3::Hash, Failure> {
+    static HASHES: Semaphore = Semaphore::const_new(PARALLEL_HASHES_MAX);
+
+    let permit = HASHES.acquire().await?;
+    let hashing = tokio::task::spawn_blocking(move || {
+        // The thread continues if the request is dropped, so it holds the permit.
+        let _permit = permit;
+        let mut hash = [0; 32];
+        Argon2::default().hash_password_into(password.as_bytes(), salt.as_bytes(), &mut hash)?;
+        Ok(hash.into())
+    });
+    hashing.await?
+}
+
+fn random_id() -> Result<String, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)?;
+    Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
+}

@@ -1,0 +1,162 @@
+// What users do with the deployed app. Each step continues with the list of the last one. The phone and the laptop have one user.
+
+import assert from "node:assert/strict";
+import { PASSWORD } from "./device.mjs";
+
+export async function accountsCheckTheirInput({ site, phone, laptop }) {
+    await phone.enter("Sign up", "demo", "short");
+    await phone.says(/at least 8 characters/);
+    await phone.enter("Sign up", "demo");
+    await phone.says(/Synced/);
+
+    await laptop.enter("Sign up", "demo", "another password");
+    await laptop.says(/name is taken/);
+    await laptop.enter("Log in", "demo", "another password");
+    await laptop.says(/password is wrong/);
+    await laptop.enter("Log in", "Demo ");
+    await laptop.says(/Synced/);
+
+    assert.equal((await site.post("sign-up", { name: " ", password: PASSWORD })).status, 400);
+    assert.equal((await site.post("invite", { token: "unknown" })).status, 401);
+}
+
+export async function thePageFitsBothScreens({ phone, laptop }) {
+    const titles = ["Book the train", "Pack the tent", "Ask the neighbours to water the tomatoes on Friday", "Download the maps"];
+    for (const title of titles) await laptop.add(title);
+    await laptop.tick(titles[0]);
+    for (const [name, device] of Object.entries({ phone, desktop: laptop })) {
+        await device.says(/Synced\s+1 of 4 done/);
+        await device.page.screenshot({ path: `${name}.png` });
+        assert.equal(await device.page.evaluate("document.documentElement.scrollWidth"), device.page.viewportSize().width);
+    }
+
+    for (const title of titles) await laptop.click("Delete", laptop.row(title));
+    await phone.shows();
+}
+
+export async function eachChangeSyncsAndCanBeUndone({ phone, laptop }) {
+    for (const title of ["a", "b", "c"]) await laptop.add(title);
+    await phone.shows("a", "b", "c");
+    await phone.dragByTouch("c", "a");
+    await laptop.shows("c", "a", "b");
+
+    const handle = (title) => laptop.row(title).getByLabel("Move");
+    const changes = [
+        [() => handle("c").press("ArrowDown"), ["a", "c", "b"]],
+        [() => laptop.page.keyboard.press("ArrowDown"), ["a", "b", "c"]],
+        [() => handle("a").dragTo(handle("c")), ["b", "c", "a"]],
+        [() => laptop.append("b", "read"), ["bread", "c", "a"]],
+        [() => laptop.tick("c"), ["bread", "✓c", "a"]],
+        [() => laptop.click("Delete", laptop.row("c")), ["bread", "a"]],
+        [() => laptop.add("<b>d</b>"), ["bread", "a", "<b>d</b>"]],
+    ];
+    for (const [change, list] of changes) {
+        await change();
+        await Promise.all([laptop.shows(...list), phone.shows(...list)]);
+    }
+    for (const [, list] of changes.slice(2, -1).reverse()) {
+        await laptop.click("Undo");
+        await phone.shows(...list);
+    }
+    await laptop.page.keyboard.press("Control+z");
+    await phone.shows("a", "b", "c");
+}
+
+export async function usersSeeOnlyTheirOwnTasks({ phone, other }) {
+    await other.enter("Sign up", "other");
+    await other.add("private");
+    await other.says(/Synced\s+0 of 1 done/);
+    await other.shows("private");
+
+    // The node must refuse a page that subscribes to the scope of another user.
+    const own = await other.login();
+    const useLogin = async (login) => {
+        await other.page.evaluate((login) => localStorage.setItem("tasks/login", JSON.stringify(login)), login);
+        await other.page.reload();
+    };
+    await useLogin({ ...own, user: (await phone.login()).user });
+    await other.add("misplaced");
+    await other.page.locator(".problem:visible").waitFor();
+    await other.shows();
+    await phone.shows("a", "b", "c");
+    await useLogin(own);
+    await other.shows("private");
+}
+
+export async function anExpiredLoginLosesNothing({ site, phone, laptop }) {
+    // This removes the record of the login, as its expiry does.
+    assert((await site.post("log-out", await phone.login())).ok);
+    await phone.says(/login has expired/);
+    await phone.add("d");
+    await phone.says(/1 unsent/);
+    await phone.page.reload();
+    await phone.shows("a", "b", "c", "d");
+    await laptop.shows("a", "b", "c");
+
+    await phone.enter("Log in", "demo");
+    await laptop.shows("a", "b", "c", "d");
+}
+
+export async function aLogoutAsksBeforeItErasesChanges({ site, other }) {
+    await other.page.getByLabel("New task").evaluate((input) => input.removeAttribute("maxlength"));
+    await other.add("x".repeat(501));
+    await other.says(/x{501}” was refused.*Synced\s/s);
+    await other.logOutAnd("dismiss");
+    await other.click("Discard");
+
+    await other.setOnline(false);
+    await other.add("discarded");
+    await other.logOutAnd("dismiss");
+    await other.shows("private", "discarded");
+    await Promise.all([other.page.waitForEvent("load"), other.logOutAnd("accept")]);
+    await other.setOnline(true);
+    await other.enter("Log in", "other");
+    await other.says(/Synced\s/);
+    await other.shows("private");
+
+    const login = await other.login();
+    await other.click("Log out");
+    await other.says(/Sign up/);
+    assert.equal((await site.post("invite", login)).status, 401);
+}
+
+export async function aPhoneWorksOfflineThroughARelease({ phone, laptop, other, releaseNewField }) {
+    await phone.setOnline(false);
+    // Otherwise the cache of the browser could take the place of the service worker.
+    await (await phone.page.context().newCDPSession(phone.page)).send("Network.clearBrowserCache");
+    await phone.page.reload();
+    await phone.add("e");
+    await phone.says(/Offline, 1 unsent/);
+
+    await releaseNewField();
+    const secondTab = await laptop.page.context().newPage();
+    await secondTab.goto(laptop.page.url());
+    await secondTab.locator("#new:not([inert]) input").fill("a draft");
+    await laptop.update();
+    await laptop.tick("a");
+    await secondTab.locator("[data-note=ticked]").waitFor();
+    assert.equal(await secondTab.getByLabel("New task").inputValue(), "a draft");
+
+    // The old page sends its changes, one of them to the record with the new field.
+    await phone.append("a", "pples");
+    await phone.setOnline(true);
+    await laptop.shows("✓apples", "b", "c", "d", "e");
+    await phone.says(/new version is ready/);
+
+    // The new page takes over an unsent change.
+    await phone.setOnline(false);
+    await phone.add("f");
+    await phone.update();
+    await phone.says(/Offline, \d unsent/);
+    await phone.setOnline(true);
+    for (const device of [phone, laptop]) {
+        await device.shows("✓apples", "b", "c", "d", "e", "f");
+        await device.page.locator("li:first-child[data-note=ticked]").waitFor();
+    }
+
+    // A reload also accepts a release.
+    await other.page.reload();
+    await other.says(/new version is ready|Tasks 2/);
+    await other.page.reload();
+    await other.says(/Tasks 2/);
+}
