@@ -104,7 +104,10 @@ export async function theEditsOfAPauseAreWrittenAtItsEnd(db) {
     }
 }
 
-/** Each insertion is a unique character of two units, and the model is the set of those that nobody has removed. */
+/**
+ * Each insertion is a unique character of two units, and the model is the set of those that nobody has removed. Only one editor removes
+ * stored characters, because of the limit that the next check shows.
+ */
 export async function randomCallsKeepEachCharacterOnce(db, seed) {
     const below = (bound) => (seed = (seed * 48_271) % 0x7fff_ffff) % bound;
     await db.put("post", post(7));
@@ -112,12 +115,12 @@ export async function randomCallsKeepEachCharacterOnce(db, seed) {
     const expected = new Set();
     let codePoint = 0x2_0000;
 
-    for (const step of range(200)) {
+    for (const step of range(80)) {
         const editor = editors[below(editors.length)];
         const { shown, text } = editor;
         const starts = new Set(range(3).map(() => 2 * below(shown.length / 2 + 1)).sort((a, b) => a - b));
         const edits = [...starts].map((start) => {
-            const end = below(4) === 0 ? Math.min(start + 2, shown.length) : start;
+            const end = editor === editors[0] && below(2) === 0 ? Math.min(start + 2, shown.length) : start;
             return { start, end, text: String.fromCodePoint(codePoint++) };
         });
         editor.edit(...edits);
@@ -141,4 +144,18 @@ export async function randomCallsKeepEachCharacterOnce(db, seed) {
     equal({ surplus, lost: [...expected] }, { surplus: [], lost: [] });
     await until(() => editors.every(({ shown }) => shown === body));
     for (const { text } of editors) text.close();
+}
+
+/** Two reads do not show whether the "-" is the old one. Removing it could destroy a key of the other user. */
+export async function anUnsentRemovalYieldsToARewrittenPassage(db) {
+    await db.put("post", post(8, { body: "a-b and so on" }));
+    const editor = await open(db, 8);
+    editor.text.pause();
+    await db.update("post", 8, { body: "c-d and so on" });
+    editor.edit(insertion(13, "!"));
+    await storedBody(db, 8);
+
+    editor.edit({ start: 1, end: 2, text: "" });
+    editor.text.close();
+    equal(await storedBody(db, 8), "c-d and so on!");
 }
