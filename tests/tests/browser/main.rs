@@ -6,6 +6,7 @@
 //! `.ci/long engines` runs them in Firefox and WebKitGTK, except for the console and the names that end with `_in_chromium`. Those
 //! need the DevTools protocol, or set a Content Security Policy, which would block the commands of the test.
 
+mod advice;
 mod browser;
 mod calls;
 mod chromium;
@@ -16,6 +17,7 @@ mod editors;
 mod lifecycle;
 #[path = "../../browser/src/memo.rs"]
 pub mod memo;
+mod memory;
 mod open_text;
 mod page_life;
 mod page_server;
