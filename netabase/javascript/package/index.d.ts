@@ -199,13 +199,16 @@ export interface SyncStatus {
     /** What no member has yet: records with `scoped`, and otherwise writes. Those are `null` until a member has answered. */
     unsent: number | null;
     /** How many refused writes the app has neither retried nor dismissed. Only the copy has them, also in the state `Synced`. */
-    refused: number;
+    refused?: number;
     /** Whether the copy was complete once. Until then, a missing record may exist at the members. */
     isDownloaded: boolean;
     isPaused: boolean;
     /** Whether the copy ends with the page, because of `memoryFallback`. */
-    isInMemory: boolean;
+    isInMemory?: boolean;
 }
+
+/** A status that the database returns. One that a page builds, such as an initial state, may omit these members. */
+export type ReportedSyncStatus = SyncStatus & { refused: number; isInMemory: boolean };
 
 /** A subscribed scope. */
 export interface ScopeStatus {
@@ -333,9 +336,9 @@ export interface Database {
      */
     syncProgress(): Promise<{ peer: string; done: number; total: number; bytes: number } | null>;
     /** Returns whether the copy has synced, after the earlier calls of this tab. This needs no connection. */
-    syncStatus(): Promise<SyncStatus>;
+    syncStatus(): Promise<ReportedSyncStatus>;
     /** Yields that status, and again whenever it has changed. */
-    liveSyncStatus(options?: StreamOptions): AsyncGenerator<SyncStatus, void, void>;
+    liveSyncStatus(options?: StreamOptions): AsyncGenerator<ReportedSyncStatus, void, void>;
     /**
      * Resolves when the copy has sent its earlier writes, and has the records of a member. Fails with `Unavailable` if it stays offline or blocked.
      * It waits neither for later writes nor for denied scopes, which `scopes` shows.

@@ -6,7 +6,6 @@ use netabase::{Netabase, Record as _, Role};
 use netabase_tests::TestError;
 
 use super::browser::Tab;
-use super::connection::site_with_rules;
 use super::failed;
 use super::records::{Card, Records, Task};
 use super::site::Site;
@@ -47,7 +46,7 @@ async fn a_copy_moves_to_a_restored_cluster_as_advised() -> Result<(), TestError
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_copy_opens_without_its_invite_and_syncs_with_the_next_one() -> Result<(), TestError> {
-    let mut site = site_with_rules().await?;
+    let mut site = Site::start("app").await?;
     let shared = site.member.shared_invite(Role::Client, Duration::from_secs(3_600)).await.map_err(failed)?;
     let start = "start({ scoped: true, user: 'ada', token: 'ada' }, () => answer)";
     let tab = site.open_tab()?;

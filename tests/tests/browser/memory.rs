@@ -17,7 +17,7 @@ const ASKS_BEFORE_LEAVING: &str = "!dispatchEvent(new Event('beforeunload', { ca
 fn tab_without_files(site: &mut Site) -> Result<Tab, TestError> {
     let tab = site.open_tab()?;
     let refuse = "() => Promise.reject(new DOMException('refused', 'SecurityError'))";
-    site.run(&tab, &format!("void (StorageManager.prototype.getDirectory = {refuse})"))?;
+    site.run(&tab, &format!("void (self.StorageManager && (StorageManager.prototype.getDirectory = {refuse}))"))?;
     Ok(tab)
 }
 
