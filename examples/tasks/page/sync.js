@@ -14,8 +14,8 @@ export async function showSync(db) {
 
         const label = state === "Blocked" ? "Cannot sync" : state;
         sign.textContent = unsent ? `${label}, ${unsent} unsent` : label;
-        sign.title = reason ?? "";
         sign.dataset.state = state;
+        find("#reason").textContent = reason ?? "";
         find("#in-memory").hidden = !isInMemory;
     }
 }

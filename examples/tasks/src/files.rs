@@ -20,7 +20,7 @@ fn add_folder(mut routes: Router, folder: &Path, prefix: &str) -> io::Result<Rou
 
     for entry in folder.read_dir()? {
         let entry = entry?;
-        let address = format!("{prefix}{}", entry.file_name().display());
+        let address = format!("{prefix}{}", percent_encoded(entry.file_name().as_encoded_bytes()));
         if entry.path().is_dir() {
             routes = add_folder(routes, &entry.path(), &format!("{address}/"))?;
             continue;
@@ -34,6 +34,12 @@ fn add_folder(mut routes: Router, folder: &Path, prefix: &str) -> io::Result<Rou
         routes = routes.route(&address, file);
     }
     Ok(routes)
+}
+
+/// Spells the name of a file as browsers request it.
+fn percent_encoded(name: &[u8]) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"#%<>?`{}".contains(&byte);
+    name.iter().map(|&byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
 }
 
 fn content_type(address: &str) -> &'static str {
