@@ -25,7 +25,7 @@ Object.assign(globalThis, helpers, {
         return new Promise((done) => (network.onmessage = () => done(null)));
     },
     async start(options, invite = newInvite) {
-        globalThis.db = await connect(invite, { ...helpers.defaults, ...options });
+        globalThis.db = await connect(invite, helpers.withFallback(options));
     },
 });
 await fetch("/report", { method: "POST", body: "loaded" });

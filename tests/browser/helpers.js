@@ -2,8 +2,11 @@
 
 const DEADLINE_MS = 40_000;
 
-/** The options of `connect` that this browser needs. */
-export const defaults = new URLSearchParams(location.search).has("memoryFallback") ? { memoryFallback: true } : {};
+/** Adds `memoryFallback` to the options of a copy, if the address of the page asks for it. */
+export function withFallback(options) {
+    const isNeeded = (options?.offline || options?.scoped) && new URLSearchParams(location.search).has("memoryFallback");
+    return isNeeded ? { memoryFallback: true, ...options } : options;
+}
 
 export const task = (id, fields) => ({ id, title: "", list: 1, ...fields });
 export const post = (id, fields) => ({ id, title: "old", likes: 0, tags: [], body: "", ...fields });

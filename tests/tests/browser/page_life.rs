@@ -79,7 +79,7 @@ async fn close_finishes_the_writes_and_typed_keys() -> Result<(), TestError> {
     for offline in [false, true] {
         let mut site = Site::start("app").await?;
         let tab = site.open_tab()?;
-        site.run(&tab, &format!("life.closeAndConnect(newInvite(), {{ ...defaults, offline: {offline} }})"))?;
+        site.run(&tab, &format!("life.closeAndConnect(newInvite(), withFallback({{ offline: {offline} }}))"))?;
         site.stop().await?;
     }
     Ok(())
