@@ -103,3 +103,18 @@ async fn memory_never_replaces_a_file() -> Result<(), TestError> {
     assert_eq!(site.run(&tab, "db.count('task')")?, 1);
     site.stop().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
+async fn a_copy_syncs_in_a_private_window() -> Result<(), TestError> {
+    let mut site = Site::start("app").await?.restart_browser(Mode::Private)?;
+    let tab = site.open_tab()?;
+    site.run(&tab, FULL)?;
+    let has_files = site.browser.chromium().is_ok();
+    assert_eq!(site.run(&tab, "db.syncStatus()")?["isInMemory"], !has_files);
+
+    site.run(&tab, "db.put('task', task(1)).then(db.synced).then(() => eraseCopy())")?;
+    site.run(&tab, &format!("{FULL}.then(() => db.synced())"))?;
+    assert_eq!(site.run(&tab, "db.count('task')")?, 1);
+    site.stop().await
+}
