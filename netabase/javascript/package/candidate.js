@@ -8,7 +8,7 @@ const RETRY_MS = 1000;
 /**
  * @typedef {object} Settings
  * @property {string} name The name of the lock, and of the channel for calls.
- * @property {string} invite Empty if a stored copy has lost it.
+ * @property {string} [invite] Missing if a stored copy has lost it.
  * @property {string} [offered] The invite that the page has passed, if the copy uses its own.
  * @property {Uint8Array} [secret] The key of a client without a copy.
  * @property {string} [token]
@@ -135,7 +135,7 @@ export class Candidate {
     /** @type {(invite: string, isOtherCluster: boolean) => void} */
     takeInvite(invite, isOtherCluster) {
         // A copy that has opened without an invite uses its own key, but may need that of a shared invite.
-        const mustReopen = isOtherCluster || this.#settings.invite === "";
+        const mustReopen = isOtherCluster || this.#settings.invite === undefined;
         this.#settings.invite = invite;
         if (!mustReopen || !this.hasLock) return;
         if (isOtherCluster) this.#settings.acceptRestoredCluster = true;

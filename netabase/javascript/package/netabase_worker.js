@@ -9,8 +9,6 @@ import { READS, SINGLE_WRITES, WRITES } from "./parts/methods.js";
 import { Order } from "./parts/order.js";
 import { parseRelease, releaseMismatch } from "./parts/release.js";
 
-/** The module takes this in place of the name of a file. */
-const IN_MEMORY = "/memory";
 /** After these errors, the copy has stopped. */
 const FILE_FAILURES = ["Storage", "NotDurable", "ShutDown"];
 
@@ -66,7 +64,7 @@ async function open({ invite, offered, secret, token, copy, isInMemory, scoped, 
             navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
         });
     }
-    return connect(invite, token, isInMemory ? IN_MEMORY : copy, scoped, user, acceptRestoredCluster, offered, secret);
+    return connect(invite, token, copy, scoped, user, acceptRestoredCluster, offered, secret, isInMemory);
 }
 
 /**

@@ -14,9 +14,8 @@ pub(crate) fn invalid(reason: impl std::fmt::Display) -> JsError {
     with_code("InvalidCall", &reason.to_string())
 }
 
-/// `package/parts/advice.js` replaces the advice for Rust programs in the message.
 pub(crate) fn coded(error: Error) -> JsError {
-    with_code(code_of(&error), &error.to_string())
+    with_code(code_of(&error), &message_of(&error))
 }
 
 /// A stream would retry without end while the page has too many of them.
@@ -26,6 +25,39 @@ pub(crate) fn of_watch(error: Error) -> JsError {
             "this page has {limit} watches and live queries, and no more are allowed: end one, or let one select many records"
         )),
         other => coded(other),
+    }
+}
+
+/// Returns a message with advice that a page can follow. Keep the words of the causes, since pages may look for those.
+///
+/// Other advice is a part of a free text, which may come from a node. `package/parts/advice.js` replaces that.
+fn message_of(error: &Error) -> String {
+    const READ_FIRST: &str = "read the record before you write it again";
+
+    match error {
+        Error::Batch { source, .. } => error.to_string().replace(&source.to_string(), &message_of(source)),
+        Error::NoQuorum => format!("{error}. Check the connection of the page, and its `connect-src`"),
+        Error::ConnectionLost => format!(
+            "the node stopped or the connection to the cluster ended before the outcome was known, so a write may have \
+             happened: {READ_FIRST}"
+        ),
+        Error::AlreadyExists { record } => {
+            format!("the `{record}` with this key already exists: use another key to keep both, or `put` to change it")
+        }
+        Error::Compacted { oldest } => {
+            format!("changes before round {oldest} were discarded: call `watch` without a cursor")
+        }
+        Error::IndexNotReady { record, index } => format!(
+            "the index `{index}` of `{record}` is not built yet: retry later, or search without the index. Before that, all \
+             nodes must run the new program, and a trial must end with `finish_upgrade`"
+        ),
+        Error::UpgradePending { active: None, .. } => format!("{error} (load the newest release of the page)"),
+        Error::Configuration { option: "data_dir", reason } => format!("the option `offline` cannot be used: {reason}"),
+        Error::DataDirectory { reason } => format!("the copy cannot be used: {reason}"),
+        Error::NotDurable { source } => {
+            format!("the disk failed during the write, which may have happened: {READ_FIRST}: {}", message_of(source))
+        }
+        _ => error.to_string(),
     }
 }
 

@@ -47,7 +47,7 @@ macro_rules! export {
             #[wasm_bindgen::prelude::wasm_bindgen]
             #[allow(clippy::too_many_arguments, reason = "JavaScript passes them by position")]
             pub async fn connect(
-                invite: ::std::string::String,
+                invite: ::std::option::Option<::std::string::String>,
                 token: ::std::option::Option<::std::string::String>,
                 copy: ::std::option::Option<::std::string::String>,
                 scoped: ::std::option::Option<bool>,
@@ -55,6 +55,7 @@ macro_rules! export {
                 accepts_restored_cluster: ::std::option::Option<bool>,
                 offered_invite: ::std::option::Option<::std::string::String>,
                 secret: ::std::option::Option<::std::vec::Vec<u8>>,
+                is_in_memory: ::std::option::Option<bool>,
             ) -> ::std::result::Result<$crate::Connection, wasm_bindgen::JsError> {
                 let settings = $crate::Settings {
                     token,
@@ -65,7 +66,13 @@ macro_rules! export {
                     offered_invite,
                     secret,
                 };
-                $crate::Connection::open_with::<$schema>(&invite, settings).await
+                match (invite, is_in_memory) {
+                    (Some(invite), Some(true)) => {
+                        $crate::Connection::open_in_memory::<$schema>(&invite, settings).await
+                    }
+                    (Some(invite), _) => $crate::Connection::open_with::<$schema>(&invite, settings).await,
+                    (None, _) => $crate::Connection::open_without_invite::<$schema>(settings).await,
+                }
             }
 
             #[wasm_bindgen::prelude::wasm_bindgen]
@@ -84,14 +91,18 @@ pub fn typescript<S: Schema>() -> Result<String, JsError> {
     Ok(format!("{types}\n// Versions: {versions}\n"))
 }
 
-/// In place of the name of a copy, this keeps it in memory. No file can have this name.
-const IN_MEMORY: &str = "/memory";
+/// Where a connection keeps its copy.
+enum CopyPlace {
+    File(String),
+    Memory,
+}
 
 /// The options of `connect` in the npm package.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Settings {
     pub token: Option<String>,
+    /// The name of the file with the copy.
     pub copy: Option<String>,
     pub is_scoped: bool,
     pub user: Option<String>,
@@ -131,12 +142,25 @@ impl Connection {
 
     #[doc(hidden)]
     pub async fn open_with<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
-        let kept: Invite = match settings.copy.as_deref() {
-            Some(copy) if invite.is_empty() && copy != IN_MEMORY => {
-                Netabase::<S>::invite_of_copy(copy).await.map_err(coded)?
-            }
-            _ => invite.parse().map_err(coded)?,
-        };
+        let place = settings.copy.clone().map(CopyPlace::File);
+        Self::connect::<S>(invite.parse().map_err(coded)?, place, settings).await
+    }
+
+    /// Connects with a copy that has no file.
+    #[doc(hidden)]
+    pub async fn open_in_memory<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
+        Self::connect::<S>(invite.parse().map_err(coded)?, Some(CopyPlace::Memory), settings).await
+    }
+
+    /// Opens a stored copy for a page that has lost its invite.
+    #[doc(hidden)]
+    pub async fn open_without_invite<S: Schema>(settings: Settings) -> Result<Self, JsError> {
+        let copy = settings.copy.clone().ok_or_else(|| invalid("only a stored copy opens without an invite"))?;
+        let invite = Netabase::<S>::invite_of_copy(&copy).await.map_err(coded)?;
+        Self::connect::<S>(invite, Some(CopyPlace::File(copy)), settings).await
+    }
+
+    async fn connect<S: Schema>(kept: Invite, place: Option<CopyPlace>, settings: Settings) -> Result<Self, JsError> {
         // The copy refuses the invite of another cluster, which is better than writes that never arrive.
         let offered = settings.offered_invite.and_then(|invite| invite.parse::<Invite>().ok());
         let invite = offered.filter(|offered| !offered.is_for_same_cluster(&kept)).unwrap_or(kept);
@@ -147,8 +171,11 @@ impl Connection {
         if let Some(secret) = secret {
             connect = connect.identity(Keypair::ed25519_from_bytes(secret).map_err(invalid)?);
         }
-        if let Some(copy) = settings.copy {
-            connect = if copy == IN_MEMORY { connect.copy_in_memory() } else { connect.data_dir(copy) };
+        if let Some(place) = place {
+            connect = match place {
+                CopyPlace::File(name) => connect.data_dir(name),
+                CopyPlace::Memory => connect.copy_in_memory(),
+            };
             connect = if settings.is_scoped { connect.scoped() } else { connect };
         }
         if let Some(user) = settings.user {

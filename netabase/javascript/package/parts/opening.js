@@ -14,12 +14,13 @@ import { hasFile, keepInvite, keptInvite } from "./site_data.js";
 
 /**
  * @param {Opening} opening
- * @param {string} invite
+ * @param {string | undefined} invite Only a stored copy opens without one.
  */
 export async function openCalls({ settings: given, source, worker }, invite) {
     const hasCopy = given.copy !== undefined || given.isInMemory;
     const settings = { ...given, invite };
-    const use = (/** @type {string} */ invite) => Object.assign(settings, { invite, secret: hasCopy ? undefined : secretFor(invite) });
+    /** @param {string | undefined} invite */
+    const use = (invite) => Object.assign(settings, { invite, secret: invite && !hasCopy ? secretFor(invite) : undefined });
     const calls = new Calls(use(invite), { worker, replaceInvite: async () => void use(await newInvite(source)) });
     try {
         await calls.open();
@@ -57,7 +58,7 @@ export async function openStoredCopy(copy, opening) {
 }
 
 /**
- * Returns an empty invite if the page gets no new one, but has the file, as after `localStorage.clear()`.
+ * Returns no invite if the page gets no new one, but has the file, as after `localStorage.clear()`.
  *
  * @param {string} copy
  * @param {import("./invites.js").InviteSource} source
@@ -66,5 +67,5 @@ async function inviteOrNone(copy, source) {
     if (!(await hasFile(copy))) return newInvite(source);
     const invite = await newInvite(source).catch(() => "");
     // While the server is down, a proxy may answer with an error page.
-    return invite.trim().startsWith("netabase-invite-") ? invite : "";
+    return invite.trim().startsWith("netabase-invite-") ? invite : undefined;
 }
