@@ -1,7 +1,7 @@
 //! Accounts and logins. A name and a password are exchanged for a token, and a token for an invite.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use argon2::Argon2;
 use axum::extract::State;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::App;
+use crate::attempts::Attempts;
 use crate::failure::Failure;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -26,6 +27,7 @@ const INVALID_NAME: Failure = Failure(StatusCode::BAD_REQUEST, "Choose a name wi
 const SHORT_PASSWORD: Failure = Failure(StatusCode::BAD_REQUEST, "Choose a password with at least 8 characters.");
 const NAME_TAKEN: Failure = Failure(StatusCode::CONFLICT, "This name is taken: log in, or choose another one.");
 const WRONG_LOGIN: Failure = Failure(StatusCode::UNAUTHORIZED, "The name or the password is wrong.");
+const TOO_MANY_ATTEMPTS: Failure = Failure(StatusCode::TOO_MANY_REQUESTS, "Too many attempts: try again in a minute.");
 const EXPIRED: Failure = Failure(StatusCode::UNAUTHORIZED, "Your login has expired: log in again.");
 
 #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
@@ -70,6 +72,7 @@ struct Accounts {
     db: Netabase<App>,
     /// All pages share one invite. It only lets them connect: their tokens decide what they may access.
     invite: Mutex<Option<Invite>>,
+    attempts: Mutex<Attempts>,
 }
 
 type Shared = State<Arc<Accounts>>;
@@ -80,7 +83,7 @@ pub(crate) fn routes(db: Netabase<App>) -> Router {
         .route("/log-in", post(log_in))
         .route("/log-out", post(log_out))
         .route("/invite", post(invite))
-        .with_state(Arc::new(Accounts { db, invite: Mutex::default() }))
+        .with_state(Arc::new(Accounts { db, invite: Mutex::default(), attempts: Mutex::default() }))
 }
 
 async fn sign_up(accounts: Shared, Json(entered): Json<Credentials>) -> Result<Json<NewLogin>, Failure> {
@@ -102,6 +105,11 @@ async fn sign_up(accounts: Shared, Json(entered): Json<Credentials>) -> Result<J
 async fn log_in(accounts: Shared, Json(entered): Json<Credentials>) -> Result<Json<NewLogin>, Failure> {
     let name = normal_name(&entered.name)?;
     let account = accounts.db.get_record::<Account>(name).await?.ok_or(WRONG_LOGIN)?;
+
+    // An attempt counts before its outcome is known, or parallel ones would all pass.
+    if !accounts.attempts.lock().await.admit(&account.user, Instant::now()) {
+        return Err(TOO_MANY_ATTEMPTS);
+    }
     if hash_password(entered.password, account.salt.clone()).await? != account.password_hash {
         return Err(WRONG_LOGIN);
     }

@@ -11,12 +11,14 @@
 
 mod accounts;
 mod address;
+mod attempts;
 mod failure;
 mod files;
 mod rules;
 mod tunnel;
 
 use std::env;
+use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
@@ -31,6 +33,8 @@ use self::accounts::{Account, Login};
 
 /// How long requests may continue after a signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Up to Netabase 0.1.4, this example had no users, and stored its tasks here.
+const EARLIER_DATA_DIR: &str = "netabase-data";
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -62,7 +66,7 @@ async fn run() -> Outcome {
     let public_url = env::var("PUBLIC_URL").unwrap_or(format!("http://localhost:{}/", local.port()));
 
     let db = Netabase::<App>::start()
-        .data_dir(env::var_os("DATA_DIR").unwrap_or("tasks-data".into()))
+        .data_dir(data_dir())
         .client_rules(rules::rules())
         .listen("/ip4/127.0.0.1/tcp/0/ws")
         .announce(address::for_invites(&public_url)?)
@@ -89,6 +93,18 @@ async fn run() -> Outcome {
     };
     db.shutdown().await?;
     outcome
+}
+
+fn data_dir() -> PathBuf {
+    let chosen = PathBuf::from(env::var_os("DATA_DIR").unwrap_or("tasks-data".into()));
+    // If the earlier folder is chosen, the node refuses the schema of its tasks.
+    if Path::new(EARLIER_DATA_DIR).exists() && !chosen.ends_with(EARLIER_DATA_DIR) {
+        eprintln!(
+            "warning: the tasks in `{EARLIER_DATA_DIR}` have no owner, so this version does not show them. They stay \
+             unchanged: run the example of Netabase 0.1.4 to read them, or move the folder to end this warning"
+        );
+    }
+    chosen
 }
 
 /// Answers requests until `stop` resolves or the node fails.
