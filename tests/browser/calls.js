@@ -73,7 +73,7 @@ export async function anEditAnUndoAndAnImportKeepTheChangesOfOthers(db) {
         await fails(() => db.restore(wrong), /^InvalidCall.*`take`/);
     }
     await db.restore(new Proxy(removed, {}));
-    await fails(() => db.restore(removed), /^AlreadyExists/);
+    await fails(() => db.restore(removed), /^AlreadyExists.*or `put` to change it/);
 
     equal(await db.importAll("post", [read, post(71)]), 1);
     equal(await db.get("post", 70), edited);
