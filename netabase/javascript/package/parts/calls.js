@@ -11,6 +11,7 @@ import { followsToken, namesUser } from "./login.js";
 import { BULK_WRITES, WRITES } from "./methods.js";
 import { isNewerRelease, OTHER_RELEASE, outdated } from "./release.js";
 import { keepInvite } from "./site_data.js";
+import { TokenHistory } from "./token_history.js";
 import { Unfinished } from "./unfinished.js";
 
 /**
@@ -40,6 +41,7 @@ export class Calls {
     #moves = 0;
     /** The token of this tab. The settings have the newest one of its user. */
     #token;
+    #history;
     /** @type {string | null} The id of the worker that owns the database. */
     #owner = null;
     /** The owners of 0.1.2 take one call per message. */
@@ -63,6 +65,7 @@ export class Calls {
         this.name = settings.name;
         this.#settings = settings;
         this.#token = settings.token ?? "";
+        this.#history = new TokenHistory(settings);
         openSettings.add(settings);
         this.#allTabs = openChannel(settings.name);
         this.#allTabs.onmessage = ({ data }) => this.#onNotice(data);
@@ -83,7 +86,7 @@ export class Calls {
         globalThis.document?.addEventListener("freeze", () => this.#candidate.withdraw(), { signal });
         globalThis.document?.addEventListener("resume", () => this.#join(), { signal });
         // Only Chromium has those events for a page that it keeps for Back and Forward.
-        globalThis.addEventListener("pagehide", ({ persisted }) => persisted && this.#candidate.withdraw(), { signal });
+        globalThis.addEventListener("pagehide", ({ persisted }) => persisted && this.#onCached(), { signal });
         globalThis.addEventListener("pageshow", ({ persisted }) => persisted && this.#reenter(), { signal });
         this.#line = this.#enter();
     }
@@ -132,17 +135,29 @@ export class Calls {
     /** @param {string} token The other tabs of this user store it, since each one may be the next owner. */
     setToken(token) {
         this.signal.throwIfAborted();
-        const { name, user } = this.#settings;
         const replaced = this.#token;
-        this.#token = this.#settings.token = token;
+        if (token === "" && (replaced !== "" || namesUser(this.#settings))) this.#history.onLogout();
+        this.#takeToken(token);
 
         // Tabs without a token take no part in a login. The owner keeps the connection, and the other side moves.
         const mustMove = replaced === "" && token !== "" && !namesUser(this.#settings) && !this.#candidate.hasLock;
         if (mustMove) this.#move();
-        else this.#allTabs.postMessage({ renewal: { token, replaced, user, name, isNamed: namesUser(this.#settings) } });
+        else this.#allTabs.postMessage({ renewal: this.#renewalOf(replaced) });
         // For the tabs of earlier releases.
         if (namesUser(this.#settings)) this.#allTabs.postMessage({ newToken: token, isDuplicate: true });
         return this.make("setToken", token);
+    }
+
+    /** @param {string} token */
+    #takeToken(token) {
+        this.#token = token;
+        this.#history.replace(token);
+    }
+
+    /** @param {string} replaced */
+    #renewalOf(replaced) {
+        const { token, user, name } = this.#settings;
+        return { token, replaced, user, name, isNamed: namesUser(this.#settings) };
     }
 
     /** @param {string} invite All tabs store it, after the owner has accepted it. */
@@ -191,8 +206,16 @@ export class Calls {
         this.#line.close();
     }
 
+    #onCached() {
+        this.#history.markCurrent();
+        this.#candidate.withdraw();
+    }
+
     /** A page in the cache may have lost its locks, its session and any message. So it sends its unfinished calls again. */
     #reenter() {
+        if (this.#history.hasMissedLogout) this.#takeToken("");
+        this.#allTabs.postMessage({ lastUse: this.#history.lastUse, cachedTab: this.tab });
+
         this.#leave();
         this.#line = this.#enter();
     }
@@ -273,18 +296,28 @@ export class Calls {
     }
 
     /** @param {any} message What applies to all tabs with this `name`. */
-    #onNotice({ renewal, newToken, isDuplicate, newInvite, isOtherCluster, name = this.name, isErased, isDeleted, newVersions }) {
+    #onNotice(message) {
+        const { newInvite, isOtherCluster, name = this.name, isErased, isDeleted, newVersions } = message;
         if (isErased) return this.close(erased());
         if (isDeleted) return this.close(failure("Closed", "the browser has deleted the copy of this database: load the page again"));
-        if (renewal) this.#onRenewal(renewal);
+        this.#onTokenNotice(message);
         if (isNewerRelease(newVersions, this.#candidate.release?.versions)) this.#onNewerRelease();
-
-        // A tab of an earlier release sends only the token.
-        if (newToken !== undefined && !isDuplicate && namesUser(this.#settings)) this.#settings.token = newToken;
 
         if (newInvite === undefined) return;
         this.#candidate.takeInvite(newInvite, isOtherCluster);
         if (name !== this.#settings.name) this.#forward("setInvite", newInvite);
+    }
+
+    /** @param {any} message */
+    #onTokenNotice({ renewal, lastUse, missedRenewal, cachedTab, newToken, isDuplicate }) {
+        if (renewal) this.#onRenewal(renewal);
+        if (lastUse && this.#history.isReplacedSince(lastUse)) {
+            this.#allTabs.postMessage({ missedRenewal: this.#renewalOf(lastUse.token), cachedTab });
+        }
+        if (cachedTab === this.tab && missedRenewal.replaced === this.#settings.token) this.#onRenewal(missedRenewal);
+
+        // A tab of an earlier release sends only the token.
+        if (newToken !== undefined && !isDuplicate && namesUser(this.#settings)) this.#history.replace(newToken);
     }
 
     /** The older tabs have queued for the lock before the newer one. So each of them can still finish its writes. */
@@ -298,10 +331,10 @@ export class Calls {
     #onRenewal({ token, replaced, user, name, isNamed }) {
         const settings = this.#settings;
         if (user !== settings.user || isNamed !== namesUser(settings)) return;
-        if (isNamed) settings.token = token;
+        if (isNamed) this.#history.replace(token);
 
         if (followsToken(settings, this.#token, replaced, token)) {
-            this.#token = settings.token = token;
+            this.#takeToken(token);
             if (name !== settings.name) this.#forward("setToken", token);
         } else if (isNamed && name !== settings.name) {
             this.#forward("setToken", token);
@@ -336,7 +369,8 @@ export class Calls {
 
         // A page that shows a dialog cannot announce its worker.
         if (!serving || serving === known) return;
-        if ((await isCurrentOwner(serving)) && this.#owner === known) this.#onOwner(serving, true);
+        const line = this.#line;
+        if ((await isCurrentOwner(serving)) && this.#owner === known && this.#line === line) this.#onOwner(serving, true);
     }
 
     /**

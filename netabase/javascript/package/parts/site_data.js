@@ -36,6 +36,12 @@ export const keepInvite = (copy, invite) => writeItem(`netabase/${copy}`, invite
 /** @param {string} copy Returns a value that changes whenever a page erases the copies in memory with this name. */
 export const lastErasure = (copy) => readItem(`netabase-erased/${copy}`);
 
+/** @param {string} database Returns a value that changes with each `noteLogout`. */
+export const lastLogout = (database) => readItem(`netabase-logout/${database}`);
+
+/** @param {string} database */
+export const noteLogout = (database) => writeItem(`netabase-logout/${database}`, crypto.randomUUID());
+
 /**
  * Returns the files of this origin, or `null` if the browser stores none here. Fails if it has stored this copy before, since that
  * may still exist, and have unsent writes.
