@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { readdirSync, readFileSync, realpathSync, statSync, unlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, realpathSync, statSync, unlinkSync, writeFileSync } from "node:fs";
 import { chromium } from "playwright-core";
 import { DESKTOP, Device, PHONE } from "./device.mjs";
 import { Program } from "./program.mjs";
@@ -84,9 +84,11 @@ function buildTimes() {
 async function useInDevelopment(browser) {
     const built = buildTimes();
     const titles = [];
+    mkdirSync("my-app/netabase-data");
     for (const [mode, signal] of [["preview", "SIGTERM"], ["dev", "SIGTERM"], ["dev", "SIGINT"]]) {
         const app = new Program(["my-app/run", mode, "--release"]);
         const url = await app.printed(/http:\/\/localhost:\d+\//);
+        await app.printed(/the tasks in `netabase-data` have no owner/);
         assert.doesNotMatch(app.output, /Compiling|up to date/);
         assert.deepEqual(buildTimes(), built);
 

@@ -18,6 +18,11 @@ export async function accountsCheckTheirInput({ site, phone, laptop }) {
 
     assert.equal((await site.post("sign-up", { name: " ", password: PASSWORD })).status, 400);
     assert.equal((await site.post("invite", { token: "unknown" })).status, 401);
+
+    // These attempts may fall into two periods of the limit.
+    await site.post("sign-up", { name: "forgetful", password: PASSWORD });
+    const attempts = await Promise.all(Array.from({ length: 21 }, () => site.post("log-in", { name: "forgetful", password: "wrong" })));
+    assert.deepEqual(new Set(attempts.map(({ status }) => status)), new Set([401, 429]));
 }
 
 export async function thePageFitsBothScreens({ phone, laptop }) {
@@ -62,25 +67,28 @@ export async function eachChangeSyncsAndCanBeUndone({ phone, laptop }) {
     await phone.shows("a", "b", "c");
 }
 
-export async function usersSeeOnlyTheirOwnTasks({ phone, other }) {
+export async function usersSeeOnlyTheirOwnTasks({ site, phone, other }) {
     await other.enter("Sign up", "other");
     await other.add("private");
     await other.says(/Synced\s+0 of 1 done/);
     await other.shows("private");
 
     // The node must refuse a page that subscribes to the scope of another user.
-    const own = await other.login();
-    const useLogin = async (login) => {
-        await other.page.evaluate((login) => localStorage.setItem("tasks/login", JSON.stringify(login)), login);
-        await other.page.reload();
-    };
-    await useLogin({ ...own, user: (await phone.login()).user });
+    const storeLogin = (login) => other.page.evaluate((login) => localStorage.setItem("tasks/login", JSON.stringify(login)), login);
+    await storeLogin({ ...(await other.login()), user: (await phone.login()).user });
+    await other.page.reload();
     await other.add("misplaced");
     await other.page.locator(".problem:visible").waitFor();
     await other.shows();
     await phone.shows("a", "b", "c");
-    await useLogin(own);
+
+    // A page in the cache for Back gets no event for a new login. Neither does the page that stores it.
+    await other.page.getByLabel("New task").fill("a draft");
+    const answer = await site.post("log-in", { name: "other", password: PASSWORD });
+    await storeLogin(await answer.json());
+    await other.page.evaluate(() => dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true })));
     await other.shows("private");
+    assert.equal(await other.page.getByLabel("New task").inputValue(), "");
 }
 
 export async function anExpiredLoginLosesNothing({ site, phone, laptop }) {

@@ -21,9 +21,9 @@ export class Account {
             event.preventDefault();
             this.#submit(event.submitter?.getAttribute("value") ?? "log-in").catch(report);
         };
-        addEventListener("storage", ({ key }) => {
-            if (key === STORAGE_KEY) this.#use(storedLogin());
-        });
+        addEventListener("storage", ({ key }) => key === STORAGE_KEY && this.#followOtherTabs());
+        // A page gets no events while the browser keeps it for Back.
+        addEventListener("pageshow", () => this.#followOtherTabs());
     }
 
     /** A copy calls this at its first start, and while it cannot sync. So this also detects an expired login. */
@@ -37,9 +37,17 @@ export class Account {
     async logOut() {
         const token = this.login?.token;
         localStorage.removeItem(STORAGE_KEY);
+        // The request may take long, and the user may leave the screen.
+        find("main").hidden = true;
+
         // Without a connection, the token stays valid until it expires. This browser no longer has it.
         await post("log-out", { token }).catch(() => {});
         this.#use(null);
+    }
+
+    #followOtherTabs() {
+        const stored = storedLogin();
+        if (stored?.token !== this.login?.token) this.#use(stored);
     }
 
     /** @param {string} action */

@@ -19,6 +19,9 @@ export function fromTemplate(selector) {
 
 /** @param {Error & {code?: string}} error */
 export function report(error) {
+    // Further keys would appear on the screen, but not be stored.
+    if (error.code === "Outdated" || error.code === "Closed") find("main").inert = true;
+
     // A tab with a newer release has taken over the copy.
     if (error.code === "Outdated") find("#release").hidden = false;
     else find("#error").textContent = error.message;

@@ -6,11 +6,12 @@ import { makeMovable } from "./reorder.js";
 /** @import { Task } from "#records" */
 /** @import { Tasks } from "./tasks.js" */
 
-const DRAFT_KEY = "tasks/draft";
-
-/** @param {Tasks} tasks */
-export async function showList(tasks) {
-    enableAdding(tasks);
+/**
+ * @param {Tasks} tasks
+ * @param {string} user
+ */
+export async function showList(tasks, user) {
+    enableAdding(tasks, `tasks/draft/${user}`);
     enableUndo(tasks);
 
     /** @type {Map<string, Row>} */
@@ -91,14 +92,17 @@ function arrange(rows) {
     }
 }
 
-/** @param {Tasks} tasks */
-function enableAdding(tasks) {
+/**
+ * @param {Tasks} tasks
+ * @param {string} draftKey
+ */
+function enableAdding(tasks, draftKey) {
     const form = find("#new");
     /** @type {HTMLInputElement} */
     const input = find("input", form);
     // The draft survives the reload for a new release, but not a logout.
-    input.value = sessionStorage.getItem(DRAFT_KEY) ?? "";
-    addEventListener("pagehide", () => sessionStorage.setItem(DRAFT_KEY, find("main").hidden ? "" : input.value));
+    input.value = sessionStorage.getItem(draftKey) ?? "";
+    addEventListener("pagehide", () => sessionStorage.setItem(draftKey, find("main").hidden ? "" : input.value));
 
     form.inert = false;
     form.onsubmit = (event) => {

@@ -23,13 +23,14 @@ async function open({ user, token }) {
 
     const tasks = new Tasks(db, user);
     opened = { user, db, tasks };
-    await Promise.all([showList(tasks), showSync(db), showRefusals(db)]);
+    await Promise.all([showList(tasks, user), showSync(db), showRefusals(db)]);
 }
 
 /** After a login has expired, the same user continues with the unsent changes. Another user gets another copy. */
 async function followLogin() {
-    if (opened && account.login?.user === opened.user) await opened.db.setToken(account.login.token);
-    else await reload();
+    if (!opened || account.login?.user !== opened.user) return reload();
+    // This fails if a logout has erased the copy in the meantime.
+    await opened.db.setToken(account.login.token).catch(reload);
 }
 
 async function reload() {
