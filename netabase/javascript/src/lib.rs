@@ -260,7 +260,7 @@ impl Connection {
         Ok(updated.map_err(coded)?.is_some())
     }
 
-    /// Returns a field with a text, or `null` if there is no record. A tab of 0.1.4 does not ask for the stamp.
+    /// Returns a field with a text, or `null` if there is no record. A tab of 0.1.4 asks only for the text.
     #[wasm_bindgen(js_name = getText)]
     pub async fn get_text(
         &self,
@@ -274,7 +274,10 @@ impl Connection {
             Some((record, _)) if !record[&field].is_string() => {
                 Err(invalid(format!("`{record_type}` has no text `{field}`")))
             }
-            Some((record, stamp)) if with_stamp.is_truthy() => to_js(&(&record[&field], stamp)),
+            Some((record, stamp)) if with_stamp.is_truthy() => {
+                let is_merged = self.records.is_merged(&record_type, &field).map_err(coded)?;
+                to_js(&(&record[&field], stamp, is_merged))
+            }
             Some((record, _)) => to_js(&record[&field]),
         }
     }
@@ -291,6 +294,7 @@ impl Connection {
         texts: JsValue,
         edits: JsValue,
         stamp: Option<String>,
+        follows_save: Option<bool>,
     ) -> Result<(), JsError> {
         let records = self.once(&operation)?;
         let key = json(&key)?;
@@ -298,8 +302,9 @@ impl Connection {
         if let Some(edits) = from_js(&edits)?
             && records.is_merged(&record_type, &field).map_err(coded)?
         {
+            let edits = in_bytes(&before, edits);
             return records
-                .edit_text(&record_type, &key, &field, &before, &in_bytes(&before, edits), stamp.as_deref())
+                .edit_text(&record_type, &key, &field, &before, &edits, stamp.as_deref(), follows_save.unwrap_or(false))
                 .await
                 .map_err(coded);
         }

@@ -25,6 +25,9 @@ impl JsonRecords {
 
     /// Makes ascending edits in a `Text` that was read as `before`, if the record exists. Unlike `put_changed_record`, it replaces
     /// no whole words, and never takes the equal edit of another user for a repetition. A tab of 0.1.4 sends no `stamp`.
+    ///
+    /// With `follows_save`, `before` is the result of the editor's last call, and may lack the edits of others.
+    #[allow(clippy::too_many_arguments, reason = "they are those of the worker's `editText`")]
     pub async fn edit_text(
         &self,
         record_type: &str,
@@ -33,6 +36,7 @@ impl JsonRecords {
         before: &str,
         edits: &[(Range<usize>, String)],
         stamp: Option<&str>,
+        follows_save: bool,
     ) -> Result<()> {
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
@@ -44,6 +48,9 @@ impl JsonRecords {
             text.get(range.clone()).ok_or_else(|| invalid("the edits do not fit the text".to_owned()))?;
             text.remove(range.clone());
             text.insert(range.start, inserted);
+        }
+        if follows_save {
+            text.__follow_save();
         }
         text.__begin_write();
 

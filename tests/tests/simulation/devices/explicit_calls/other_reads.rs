@@ -158,7 +158,7 @@ fn late_puts_and_bound_texts_stay_out_of_the_record_of_another_owner() {
             node.put_record(note("bob", "plans")).await?;
 
             let edits = [(0..0, "my ".to_owned())];
-            assert_refused(page.edit_text("note", &key, "body", text, &edits, Some(&stamp)).await, REUSED);
+            assert_refused(page.edit_text("note", &key, "body", text, &edits, Some(&stamp), false).await, REUSED);
             assert_refused(node.put_record(typed(&through_json(&kept), "secret")).await, REUSED);
             if !text.is_empty() {
                 let postponed = Note { due: None, ..kept };
@@ -168,7 +168,7 @@ fn late_puts_and_bound_texts_stay_out_of_the_record_of_another_owner() {
 
             let (_, stamp) = page.get_with_stamp("note", &key).await?.expect("the note exists");
             node.put_record(Note { due: None, ..typed(&read(node).await?, "plans!") }).await?;
-            page.edit_text("note", &key, "body", "plans", &edits, Some(&stamp)).await?;
+            page.edit_text("note", &key, "body", "plans", &edits, Some(&stamp), false).await?;
             assert_eq!(read(node).await?, Note { due: None, ..note("bob", "my plans!") });
         }
         Ok(())

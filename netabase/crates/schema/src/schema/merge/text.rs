@@ -156,6 +156,12 @@ impl Text {
         }
     }
 
+    /// States that the edits build on the last save of their editor. An earlier version may have the same text, but other characters.
+    #[doc(hidden)]
+    pub fn __follow_save(&mut self) {
+        self.attempt = Attempt::AfterSave;
+    }
+
     pub(in crate::schema) fn unchanged(text: String) -> Self {
         Text { text, ..Text::default() }
     }
