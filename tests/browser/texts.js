@@ -3,10 +3,11 @@
 import { equal, fails, post, range, until } from "./helpers.js";
 
 const insertion = (start, text) => ({ start, end: start, text });
+const replacement = (start, end, text) => ({ start, end, text });
 const storedBody = async (db, id) => (await db.get("post", id)).body;
 
 /** Returns an editor whose text `shown` follows only from edits. */
-async function open(db, id) {
+async function open(db, id, field = "body") {
     const editor = {
         shown: "",
         reports: 0,
@@ -18,7 +19,7 @@ async function open(db, id) {
             editor.apply(edits);
             editor.text.edit(edits);
         },
-        text: db.openText("post", id, "body", {
+        text: db.openText("post", id, field, {
             onChange({ value, edits }) {
                 editor.reports++;
                 editor.apply(edits);
@@ -104,10 +105,7 @@ export async function theEditsOfAPauseAreWrittenAtItsEnd(db) {
     }
 }
 
-/**
- * Each insertion is a unique character of two units, and the model is the set of those that nobody has removed. Only one editor removes
- * stored characters, because of the limit that the next check shows.
- */
+/** Each insertion is a unique character of two units, and the model is the set of those that nobody has removed. */
 export async function randomCallsKeepEachCharacterOnce(db, seed) {
     const below = (bound) => (seed = (seed * 48_271) % 0x7fff_ffff) % bound;
     await db.put("post", post(7));
@@ -120,7 +118,7 @@ export async function randomCallsKeepEachCharacterOnce(db, seed) {
         const { shown, text } = editor;
         const starts = new Set(range(3).map(() => 2 * below(shown.length / 2 + 1)).sort((a, b) => a - b));
         const edits = [...starts].map((start) => {
-            const end = editor === editors[0] && below(2) === 0 ? Math.min(start + 2, shown.length) : start;
+            const end = below(2) === 0 ? Math.min(start + 2, shown.length) : start;
             return { start, end, text: String.fromCodePoint(codePoint++) };
         });
         editor.edit(...edits);
@@ -146,16 +144,45 @@ export async function randomCallsKeepEachCharacterOnce(db, seed) {
     for (const { text } of editors) text.close();
 }
 
-/** Two reads do not show whether the "-" is the old one. Removing it could destroy a key of the other user. */
-export async function anUnsentRemovalYieldsToARewrittenPassage(db) {
-    await db.put("post", post(8, { body: "a-b and so on" }));
-    const editor = await open(db, 8);
-    editor.text.pause();
-    await db.update("post", 8, { body: "c-d and so on" });
-    editor.edit(insertion(13, "!"));
-    await storedBody(db, 8);
+/** Two reads do not show whether the "-" of "c-d" is the old one. The page used to guess, so a removed character returned. */
+export async function anUnsentRemovalReachesExactlyItsCharacters(db) {
+    const cases = [
+        { id: 8, others: [replacement(0, 1, "c"), replacement(2, 3, "d")], expected: "cd and so on!" },
+        { id: 9, others: [replacement(0, 3, "c-d")], expected: "c-d and so on!" },
+        { id: 10, others: [replacement(1, 2, "-+")], expected: "a-+b and so on!" },
+        // The saved text equals the first version, but has another "-".
+        { id: 11, others: [insertion(13, "?")], saved: replacement(1, 2, "-"), expected: "ab and so on?" },
+    ];
+    for (const { id, others, saved = insertion(13, "!"), expected } of cases) {
+        await db.put("post", post(id, { body: "a-b and so on" }));
+        const editor = await open(db, id);
+        const other = await open(db, id);
 
-    editor.edit({ start: 1, end: 2, text: "" });
+        // Each editor writes before it reads. So the pause holds back a read with the edits of both.
+        editor.text.pause();
+        other.edit(...others);
+        editor.edit(saved);
+        await storedBody(db, id);
+
+        editor.edit(replacement(1, 2, ""));
+        editor.text.resume();
+        equal(await storedBody(db, id), expected);
+        await until(() => editor.shown === expected && other.shown === expected);
+        editor.text.close();
+        other.text.close();
+    }
+}
+
+export async function anUnsentRemovalKeepsTheReceivedEditsOfAPlainString(db) {
+    await db.put("post", post(12, { title: "one two" }));
+    const editor = await open(db, 12, "title");
+    editor.text.pause();
+    await db.update("post", 12, { title: "one two three" });
+    // An empty edit only starts a read.
+    editor.edit();
+    await storedBody(db, 12);
+
+    editor.edit(replacement(0, 4, ""));
     editor.text.close();
-    equal(await storedBody(db, 8), "c-d and so on!");
+    equal((await db.get("post", 12)).title, "two three");
 }

@@ -92,7 +92,7 @@ export interface NetabaseText {
      * writes of this handle wait for `resume` or `close`.
      */
     pause(): void;
-    /** Ends the pause, and passes the held edits to `onChange` before it returns. */
+    /** Ends the pause, and passes the held edits to `onChange`: before it returns, or after the write of an unsent deletion. */
     resume(): void;
     /** Ends the calls of `onChange`. The unsent edits are still written, or handed to `onError`. */
     close(): void;

@@ -74,9 +74,11 @@ export function database(calls, persistent) {
             async read() {
                 // The worker of a tab of 0.1.4 returns only the text.
                 const read = await make("getText", ...place, true);
-                return Array.isArray(read) ? { stored: read[0], stamp: read[1] } : { stored: read, stamp: null };
+                const [stored, stamp = null, isMerged = false] = Array.isArray(read) ? read : [read];
+                return { stored, stamp, isMerged };
             },
-            write: (before, after, edits, stamp) => make("editText", operation(), ...place, encode([before, after], field), edits, stamp),
+            write: ({ before, after, edits, stamp, followsSave }) =>
+                make("editText", operation(), ...place, encode([before, after], field), edits, stamp, followsSave),
             delayCalls: (written) => turns.delay(type, written),
             changes: (signal) => live(type, { equals: key }, { signal }),
         };

@@ -3,8 +3,11 @@
 //
 //     editor ◀─▶ textHandle ◀─▶ TextDraft ◀─▶ TextBinding ◀─▶ field
 //
-// One exchange runs at a time: it writes the unsent edits, and then reads the field. So each write names a text that the field has
-// really had, and the database finds the exact characters. The keys that the user types meanwhile share the next write.
+// One exchange runs at a time: it writes the unsent edits, and then reads the field. Each write names the text of the last read or
+// save, and the database finds its exact characters. The keys that the user types meanwhile share the next write.
+//
+// A read has no identities: from "a-b" to "c-d", the "-" may be the old one or a new one. So an unsent removal never moves to a later
+// read. It is written first, as an edit of the text in which the user has made it.
 
 import { failure, isPassing, RETRY_MS } from "./errors.js";
 import { TextDraft } from "./text_draft.js";
@@ -14,12 +17,29 @@ import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
  * @typedef {object} Read
  * @property {string | null} stored `null` if there is no record.
  * @property {string | null} stamp Identifies the record, since its key may get another one.
+ * @property {boolean} isMerged Whether a write is known to keep the edits of others. That to a `String` replaces them.
+ */
+
+/**
+ * @typedef {object} TextWrite
+ * @property {string} before
+ * @property {string} after
+ * @property {import("./text_edits.js").Edit[]} edits
+ * @property {string | null} stamp
+ * @property {boolean} followsSave Whether `before` is the `after` of the last write, and not a read.
+ */
+
+/**
+ * @typedef {object} Editing
+ * @property {TextDraft} draft
+ * @property {string} stored The text without the unsent edits.
+ * @property {"read" | "save" | "failedSave"} source Where `stored` comes from.
  */
 
 /**
  * @typedef {object} TextField
  * @property {() => Promise<Read>} read
- * @property {(before: string, after: string, edits: import("./text_edits.js").Edit[], stamp: string | null) => Promise<unknown>} write
+ * @property {(write: TextWrite) => Promise<unknown>} write
  * @property {(written: Promise<void>) => void} delayCalls Lets the later calls of the page wait for an edit.
  * @property {(signal: AbortSignal) => AsyncIterable<unknown>} changes Has a value at the start and after each change.
  */
@@ -41,7 +61,7 @@ export class TextBinding {
     #closed = new AbortController();
     #isPaused = false;
     #isInOnChange = false;
-    /** @type {{draft: TextDraft, stored: string} | null | undefined} `undefined` before the first read, and `null` without a record. */
+    /** @type {Editing | null | undefined} `undefined` before the first read, and `null` without a record. */
     #editing;
     /** @type {string | null} That of the record into which the user has typed the unsent edits. */
     #stamp = null;
@@ -142,13 +162,15 @@ export class TextBinding {
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
         const edited = applyEdits(stored, edits);
         try {
-            await this.#field.write(stored, edited, edits, this.#stamp);
+            await this.#field.write({ before: stored, after: edited, edits, stamp: this.#stamp, followsSave: editing.source === "save" });
+            editing.source = "save";
         } catch (/** @type {any} */ error) {
             if (isPassing(error) && error.code !== "OutcomeUnknown") throw error;
             // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
             this.#onError(Object.assign(error, { text: draft.shown }));
             // The key may have another record, which must get neither the later keys nor an undo.
             if (error.code === "InvalidCall") return this.#dropDraft();
+            editing.source = "failedSave";
         }
         draft.finishWrite();
         editing.stored = edited;
@@ -156,7 +178,7 @@ export class TextBinding {
 
     /** @param {Read} read */
     #receive(read) {
-        const { stored, stamp } = read;
+        const { stored, stamp, isMerged } = read;
         this.#deferred = undefined;
         if (stored === null) return this.#dropDraft();
         if (this.#isPaused) {
@@ -165,9 +187,13 @@ export class TextBinding {
         }
 
         const isNew = !this.#editing;
-        const editing = (this.#editing ??= { draft: new TextDraft(), stored });
+        const editing = (this.#editing ??= { draft: new TextDraft(), stored, source: "read" });
+        // The exchange that writes the removal reads again. After a failed save, the database may have no characters for our text.
+        if (isMerged && editing.draft.hasUnsentRemovals && editing.source !== "failedSave") return;
+
         if (!editing.draft.hasUnsentEdits) this.#stamp = stamp;
         editing.stored = stored;
+        editing.source = "read";
         const edits = editing.draft.receive(withLineBreaks(stored, this.#lineBreak));
         if (isNew || edits.length > 0) this.#report(edits);
     }

@@ -48,6 +48,10 @@ export class TextDraft {
         return this.#pieces.some((piece) => STORED(piece) !== SHOWN(piece));
     }
 
+    get hasUnsentRemovals() {
+        return this.#pieces.some((piece) => STORED(piece) && !SHOWN(piece));
+    }
+
     /**
      * Makes edits of this user in the shown text.
      *
