@@ -215,6 +215,12 @@ pub(super) fn index_values(table: Table, index: Option<&str>, row: &Row) -> Vec<
 }
 
 fn words(text: &str) -> Vec<String> {
-    let words = text.split([' ', ',']).filter(|word| !word.is_empty());
+    let words = text.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty());
     words.map(|word| word.to_lowercase().replace('é', "e")).collect()
+}
+
+/// A transaction that runs again appends "!" to its titles.
+#[test]
+fn punctuation_is_no_part_of_a_word() {
+    assert_eq!(words("Crashes, café!"), ["crashes", "cafe"]);
 }
