@@ -92,7 +92,9 @@ export async function aFormSavesSeveralTimesFromOneRead(db) {
     for (const [id, recordOf] of [[10, (form) => form], [11, (form) => ({ ...form })]]) {
         await db.put("post", post(id, { body: "tea" }));
         const read = await db.get("post", id);
+        equal({ afterPut: read.body }, { afterPut: "tea" });
         await db.update("post", id, { likes: 10, body: "Buy tea" });
+        equal({ afterUpdate: (await db.get("post", id)).body }, { afterUpdate: "Buy tea" });
 
         const form = {};
         const save = (state) => db.put("post", recordOf(Object.assign(form, read, state)), read);
