@@ -48,6 +48,10 @@ export class Device {
         return this.page.evaluate(() => JSON.parse(localStorage.getItem("tasks/login")));
     }
 
+    storeLogin(login) {
+        return this.page.evaluate((login) => localStorage.setItem("tasks/login", JSON.stringify(login)), login);
+    }
+
     row(title) {
         return this.page.locator("li", { has: this.page.getByRole("checkbox", { name: title, exact: true }) });
     }

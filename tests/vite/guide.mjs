@@ -62,6 +62,7 @@ async function useInProduction(browser) {
         users.accountsCheckTheirInput,
         users.thePageFitsBothScreens,
         users.eachChangeSyncsAndCanBeUndone,
+        users.aTitleWithTheCaretFollowsAnotherDevice,
         users.usersSeeOnlyTheirOwnTasks,
         users.anExpiredLoginLosesNothing,
         users.aLogoutAsksBeforeItErasesChanges,

@@ -67,6 +67,20 @@ export async function eachChangeSyncsAndCanBeUndone({ phone, laptop }) {
     await phone.shows("a", "b", "c");
 }
 
+export async function aTitleWithTheCaretFollowsAnotherDevice({ phone, laptop }) {
+    await laptop.row("a").getByLabel("Title").press("End");
+    await laptop.page.keyboard.type("pple");
+    await phone.append("apple", " pie");
+    await laptop.shows("apple pie", "b", "c");
+    await laptop.page.keyboard.type("s\n");
+    await phone.shows("apple pies", "b", "c");
+
+    await laptop.click("Undo");
+    await phone.shows("apple pie", "b", "c");
+    await laptop.click("Undo");
+    await phone.shows("a", "b", "c");
+}
+
 export async function usersSeeOnlyTheirOwnTasks({ site, phone, other }) {
     await other.enter("Sign up", "other");
     await other.add("private");
@@ -74,8 +88,7 @@ export async function usersSeeOnlyTheirOwnTasks({ site, phone, other }) {
     await other.shows("private");
 
     // The node must refuse a page that subscribes to the scope of another user.
-    const storeLogin = (login) => other.page.evaluate((login) => localStorage.setItem("tasks/login", JSON.stringify(login)), login);
-    await storeLogin({ ...(await other.login()), user: (await phone.login()).user });
+    await other.storeLogin({ ...(await other.login()), user: (await phone.login()).user });
     await other.page.reload();
     await other.add("misplaced");
     await other.page.locator(".problem:visible").waitFor();
@@ -85,7 +98,7 @@ export async function usersSeeOnlyTheirOwnTasks({ site, phone, other }) {
     // A page in the cache for Back gets no event for a new login. Neither does the page that stores it.
     await other.page.getByLabel("New task").fill("a draft");
     const answer = await site.post("log-in", { name: "other", password: PASSWORD });
-    await storeLogin(await answer.json());
+    await other.storeLogin(await answer.json());
     await other.page.evaluate(() => dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true })));
     await other.shows("private");
     assert.equal(await other.page.getByLabel("New task").inputValue(), "");
@@ -97,6 +110,7 @@ export async function anExpiredLoginLosesNothing({ site, phone, laptop }) {
     await phone.says(/login has expired/);
     await phone.add("d");
     await phone.says(/1 unsent/);
+    assert.doesNotMatch(await phone.page.innerText("body"), /setToken/);
     await phone.page.reload();
     await phone.shows("a", "b", "c", "d");
     await laptop.shows("a", "b", "c");
@@ -117,8 +131,12 @@ export async function aLogoutAsksBeforeItErasesChanges({ site, other }) {
     await other.logOutAnd("dismiss");
     await other.shows("private", "discarded");
     await Promise.all([other.page.waitForEvent("load"), other.logOutAnd("accept")]);
+
+    // The connection has failed between a login and the first start of its copy.
+    await other.storeLogin(await (await site.post("log-in", { name: "other", password: PASSWORD })).json());
+    await other.page.reload();
+    await other.says(/does not answer/);
     await other.setOnline(true);
-    await other.enter("Log in", "other");
     await other.says(/Synced\s/);
     await other.shows("private");
 

@@ -26,6 +26,11 @@ export class Account {
         addEventListener("pageshow", () => this.#followOtherTabs());
     }
 
+    /** Whether a user is logged in, and the server has not refused that login. */
+    get isActive() {
+        return storedLogin() !== null && Boolean(this.#form.hidden);
+    }
+
     /** A copy calls this at its first start, and while it cannot sync. So this also detects an expired login. */
     async fetchInvite() {
         const token = this.login?.token;
@@ -69,6 +74,7 @@ export class Account {
     #show({ hasExpired = false } = {}) {
         this.#form.hidden = this.login !== null && !hasExpired;
         find("#expired").hidden = !hasExpired;
+        find("#reason").hidden = hasExpired;
         find("#name").textContent = this.login?.name ?? "";
         find("#log-out").hidden = !this.login;
         find("main").hidden = !this.login;

@@ -32,8 +32,10 @@ class Row {
     #done = find("input", this.element);
     /** @type {HTMLTextAreaElement} */
     #title = find("textarea", this.element);
+    #tasks;
     #task;
-    /** While the user types, the stored title may lack the last keys. */
+    /** How often the user has changed the title. */
+    #edits = 0;
     #isTyping = false;
 
     /**
@@ -42,6 +44,7 @@ class Row {
      */
     constructor(tasks, task) {
         const { id } = task;
+        this.#tasks = tasks;
         this.#task = task;
         makeMovable(this.element, find(".move", this.element), (rows) => track(tasks, tasks.move(id, rows)));
         find(".delete", this.element).onclick = () => track(tasks, tasks.remove(id));
@@ -50,9 +53,10 @@ class Row {
         // Each key is stored at once. One undo covers all of them.
         this.#title.oninput = () => {
             const title = this.#title.value;
-            track(tasks, tasks.edit(id, { title }, this.#isTyping ? undefined : { title: this.#task.title }));
+            track(tasks, tasks.rename(id, title, this.#isTyping ? undefined : this.#task.title));
+            this.#edits += 1;
             this.#isTyping = true;
-            this.show({ ...this.#task, title });
+            this.#showTitle(title);
         };
         this.#title.onkeydown = (event) => {
             if (event.key !== "Enter" || event.isComposing) return;
@@ -70,8 +74,24 @@ class Row {
         this.#task = task;
         this.#done.checked = task.done;
         this.#done.ariaLabel = task.title;
-        if (!this.#isTyping) this.#title.value = task.title;
-        find(".title", this.element).dataset.text = this.#title.value;
+        if (this.#edits === 0) this.#showTitle(task.title);
+        else if (task.title !== this.#title.value) this.#reloadTitle().catch(report);
+    }
+
+    /** The list may lack the last keys of this user, or have the change of another device. A read after those keys tells which. */
+    async #reloadTitle() {
+        const edits = this.#edits;
+        const stored = await this.#tasks.get(this.#task.id);
+        if (stored && edits === this.#edits) this.#showTitle(stored.title);
+    }
+
+    /** @param {string} title */
+    #showTitle(title) {
+        if (title !== this.#title.value) {
+            this.#title.value = title;
+            this.#isTyping = false;
+        }
+        find(".title", this.element).dataset.text = title;
     }
 }
 

@@ -2,11 +2,13 @@
 
 import { connect, eraseCopy } from "#records";
 import { Account } from "./account.js";
-import { find, report } from "./elements.js";
+import { clearError, find, report } from "./elements.js";
 import { showList } from "./list.js";
 import { offerReleases } from "./releases.js";
 import { showRefusals, showSync } from "./sync.js";
 import { Tasks } from "./tasks.js";
+
+const RETRY_INTERVAL_MS = 5_000;
 
 /** @type {{user: string, db: import("#records").Database, tasks: Tasks} | undefined} */
 let opened;
@@ -18,7 +20,16 @@ const copyOf = (user) => `tasks-${user}`;
 /** @param {import("./account.js").Login} login */
 async function open({ user, token }) {
     const options = { name: copyOf(user), user, token, scoped: true, memoryFallback: true, acceptRestoredCluster: true };
-    const db = await connect(() => account.fetchInvite(), options);
+    const tryToConnect = () => connect(() => account.fetchInvite(), options).catch(report);
+
+    // Only the first start of a copy needs the server.
+    let db = await tryToConnect();
+    while (!db) {
+        await new Promise((resolve) => setTimeout(resolve, RETRY_INTERVAL_MS));
+        if (!account.isActive) return;
+        db = await tryToConnect();
+    }
+    clearError();
     await db.subscribe(user);
 
     const tasks = new Tasks(db, user);

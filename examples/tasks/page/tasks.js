@@ -14,6 +14,8 @@ export class Tasks {
     #history = [];
     /** @type {Promise<unknown>} */
     #lastChange = Promise.resolve();
+    /** @type {{id: string, title: string} | undefined} */
+    #lastRename;
 
     /**
      * @param {Database} db
@@ -38,6 +40,15 @@ export class Tasks {
         await this.#lastChange;
     }
 
+    /**
+     * @param {string} id
+     * @returns {Promise<Task | null | undefined>} The task after the changes so far.
+     */
+    async get(id) {
+        await this.settled();
+        return this.#db.get("task", [this.#owner, id]);
+    }
+
     /** @param {string} title */
     add(title) {
         return this.#change(async () => {
@@ -51,12 +62,27 @@ export class Tasks {
     /**
      * @param {string} id
      * @param {Partial<Task>} fields
-     * @param {Partial<Task>} [previous] What an undo stores. Without it, this edit continues the last one.
+     * @param {Partial<Task>} previous What an undo stores.
      */
     edit(id, fields, previous) {
         return this.#change(async () => {
             await this.#update(id, fields);
-            return previous && (() => this.#update(id, previous));
+            return () => this.#update(id, previous);
+        });
+    }
+
+    /**
+     * @param {string} id
+     * @param {string} title
+     * @param {string} [previous] What an undo stores. Without it, this change continues the last one.
+     */
+    rename(id, title, previous) {
+        this.#lastRename = { id, title };
+        return this.#change(async () => {
+            // On a slow device, one write for each key would fall behind.
+            const isOutdated = this.#lastRename?.id === id && this.#lastRename.title !== title;
+            if (!isOutdated) await this.#update(id, { title });
+            if (previous !== undefined) return () => this.#update(id, { title: previous });
         });
     }
 
