@@ -1,4 +1,4 @@
-// Checks of `openText`. Each one gets a database.
+// Checks of `openText` and `bindText`. Each one gets a database.
 
 import { equal, fails, post, range, until } from "./helpers.js";
 
@@ -185,4 +185,51 @@ export async function anUnsentRemovalKeepsTheReceivedEditsOfAPlainString(db) {
     editor.edit(replacement(0, 4, ""));
     editor.text.close();
     equal((await db.get("post", 12)).title, "two three");
+}
+
+/** Only a copy in memory used to ask, so a reload dropped the edits that waited for a connection. */
+export async function leavingAsksUntilAllIsStored(db) {
+    const asks = () => !dispatchEvent(new Event("beforeunload", { cancelable: true }));
+    await until(() => !asks());
+    const written = db.put("post", post(13, { body: "one" }));
+    equal(asks(), true);
+    await written;
+    await fails(() => db.put(13), /InvalidCall/);
+    const editor = await open(db, 13);
+    await until(() => !asks());
+
+    // After a read that the pause holds back, an edit waits without a call in progress.
+    editor.text.pause();
+    await db.update("post", 13, { body: "one two" });
+    editor.edit();
+    await storedBody(db, 13);
+    editor.edit(insertion(0, "A "));
+    equal([await storedBody(db, 13), asks()], ["one two", true]);
+
+    editor.text.close();
+    await until(() => !asks());
+    equal(await storedBody(db, 13), "A one two");
+}
+
+/** Both editors took the first of two line breaks for their own, which gave "List:\napplesbread\n". */
+export async function twoUsersEachContinueAfterTheirOwnEqualKey(db) {
+    for (const [id, key] of [[14, "\n"], [15, " "]]) {
+        await db.put("post", post(id, { body: "List:" }));
+        const areas = range(2).map(() => document.createElement("textarea"));
+        const unbinds = areas.map((area) => db.bindText(area, "post", id, "body"));
+        await until(() => areas.every(({ value }) => value === "List:"));
+        for (const area of areas) area.setSelectionRange(5, 5);
+
+        for (const keys of [key + key, "tt", "eo", "ay"]) {
+            for (const [user, area] of areas.entries()) {
+                area.dispatchEvent(new InputEvent("beforeinput", { inputType: "insertText" }));
+                area.setRangeText(keys[user], area.selectionStart, area.selectionEnd, "end");
+                area.dispatchEvent(new InputEvent("input", { inputType: "insertText" }));
+            }
+            const body = await storedBody(db, id);
+            await until(() => areas.every(({ value }) => value === body));
+        }
+        equal(areas[0].value.split(key).sort(), ["List:", "tea", "toy"]);
+        for (const unbind of unbinds) unbind();
+    }
 }

@@ -5,6 +5,7 @@ import { withPageAdvice, withPageReason } from "./advice.js";
 import { Closing } from "./closing.js";
 import { encode, encodeQuery } from "./encode.js";
 import { failure } from "./errors.js";
+import { withLeavingGuard } from "./leaving.js";
 import { Saves } from "./saves.js";
 import { stream } from "./stream.js";
 import { TextEditor } from "./text_editor.js";
@@ -85,14 +86,7 @@ export function database(calls, persistent) {
         return textHandle(source, options);
     };
 
-    const requests = closing.whileOpen({
-        get: async (type, key) => noteRead(await inTurn("get", named(type), encode(key, "key"))),
-        query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
-        count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
-        countBy: async (type, query, fields = 1) => inTurn("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
-        totals: async (type, query, of) => inTurn("totals", named(type), encodeQuery(query), text(of, "`of`")),
-        totalsBy: async (type, query, by, of) => inTurn("totalsBy", named(type), encodeQuery(query), text(by, "`by`"), text(of, "`of`")),
-
+    const writes = withLeavingGuard({
         async put(type, record, before = null) {
             const hasObjects = [record, before].every((value) => value && typeof value === "object");
             if (hasObjects) return saves.put(named(type), record, before, (...values) => writeNow("put", type, ...values));
@@ -133,6 +127,16 @@ export function database(calls, persistent) {
             if ("after" in query && !query.after) throw failure("InvalidCall", "`removeAll` needs a value for `after`");
             return inTurn("removeAll", named(type), encoded);
         },
+    });
+
+    const requests = closing.whileOpen({
+        ...writes,
+        get: async (type, key) => noteRead(await inTurn("get", named(type), encode(key, "key"))),
+        query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
+        count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
+        countBy: async (type, query, fields = 1) => inTurn("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
+        totals: async (type, query, of) => inTurn("totals", named(type), encodeQuery(query), text(of, "`of`")),
+        totalsBy: async (type, query, by, of) => inTurn("totalsBy", named(type), encodeQuery(query), text(by, "`by`"), text(of, "`of`")),
 
         syncStatus: () => turns.sendLast(() => make("syncStatus")).then(shownStatus),
         synced: () => turns.sendLast(() => make("synced")),

@@ -8,8 +8,12 @@
 //
 // A read has no identities: from "a-b" to "c-d", the "-" may be the old one or a new one. So an unsent removal never moves to a later
 // read. It is written first, as an edit of the text in which the user has made it.
+//
+// Nor does a read show which line break is ours, if two users have pressed Enter at one place. So the next key is written as an edit of
+// our last save, which has only one of them.
 
 import { failure, isPassing, RETRY_MS } from "./errors.js";
+import { guardLeaving } from "./leaving.js";
 import { TextDraft } from "./text_draft.js";
 import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
 
@@ -34,6 +38,8 @@ import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
  * @property {TextDraft} draft
  * @property {string} stored The text without the unsent edits.
  * @property {"read" | "save" | "failedSave"} source Where `stored` comes from.
+ * @property {string} [saved] The `after` of the last write, if that has succeeded.
+ * @property {boolean} isMerged That of the last read.
  */
 
 /**
@@ -61,6 +67,7 @@ export class TextBinding {
     #closed = new AbortController();
     #isPaused = false;
     #isInOnChange = false;
+    #isWriting = false;
     /** @type {Editing | null | undefined} `undefined` before the first read, and `null` without a record. */
     #editing;
     /** @type {string | null} That of the record into which the user has typed the unsent edits. */
@@ -109,6 +116,7 @@ export class TextBinding {
         }
 
         const result = change(this.#editing.draft);
+        this.#guardUnsentEdits();
         this.#field.delayCalls(this.#queueExchange());
         return result;
     }
@@ -134,6 +142,10 @@ export class TextBinding {
         return this.#closed.signal.aborted;
     }
 
+    #guardUnsentEdits() {
+        guardLeaving(this, this.#isWriting || Boolean(this.#editing?.draft.hasUnsentEdits));
+    }
+
     #queueExchange() {
         if (!this.#isExchangeQueued) this.#lastExchange = this.#lastExchange.then(() => this.#exchange());
         this.#isExchangeQueued = true;
@@ -144,7 +156,7 @@ export class TextBinding {
         this.#isExchangeQueued = false;
         clearTimeout(this.#retry);
         try {
-            await this.#write();
+            await this.#write().finally(() => this.#guardUnsentEdits());
             if (!this.#isClosed || this.#isExchangeQueued) this.#receive(await this.#field.read());
         } catch (error) {
             if (isPassing(error)) this.#retry = setTimeout(() => this.#queueExchange(), RETRY_MS);
@@ -155,15 +167,19 @@ export class TextBinding {
     async #write() {
         const editing = this.#editing;
         if (!editing || this.#deferred !== undefined) return;
+        this.#returnToSaveIfAmbiguous(editing);
+
         const { draft, stored } = editing;
         const unsent = draft.beginWrite();
         if (unsent.length === 0) return;
 
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
         const edited = applyEdits(stored, edits);
+        this.#isWriting = true;
         try {
             await this.#field.write({ before: stored, after: edited, edits, stamp: this.#stamp, followsSave: editing.source === "save" });
             editing.source = "save";
+            editing.saved = edited;
         } catch (/** @type {any} */ error) {
             if (isPassing(error) && error.code !== "OutcomeUnknown") throw error;
             // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
@@ -171,9 +187,22 @@ export class TextBinding {
             // The key may have another record, which must get neither the later keys nor an undo.
             if (error.code === "InvalidCall") return this.#dropDraft();
             editing.source = "failedSave";
+            editing.saved = undefined;
+        } finally {
+            this.#isWriting = false;
         }
         draft.finishWrite();
         editing.stored = edited;
+    }
+
+    /** @param {Editing} editing The read after the write shows the text of the others again, at its true place. */
+    #returnToSaveIfAmbiguous(editing) {
+        const { draft, saved, isMerged } = editing;
+        if (saved === undefined || !isMerged || this.#isPaused || !draft.continuesAmbiguousInsertion) return;
+
+        editing.stored = saved;
+        editing.source = "save";
+        this.#report(draft.dropReceived());
     }
 
     /** @param {Read} read */
@@ -187,14 +216,16 @@ export class TextBinding {
         }
 
         const isNew = !this.#editing;
-        const editing = (this.#editing ??= { draft: new TextDraft(), stored, source: "read" });
+        const editing = (this.#editing ??= { draft: new TextDraft(), stored, source: "read", isMerged });
         // The exchange that writes the removal reads again. After a failed save, the database may have no characters for our text.
         if (isMerged && editing.draft.hasUnsentRemovals && editing.source !== "failedSave") return;
 
         if (!editing.draft.hasUnsentEdits) this.#stamp = stamp;
         editing.stored = stored;
         editing.source = "read";
+        editing.isMerged = isMerged;
         const edits = editing.draft.receive(withLineBreaks(stored, this.#lineBreak));
+        this.#guardUnsentEdits();
         if (isNew || edits.length > 0) this.#report(edits);
     }
 
@@ -202,6 +233,7 @@ export class TextBinding {
         if (this.#editing === null) return;
         const { value } = this;
         this.#editing = null;
+        this.#guardUnsentEdits();
         this.#report(value ? [{ start: 0, end: value.length, text: "" }] : []);
     }
 

@@ -4,6 +4,7 @@
 // A browser drops its own undo history, and ends a composition, when a script changes the text. So the draft has the history, and the
 // edits of others wait for the end of a composition.
 
+import { guardLeaving } from "./leaving.js";
 import { differences } from "./text_difference.js";
 import { editAtCaret, moveSelection } from "./text_edits.js";
 
@@ -47,7 +48,7 @@ export class TextEditor {
         on("input", ({ inputType }) => this.#onInput(inputType));
         on("compositionstart", () => {
             this.#replaced = this.#selection();
-            this.#isComposing = true;
+            this.#setComposing(true);
             this.#text.pause();
         });
         on("compositionend", () => this.#endComposition());
@@ -82,14 +83,20 @@ export class TextEditor {
 
     #clear() {
         this.#hasRecord = false;
-        this.#isComposing = false;
+        this.#setComposing(false);
         this.#series = undefined;
         this.#text.resume();
         Object.assign(this.#element, { value: "", readOnly: true });
     }
 
+    /** @param {boolean} isComposing Until the end of a composition, only the element has its text. */
+    #setComposing(isComposing) {
+        this.#isComposing = isComposing;
+        guardLeaving(this, isComposing);
+    }
+
     #endComposition() {
-        this.#isComposing = false;
+        this.#setComposing(false);
         this.#onInput("insertCompositionText");
         this.#text.resume();
     }

@@ -1,6 +1,8 @@
 // @ts-check
 // Guards the writes that only a copy in memory has: against the end of the page, and against a logout in another tab.
 
+import { guardLeaving } from "./leaving.js";
+
 const UNSAVED_CHECK_MS = 250;
 
 /** @param {string} copy */
@@ -41,7 +43,8 @@ export class UnsavedWrites {
 
         const { signal } = (this.#guard = new AbortController());
         const saved = new Promise((release) => signal.addEventListener("abort", release));
-        addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
+        guardLeaving(this, true);
+        signal.addEventListener("abort", () => guardLeaving(this, false));
         navigator.locks.request(this.#lock, () => saved).catch(() => {});
         this.#checkUntil(signal);
     }
