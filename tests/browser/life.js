@@ -127,3 +127,25 @@ export function block() {
         request.send("blocked");
     }
 }
+
+/** The tokens that did not reach this page because of `imitateCache`. */
+export const dropped = [];
+
+/** Returns a function that enters or leaves the cache for Back. Channels that are opened from now on get no messages there. */
+export function imitateCache() {
+    let isCached = false;
+    globalThis.BroadcastChannel = class extends BroadcastChannel {
+        constructor(name) {
+            super(name);
+            this.addEventListener("message", (event) => {
+                if (!isCached) return;
+                event.stopImmediatePropagation();
+                if (event.data.renewal) dropped.push(event.data.renewal.token);
+            });
+        }
+    };
+    return (enters) => {
+        isCached = enters;
+        dispatchEvent(new PageTransitionEvent(enters ? "pagehide" : "pageshow", { persisted: true }));
+    };
+}

@@ -114,3 +114,28 @@ async fn a_tab_without_a_token_does_not_use_the_login_of_a_copy() -> Result<(), 
     assert_eq!(site.run(&guest, OWNERS)?, "ada");
     site.stop().await
 }
+
+/// Back restored the login of a page although another one had logged out, or had renewed the token.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
+async fn a_page_from_the_cache_follows_a_renewal_and_a_logout() -> Result<(), TestError> {
+    let (mut site, [cached, other, _]) = site_with_tabs().await?;
+    site.run(&cached, "setCached = life.imitateCache(); 0")?;
+    for options in ["name: 'unnamed'", "name: 'named', user: '1'"] {
+        site.run(&other, &format!("start({{ {options}, token: 'ada' }})"))?;
+        site.run(&cached, &format!("start({{ {options}, token: 'ada' }})"))?;
+
+        // The last token has other rights, which shows that the page uses it.
+        site.run(&cached, "setCached(true)")?;
+        site.run(&other, "db.setToken('ada+').then(() => db.setToken('bob'))")?;
+        site.run(&cached, "until(() => life.dropped.at(-1) === 'bob').then(() => setCached(false))")?;
+        site.run(&cached, &format!("until(async () => await {OWNERS} === 'bob')"))?;
+
+        site.run(&cached, "setCached(true)")?;
+        site.run(&other, "db.setToken('').then(db.close)")?;
+        site.run(&cached, "until(() => life.dropped.at(-1) === '').then(() => setCached(false))")?;
+        assert_eq!(site.run(&cached, OWNERS)?, "");
+        site.run(&cached, "db.close()")?;
+    }
+    site.stop().await
+}
