@@ -11,13 +11,14 @@ export default {
     plugins: [
         // A service worker keeps all files, so that the finished page loads without a network. `page/releases.js` registers it.
         VitePWA({
-            registerType: "prompt",
             injectRegister: false,
             manifest: { name: "Tasks", short_name: "Tasks", theme_color: "#3557d4", icons: [{ src: "icon.svg", sizes: "any" }] },
             workbox: {
                 globPatterns: ["**/*.{html,css,js,wasm}"],
                 maximumFileSizeToCacheInBytes: 100e6,
                 navigateFallbackDenylist: [/^\/LICENSE/],
+                // An old page continues until the user reloads it. Its files stay in the cache of the browser.
+                skipWaiting: true,
                 clientsClaim: true,
             },
         }),

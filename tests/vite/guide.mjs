@@ -66,6 +66,8 @@ async function useInProduction(browser) {
         users.usersSeeOnlyTheirOwnTasks,
         users.anExpiredLoginLosesNothing,
         users.aLogoutAsksBeforeItErasesChanges,
+        users.tasksOutlastTheLossOfTheirAccount,
+        users.aNewTaskScrollsIntoView,
         users.aPhoneWorksOfflineThroughARelease,
     ]) {
         await step(scene);

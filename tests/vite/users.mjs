@@ -146,6 +146,27 @@ export async function aLogoutAsksBeforeItErasesChanges({ site, other }) {
     assert.equal((await site.post("invite", login)).status, 401);
 }
 
+export async function tasksOutlastTheLossOfTheirAccount({ other }) {
+    await other.enter("Log in", "other");
+    await other.shows("private");
+
+    // After a restore, the server has neither the name nor the token.
+    await other.storeLogin({ ...(await other.login()), name: "lost", token: "unknown" });
+    await other.page.reload();
+    await other.says(/sign up with the same name.*0 of 1 done/s);
+    await other.enter("Sign up", "lost");
+    await other.says(/Synced\s+0 of 1 done/);
+    await other.shows("private");
+}
+
+export async function aNewTaskScrollsIntoView({ other }) {
+    for (let number = 1; number <= 15; number++) await other.add(`task ${number}`);
+    for (const element of [other.row("task 15"), other.page.getByLabel("New task")]) {
+        const { y } = await element.boundingBox();
+        assert(y >= 0 && y < other.page.viewportSize().height);
+    }
+}
+
 export async function aPhoneWorksOfflineThroughARelease({ phone, laptop, other, releaseNewField }) {
     await phone.setOnline(false);
     // Otherwise the cache of the browser could take the place of the service worker.
@@ -160,6 +181,7 @@ export async function aPhoneWorksOfflineThroughARelease({ phone, laptop, other, 
     await secondTab.locator("#new:not([inert]) input").fill("a draft");
     await laptop.update();
     await laptop.tick("a");
+    await laptop.click("Update", secondTab);
     await secondTab.locator("[data-note=ticked]").waitFor();
     assert.equal(await secondTab.getByLabel("New task").inputValue(), "a draft");
 

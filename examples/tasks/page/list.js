@@ -17,9 +17,11 @@ export async function showList(tasks, user) {
     /** @type {Map<string, Row>} */
     let rows = new Map();
     for await (const records of tasks.live()) {
+        const awaitedId = rows.has(tasks.lastAddedId) ? "" : tasks.lastAddedId;
         rows = new Map(records.map((task) => [task.id, rows.get(task.id) ?? new Row(tasks, task)]));
         for (const task of records) rows.get(task.id)?.show(task);
         arrange([...rows.values()].map((row) => row.element));
+        rows.get(awaitedId)?.element.scrollIntoView({ block: "nearest" });
 
         const done = records.filter((task) => task.done).length;
         find("#count").textContent = records.length > 0 ? `${done} of ${records.length} done` : "No tasks";

@@ -5,12 +5,13 @@ import { Account } from "./account.js";
 import { clearError, find, report } from "./elements.js";
 import { showList } from "./list.js";
 import { offerReleases } from "./releases.js";
+import { rescueTasks, storeRescuedTasks } from "./rescue.js";
 import { showRefusals, showSync } from "./sync.js";
 import { Tasks } from "./tasks.js";
 
 const RETRY_INTERVAL_MS = 5_000;
 
-/** @type {{user: string, db: import("#records").Database, tasks: Tasks} | undefined} */
+/** @type {{name: string, user: string, db: import("#records").Database, tasks: Tasks} | undefined} */
 let opened;
 const account = new Account(() => followLogin().catch(report));
 
@@ -18,7 +19,7 @@ const account = new Account(() => followLogin().catch(report));
 const copyOf = (user) => `tasks-${user}`;
 
 /** @param {import("./account.js").Login} login */
-async function open({ user, token }) {
+async function open({ name, user, token }) {
     const options = { name: copyOf(user), user, token, scoped: true, memoryFallback: true, acceptRestoredCluster: true };
     const tryToConnect = () => connect(() => account.fetchInvite(), options).catch(report);
 
@@ -31,17 +32,24 @@ async function open({ user, token }) {
     }
     clearError();
     await db.subscribe(user);
+    await storeRescuedTasks(db, user);
 
     const tasks = new Tasks(db, user);
-    opened = { user, db, tasks };
+    opened = { name, user, db, tasks };
     await Promise.all([showList(tasks, user), showSync(db), showRefusals(db)]);
 }
 
 /** After a login has expired, the same user continues with the unsent changes. Another user gets another copy. */
 async function followLogin() {
-    if (!opened || account.login?.user !== opened.user) return reload();
+    const { login } = account;
+    if (!opened || !login) return reload();
+    if (login.user !== opened.user) {
+        if (login.name === opened.name) await rescueTasks(opened.db, login.user);
+        return reload();
+    }
+
     // This fails if a logout has erased the copy in the meantime.
-    await opened.db.setToken(account.login.token).catch(reload);
+    await opened.db.setToken(login.token).catch(reload);
 }
 
 async function reload() {

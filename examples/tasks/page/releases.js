@@ -1,4 +1,4 @@
-// Offers a new release. The browser downloads it into a new service worker, which waits until the user accepts it or reloads.
+// Offers a new release once its service worker is active. From then on, each reload brings it, also offline.
 
 import { find } from "./elements.js";
 
@@ -6,37 +6,19 @@ const CHECK_INTERVAL_MS = 3_600_000;
 
 /** @param {() => void} reload */
 export async function offerReleases(reload) {
-    const button = find("#release button");
-    button.onclick = reload;
+    find("#release button").onclick = reload;
 
     const workers = navigator.serviceWorker;
     if (import.meta.env.DEV || !workers) return;
-    // The files of the old release are gone once a new one is active. So all tabs reload.
+    // The first service worker has the release that this page runs.
     let controller = workers.controller;
     workers.oncontrollerchange = () => {
-        if (controller) reload();
+        if (controller) find("#release").hidden = false;
         controller = workers.controller;
     };
 
-    // Offline, an earlier registration serves. A private window may refuse both calls.
-    const registration = await workers.register("/sw.js").catch(() => workers.getRegistration()).catch(() => null);
-    if (!registration) return;
-
-    const accept = () => {
-        registration.waiting?.postMessage({ type: "SKIP_WAITING" });
-        if (!registration.waiting || !controller) reload();
-    };
-    button.onclick = accept;
-    const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType("navigation"));
-    if (registration.waiting && controller && navigation?.type === "reload") accept();
-
-    const offer = () => {
-        if (registration.waiting && registration.active) find("#release").hidden = false;
-        registration.installing?.addEventListener("statechange", offer);
-    };
-    registration.onupdatefound = offer;
-    offer();
-
+    // Offline, an earlier registration serves. A private window may refuse the call.
+    await workers.register("/sw.js").catch(() => {});
     setInterval(checkForRelease, CHECK_INTERVAL_MS);
     document.addEventListener("visibilitychange", checkForRelease);
 }

@@ -8,6 +8,7 @@ import { Position } from "#records";
 const UNDO_STEPS_MAX = 100;
 
 export class Tasks {
+    lastAddedId = "";
     #db;
     #owner;
     /** @type {Undo[]} */
@@ -54,6 +55,7 @@ export class Tasks {
         return this.#change(async () => {
             const [last] = await this.#db.query("task", { order_by: "position", reverse: true, limit: 1 });
             const id = crypto.randomUUID();
+            this.lastAddedId = id;
             await this.#db.put("task", { owner: this.#owner, id, position: Position.between(last?.position), title, done: false });
             return () => this.#db.remove("task", [this.#owner, id]);
         });
