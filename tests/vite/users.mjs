@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { PASSWORD } from "./device.mjs";
+import { eventually } from "./program.mjs";
 
 export async function accountsCheckTheirInput({ site, phone, laptop }) {
     await phone.enter("Sign up", "demo", "short");
@@ -147,16 +148,33 @@ export async function aLogoutAsksBeforeItErasesChanges({ site, other }) {
 }
 
 export async function tasksOutlastTheLossOfTheirAccount({ other }) {
-    await other.enter("Log in", "other");
-    await other.shows("private");
+    const files = () => other.page.evaluate(async () => Array.fromAsync((await navigator.storage.getDirectory()).keys()));
+    async function loseAccountAnd(button) {
+        await other.enter("Log in", "other");
+        await other.shows("private");
 
-    // After a restore, the server has neither the name nor the token.
-    await other.storeLogin({ ...(await other.login()), name: "lost", token: "unknown" });
+        // After a restore, the server has neither the user nor the token.
+        const login = await other.login();
+        await other.storeLogin({ ...login, name: "lost", token: "unknown" });
+        await other.page.reload();
+        await other.says(/sign up with the same name.*0 of 1 done/s);
+        await other.logOutAnd("dismiss");
+
+        await other.enter(button, "lost");
+        await eventually(async () => assert(!(await files()).includes(`tasks-${login.user}`)));
+    }
+
+    await loseAccountAnd("Sign up");
+    await other.tick("private");
+    await other.says(/1 of 1 done/);
     await other.page.reload();
-    await other.says(/sign up with the same name.*0 of 1 done/s);
-    await other.enter("Sign up", "lost");
-    await other.says(/Synced\s+0 of 1 done/);
-    await other.shows("private");
+    await other.says(/Synced\s+1 of 1 done/);
+    await Promise.all([other.page.waitForEvent("load"), other.click("Log out")]);
+
+    // A second browser with the same tasks must not undo that change.
+    await loseAccountAnd("Log in");
+    await other.page.reload();
+    await other.says(/Synced\s+1 of 1 done/);
 }
 
 export async function aNewTaskScrollsIntoView({ other }) {

@@ -32,7 +32,7 @@ async function open({ name, user, token }) {
     }
     clearError();
     await db.subscribe(user);
-    await storeRescuedTasks(db, user);
+    storeRescuedTasks(db, user).catch(report);
 
     const tasks = new Tasks(db, user);
     opened = { name, user, db, tasks };
@@ -44,7 +44,7 @@ async function followLogin() {
     const { login } = account;
     if (!opened || !login) return reload();
     if (login.user !== opened.user) {
-        if (login.name === opened.name) await rescueTasks(opened.db, login.user);
+        if (login.name === opened.name) await rescueTasks(opened.db, copyOf(opened.user), login.user);
         return reload();
     }
 
@@ -62,9 +62,9 @@ async function logOut() {
     if (!user) return;
 
     await opened?.tasks.settled();
-    // A copy that is not open may also have unsent changes.
+    // Even without unsent changes, only a sync shows that the server still has the tasks.
     const status = await opened?.db.syncStatus().catch(() => null);
-    const isSaved = status?.unsent === 0 && status.refused === 0;
+    const isSaved = status?.state === "Synced" && status.unsent === 0 && status.refused === 0;
     if (!isSaved && !confirm("Some changes may exist only in this browser. Log out and discard them?")) return;
 
     await eraseCopy(copyOf(user));

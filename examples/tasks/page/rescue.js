@@ -1,5 +1,7 @@
 // A server that was restored from a backup lacks the newest accounts. Their users sign up again, and keep the tasks of their browsers.
 
+import { eraseCopy } from "#records";
+
 /** @import { Database, Task } from "#records" */
 
 /** @param {string} user */
@@ -7,13 +9,14 @@ const keyOf = (user) => `tasks/rescued/${user}`;
 
 /**
  * @param {Database} db The copy of the lost account.
+ * @param {string} copy Its name.
  * @param {string} user The new account.
  */
-export async function rescueTasks(db, user) {
+export async function rescueTasks(db, copy, user) {
     /** @type {Task[]} */
     const tasks = await db.query("task", {});
     const rescued = tasks.map((task) => ({ ...task, owner: user }));
-    localStorage.setItem(keyOf(user), JSON.stringify(rescued));
+    localStorage.setItem(keyOf(user), JSON.stringify({ copy, tasks: rescued }));
 }
 
 /**
@@ -24,6 +27,10 @@ export async function storeRescuedTasks(db, user) {
     const rescued = localStorage.getItem(keyOf(user));
     if (!rescued) return;
 
-    await db.putAll("task", JSON.parse(rescued));
+    // Another browser of the user may have stored the same tasks, and changed them since.
+    const { copy, tasks } = JSON.parse(rescued);
+    await db.synced();
+    await db.importAll("task", tasks);
+    await eraseCopy(copy);
     localStorage.removeItem(keyOf(user));
 }
