@@ -1,0 +1,75 @@
+//! The arguments of `import`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
+
+use crate::utc_offset::parse_offset;
+
+#[derive(Args)]
+pub(crate) struct Import {
+    /// An export, JSON, CSV or TSV [default: standard input]
+    pub(crate) file: Option<PathBuf>,
+    /// The type of the records. Only an export does not need it
+    #[arg(long = "type", value_name = "TYPE")]
+    pub(crate) record_type: Option<String>,
+    /// Report each row that does not fit its type, and store nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Skip the rows that are refused, and write them to this new file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) bad_rows: Option<PathBuf>,
+    /// The encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub(crate) encoding: Option<&'static Encoding>,
+    /// Generate the key of each row. A second import then stores the rows again
+    #[arg(long, requires = "record_type")]
+    pub(crate) generate_keys: bool,
+    #[command(flatten)]
+    pub(crate) dialect: Dialect,
+    #[command(flatten)]
+    pub(crate) spellings: Spellings,
+}
+
+#[derive(Args, Clone)]
+pub(crate) struct Dialect {
+    /// Read the quotes in a table as a part of the text
+    #[arg(long)]
+    pub(crate) no_quotes: bool,
+    /// The cell for a missing value, such as NULL. In an optional text, an empty cell is then the empty text if it has quotes
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub(crate) null: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct Spellings {
+    /// Leave out the fields and columns that the record type does not have
+    #[arg(long)]
+    pub(crate) ignore_unknown: bool,
+    /// The decimal mark, for numbers such as 1,234
+    #[arg(long, value_name = "MARK")]
+    pub(crate) decimal: Option<DecimalMark>,
+    /// The order of day and month, for dates such as 03/04/2026
+    #[arg(long, value_name = "ORDER")]
+    pub(crate) date_order: Option<DateOrder>,
+    /// The zone of times that have none: UTC, or an offset such as +01:00
+    #[arg(long, value_name = "OFFSET", value_parser = parse_offset, allow_hyphen_values = true)]
+    pub(crate) utc_offset: Option<i32>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum DecimalMark {
+    Point,
+    Comma,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum DateOrder {
+    Dmy,
+    Mdy,
+}
+
+fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(label.as_bytes()).ok_or("use a name such as windows-1252, shift_jis or gbk")
+}
