@@ -31,6 +31,8 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     // They exist only in web pages. The test `browser` checks them.
     ("JsonRecords", "detects_repetitions is_merged edit_text skip_saved_changes field_needing_before restore_encoded"),
     ("JsonRecords", "get_with_stamp get_with_token"),
+    // Only the import of a SQLite file uses it. The tests of the command line check it.
+    ("JsonRecords", "put_encoded"),
     // They use the DHT, which needs real sockets.
     ("Netabase", "publisher_id published_by start_providing stop_providing providers"),
     // Locks and sequences are built on updates and transactions. The simulation `locks` checks them.

@@ -8,9 +8,10 @@ use serde_json::Value;
 
 use super::second_level::with_meanings;
 use crate::cluster::Window;
+use crate::command::{Action, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
-use crate::handle::json::JsonRecords;
+use crate::handle::json::{JsonRecords, invalid};
 use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
 use crate::schema::ValueType;
 use crate::sync::lock;
@@ -31,6 +32,13 @@ impl CheckedRecord {
     #[must_use]
     pub fn key(&self) -> &Value {
         &self.json_key
+    }
+
+    /// Returns the bytes for `JsonRecords::put_encoded`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encoded(&self) -> &[u8] {
+        &self.value
     }
 }
 
@@ -134,6 +142,27 @@ impl JsonRecords {
         outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
     }
+
+    /// Stores checked records of an agreed type in their order, all or none. The command line keeps them in a file until it has
+    /// checked its whole input. Together they may take [`record_bytes_max`](Self::record_bytes_max) bytes.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
+    /// # Errors
+    /// Those of [`put_record`](Self::put_record), and [`Error::InvalidCall`] for an eventually consistent type.
+    #[doc(hidden)]
+    pub async fn put_encoded(&self, record_type: &str, values: Vec<Vec<u8>>) -> Result<()> {
+        let record_type = self.record_type(record_type)?;
+        if record_type.vtable.eventual {
+            return Err(invalid(format!("`{}` has no transactions: use `put_checked`", record_type.vtable.name)));
+        }
+
+        let put = |value: Vec<u8>| Write::Put { record: record_type.id, value: value.into() };
+        let transaction = Transaction { writes: values.into_iter().map(put).collect(), ..Transaction::default() };
+        let origin = self.origin()?;
+        origin.submit(Action::Transact(Arc::new(transaction))).await.map(drop)
+    }
 }
 
 #[cfg(feature = "console")]
@@ -144,7 +173,6 @@ impl JsonRecords {
         CheckedRecord { record_type, key, value, record, .. }: CheckedRecord,
         condition: impl Fn(Option<Value>) -> bool + Sync,
     ) -> Result<bool> {
-        use crate::command::Write;
         use crate::handle::transaction::{Run, TransactOptions, transact};
 
         let record_type = self.record_type(record_type)?;
