@@ -119,6 +119,11 @@ pub(crate) enum Command {
 pub(crate) enum Inspect {
     /// Show the state of the cluster, and its record types
     Status,
+    /// Print the record types of a cluster or a directory, or Rust structs for the tables of a SQLite file
+    Schema {
+        /// A SQLite file [default: the cluster or the directory]
+        file: Option<PathBuf>,
+    },
     /// List the nodes with their roles, lag and disks
     Members,
     /// Print one record
@@ -205,6 +210,9 @@ pub(crate) enum Inspect {
         /// Print one record type as CSV, for a spreadsheet
         #[arg(long, conflicts_with = "json")]
         csv: bool,
+        /// Leave texts such as +49 and =A1 as they are, for another database. A missing value is an empty cell without quotes
+        #[arg(long, requires = "csv")]
+        no_apostrophes: bool,
     },
     /// Store the records of a file: an export, JSON, CSV or TSV
     Import(Import),

@@ -9,6 +9,7 @@ mod failure;
 mod import;
 mod invite;
 mod output;
+mod record_types;
 mod records;
 mod selection;
 mod serve;
@@ -27,6 +28,7 @@ use netabase::tools;
 use serde_json::json;
 
 use crate::arguments::{Arguments, Command, Inspect, Options, is_standard_stream};
+use crate::export::Format;
 use crate::failure::{Failure, Result};
 use crate::invite::read_invite;
 use crate::session::Session;
@@ -137,6 +139,7 @@ impl Session<'_> {
     async fn run(&self, command: Inspect) -> Result {
         match command {
             Inspect::Status => self.status().await,
+            Inspect::Schema { .. } => self.record_types().await,
             Inspect::Members => self.members().await,
             Inspect::Get(name) => self.get(name).await,
             Inspect::Query { selection, order, live: false } => self.query(&selection, &order).await,
@@ -150,7 +153,10 @@ impl Session<'_> {
             Inspect::Rm(name) => self.remove_record(name).await,
             Inspect::RmAll { selection, yes } => self.remove_records(&selection, yes).await,
             Inspect::Undo(undo) => self.undo(undo).await,
-            Inspect::Export { types, csv } => self.export(types, csv).await,
+            Inspect::Export { types, csv: false, .. } => self.export(types, Format::Json).await,
+            Inspect::Export { types, no_apostrophes, .. } => {
+                self.export(types, Format::Csv { has_marks: !no_apostrophes }).await
+            }
             Inspect::Import(import) => self.import(&import).await,
             Inspect::CheckUpgrade => self.check_upgrade().await,
             Inspect::FinishUpgrade => {

@@ -35,7 +35,7 @@ impl Session<'_> {
     pub(crate) async fn query(&self, selection: &Selection, order: &Order) -> Result {
         let name = &selection.record_type;
         let records = self.latest(name).await?;
-        let query = selection.query(records, order.reverse)?;
+        let query = order.sort(selection.query(records)?);
         if self.options.json {
             let print = |page: Vec<JsonEntry>| print_json(page.iter().map(|entry| &entry.record));
             return read_pages(records, name, &query, order.limit, print).await.map(drop);
@@ -57,7 +57,7 @@ impl Session<'_> {
         let name = &selection.record_type;
         let records = self.latest(name).await?;
         let limit = order.limit.or((!self.options.json).then_some(TABLE_RECORDS));
-        let query = limit.into_iter().fold(selection.query(records, order.reverse)?, JsonQuery::limit);
+        let query = limit.into_iter().fold(order.sort(selection.query(records)?), JsonQuery::limit);
         let (fields, mut live) = (records.describe(name)?.fields, records.live(name, &query).await?);
         while let Some(found) = live.next().await.transpose()? {
             self.options.print(&found, || {
@@ -72,7 +72,7 @@ impl Session<'_> {
     pub(crate) async fn count(&self, selection: &Selection, by: Option<usize>) -> Result {
         let name = &selection.record_type;
         let records = self.latest(name).await?;
-        let query = selection.query(records, false)?;
+        let query = selection.query(records)?;
         let Some(fields) = by else { return print_json([records.count(name, &query).await?]) };
         let groups = records.count_by(name, &query, fields).await?;
         if self.options.json {
@@ -84,7 +84,7 @@ impl Session<'_> {
 
     pub(crate) async fn explain(&self, selection: &Selection, order: &Order) -> Result {
         let records = self.latest(&selection.record_type).await?;
-        let query = order.limit.into_iter().fold(selection.query(records, order.reverse)?, JsonQuery::limit);
+        let query = order.limit.into_iter().fold(order.sort(selection.query(records)?), JsonQuery::limit);
         let plan = records.explain(&selection.record_type, &query).await?;
         self.options.print(&plan, || plan.to_string())
     }
@@ -92,7 +92,7 @@ impl Session<'_> {
     pub(crate) async fn watch(&self, selection: &Selection, current: bool, after: Option<Cursor>) -> Result {
         let name = &selection.record_type;
         let records = self.latest(name).await?;
-        let query = selection.query(records, false)?;
+        let query = selection.query(records)?;
         if self.options.dir.is_some() && after.is_none() {
             if current {
                 let print = |entry: &JsonEntry| {
@@ -152,7 +152,7 @@ impl Session<'_> {
     pub(crate) async fn remove_records(&self, selection: &Selection, is_confirmed: bool) -> Result {
         let name = &selection.record_type;
         let records = self.latest(name).await?;
-        let query = selection.query(records, false)?;
+        let query = selection.query(records)?;
         if !is_confirmed {
             let selected = records.count(name, &query).await?;
             return Err(Failure::Usage(format!("this selects {selected} of the records: add `--yes` to remove them")));

@@ -1,12 +1,12 @@
-//! Turns the options that select records into a query.
+//! Turns the options that select and sort records into a query.
 
 use netabase::{JsonQuery, JsonRecords};
 
-use crate::arguments::Selection;
+use crate::arguments::{Order, Selection};
 use crate::failure::Result;
 
 impl Selection {
-    pub(crate) fn query(&self, records: &JsonRecords, reverse: bool) -> Result<JsonQuery> {
+    pub(crate) fn query(&self, records: &JsonRecords) -> Result<JsonQuery> {
         let Selection { record_type, index, equals, starts_with, from, above, below, through, leading, conditions } =
             self;
         let single = [
@@ -21,7 +21,15 @@ impl Selection {
         ];
         let single = single.into_iter().filter_map(|(name, text)| Some((name, text.as_deref()?)));
         let options: Vec<_> = single.chain(conditions.iter().map(|text| ("where", text.as_str()))).collect();
-        let query = records.parse_query(record_type, &options)?;
-        Ok(if reverse { query.reverse() } else { query })
+        Ok(records.parse_query(record_type, &options)?)
+    }
+}
+
+impl Order {
+    pub(crate) fn sort(&self, mut query: JsonQuery) -> JsonQuery {
+        if let Some(name) = &self.order_by {
+            query = query.order_by(name);
+        }
+        if self.reverse { query.reverse() } else { query }
     }
 }

@@ -51,6 +51,9 @@ pub(crate) struct Selection {
 
 #[derive(Args)]
 pub(crate) struct Order {
+    /// Sort by this index or filter [default: that of --index, or the key]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) order_by: Option<String>,
     /// Begin with the greatest value
     #[arg(long)]
     pub(crate) reverse: bool,

@@ -7,6 +7,7 @@ use netabase::tools::ValueType;
 use serde_json::Value;
 
 use super::row::{Place, Row};
+use super::spelling::find_name;
 use super::text::{Text, into_string, is_comment};
 use crate::failure::{Failure, Result};
 
@@ -14,6 +15,9 @@ const VALUES_MAX: usize = 4_000_000;
 const OBJECTS_MAX: usize = 500_000;
 /// The limit of serde_json.
 const DEPTH_MAX: usize = 127;
+
+/// `sqlite3 -json` prints the price 0.99 as 0.98999999999999999111.
+const SQLITE_ADVICE: &str = "If `sqlite3` has added these digits, import its file instead: `netabase import FILE.db`";
 
 pub(super) struct JsonRows {
     text: Text,
@@ -94,7 +98,24 @@ pub(super) fn parse_cell(cell: &str, of: &ValueType) -> Result<Option<Value>, St
 
 /// Gives the numbers of a parsed value all digits that they have in its text.
 pub(super) fn with_digits(mut parsed: Value, text: &str, of: &ValueType) -> Result<Value, String> {
-    of.restore_digits(&mut parsed, text).map(|()| parsed).map_err(|error| error.to_string())
+    if of.restore_digits(&mut parsed, text).is_err() {
+        // `UnitPrice` has no known type before it is respelled, but the float `unit_price` can take any number.
+        with_float_aliases(of, &parsed)
+            .restore_digits(&mut parsed, text)
+            .map_err(|error| format!("{error}. {SQLITE_ADVICE}"))?;
+    }
+    Ok(parsed)
+}
+
+/// Adds the names that the record uses for the float fields of its type.
+fn with_float_aliases(of: &ValueType, record: &Value) -> ValueType {
+    let (ValueType::Struct(fields), Value::Object(members)) = (of, record) else { return of.clone() };
+    let floats = [ValueType::Float, ValueType::Option(ValueType::Float.into())];
+    let aliases = members.keys().filter_map(|alias| {
+        let (_, field) = find_name(alias, fields, |(name, _)| name)?;
+        floats.contains(field).then(|| (alias.clone(), field.clone()))
+    });
+    ValueType::Struct(fields.iter().cloned().chain(aliases).collect())
 }
 
 fn invalid(error: &serde_json::Error, text: &str, scanner: &Scanner, first_line: u64) -> String {

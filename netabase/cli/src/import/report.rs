@@ -1,5 +1,7 @@
 //! Counts what an import has done, and reports the rows that it refuses.
 
+mod repeats;
+
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
@@ -7,6 +9,7 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
+use self::repeats::Repeats;
 use super::row::Place;
 use crate::arguments::{Import, Options};
 use crate::failure::{Failure, Result};
@@ -19,6 +22,7 @@ pub(super) struct Report<'r> {
     progress: ProgressBar,
     replaced: u64,
     refused: u64,
+    repeats: Repeats,
     /// The writes that may have happened.
     unknown: u64,
     /// The file of `--bad-rows`, once it has a row.
@@ -36,7 +40,18 @@ impl<'r> Report<'r> {
             create(path).and_then(|_| std::fs::remove_file(path).map_err(Failure::io(path.display().to_string())))?;
         }
         let progress = progress("importing: {human_pos}");
-        Ok(Report { import, options, progress, replaced: 0, refused: 0, unknown: 0, bad_rows: None, frame, stop: None })
+        Ok(Report {
+            import,
+            options,
+            progress,
+            replaced: 0,
+            refused: 0,
+            repeats: Repeats::default(),
+            unknown: 0,
+            bad_rows: None,
+            frame,
+            stop: None,
+        })
     }
 
     /// Whether a row that is refused ends the import.
@@ -70,8 +85,13 @@ impl<'r> Report<'r> {
             self.stop = Some(message);
             return Ok(());
         }
-        let json = || json!({"error": message, "line": place.line}).to_string();
-        self.progress.suspend(|| note(&if self.options.json { json() } else { message.clone() }));
+
+        if self.options.json {
+            self.progress.suspend(|| note(&json!({"error": message, "line": place.line}).to_string()));
+        } else if self.repeats.admit(&message) {
+            self.progress.suspend(|| note(&message));
+        }
+
         let Some(path) = &self.import.bad_rows else { return Ok(()) };
         let (file, head) = match &mut self.bad_rows {
             Some(file) => (file, ""),
@@ -91,6 +111,8 @@ impl<'r> Report<'r> {
             None => Ok(()),
         };
         self.progress.finish_and_clear();
+        self.repeats.sums().for_each(|sum| note(&sum));
+
         let (cause, advice) = match (result.and(closed), self.stop.take()) {
             (Err(failure), stop) => {
                 stop.inspect(|stop| self.notice(stop));
