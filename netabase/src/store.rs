@@ -17,6 +17,7 @@ mod batch;
 #[cfg(target_family = "wasm")]
 mod browser;
 mod expire;
+mod open;
 #[cfg(test)]
 mod spellings;
 mod transaction;
@@ -44,7 +45,7 @@ use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
     TotalsPlan, assert_no_merged_fields, check_moved_fields,
 };
-use crate::storage::{self, Engine, MemoryEngine, Pages, RowsExt, StoreError, StoreKind, Urgency, View, Views};
+use crate::storage::{self, Engine, NamedFile, Pages, RowsExt, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -116,13 +117,14 @@ impl<S> Store<S> {
     /// Opens the store at `path`, or creates it if there is none.
     ///
     /// `path` names a file for [`StoreKind::Redb`] and a directory for sled and fjall. [`StoreKind::Memory`] ignores it.
+    /// Missing directories are created. If the store is open elsewhere, the call waits for up to 5 seconds.
     ///
     /// Opening also removes expired records and converts the records of earlier versions to the newest version.
     ///
     /// Does not compile for a schema with merged fields (`#[netabase(merge)]`), which need a node.
     ///
     /// # Errors
-    /// - [`Error::DataDirectory`] if the file is locked, damaged, or belongs to a node or another program.
+    /// - [`Error::DataDirectory`] if the file stays locked, damaged, or belongs to a node or another program.
     /// - [`Error::SchemaMismatch`] if the file was written with an incompatible schema. An agreed type without records
     ///   may change in any way.
     /// - [`Error::Storage`] if the disk fails.
@@ -136,20 +138,8 @@ impl<S> Store<S> {
     }
 
     fn open_path(path: &Path, kind: StoreKind, catalog: Catalog, steps: &[Step]) -> Result<Self> {
-        let engine: Arc<dyn Engine> = match kind {
-            StoreKind::Redb => storage::open_own_file(path).map_err(StoreError::into_error)?,
-            StoreKind::Memory => Arc::new(MemoryEngine::default()),
-            #[cfg(feature = "sled")]
-            StoreKind::Sled => Arc::new(
-                storage::SledEngine::open_directory(path, storage::CACHE_BYTES).map_err(StoreError::into_error)?,
-            ),
-            #[cfg(feature = "fjall")]
-            StoreKind::Fjall => Arc::new(
-                storage::FjallEngine::open_directory(path, storage::CACHE_BYTES).map_err(StoreError::into_error)?,
-            ),
-            other => unreachable!("each engine has a feature of this crate, but not {other:?}"),
-        };
-        Store::from_engine(engine, catalog, steps)
+        Store::from_engine(open::open_engine(path, kind)?, catalog, steps)
+            .map_err(|error| NamedFile::of_standalone(path).add_path(error))
             .map_err(|error| error.or_start_over(&format!("`{}`", path.display())))
     }
 

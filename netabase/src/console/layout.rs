@@ -63,6 +63,10 @@ impl Site {
         self.console().inspector.stopped().is_some()
     }
 
+    pub(super) fn is_store(&self) -> bool {
+        self.console().inspector.stopped().is_some_and(|node| node.directory.store_file.is_some())
+    }
+
     pub(super) fn check_editing(&self) -> Result<()> {
         let reason = "this console is read-only: start it with `editing(true)` or `--edit`";
         if self.console().editing { Ok(()) } else { Err(Error::NotAuthorized { reason: reason.into() }) }
@@ -153,6 +157,7 @@ impl Site {
             _ if state.error.is_some() => (Tone::Bad, "Unavailable".into()),
             None => (Tone::Neutral, "Connecting".into()),
             Some(Some(finding)) => (Tone::of(finding.fault), finding.fault.to_string()),
+            Some(None) if self.is_store() => (Tone::Neutral, "Store".into()),
             Some(None) if self.is_directory() => (Tone::Neutral, "Stopped node".into()),
             Some(None) => (Tone::Good, "Healthy".into()),
         }

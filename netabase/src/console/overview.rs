@@ -20,8 +20,9 @@ pub(super) async fn show(site: Site) -> Response {
     let state = site.monitor().state();
     let overview = state.overview.filter(|_| state.error.is_none()).unwrap_or_default();
     let answering = overview.members.iter().filter(|member| member.state.is_some()).count();
+    let title = if site.is_store() { "Store" } else { "Cluster" };
     let content = html! {
-        header #title data-live { div { h1 { "Cluster" } p.muted.value { (overview.cluster.as_deref().unwrap_or_default()) } } }
+        header #title data-live { div { h1 { (title) } p.muted.value { (overview.cluster.as_deref().unwrap_or_default()) } } }
         div #findings .stack data-live {
             @if let Some(error) = &state.error { p.notice.bad { strong { "The cluster is unavailable" } (prose(error)) } }
             @for finding in &overview.findings {

@@ -77,6 +77,10 @@ mod snapshot_files;
 #[cfg(feature = "tools")]
 mod stopped;
 #[cfg(feature = "paxos")]
+mod store_copy;
+#[cfg(feature = "paxos")]
+mod store_file;
+#[cfg(feature = "paxos")]
 mod thread;
 #[cfg(feature = "paxos")]
 mod volume;

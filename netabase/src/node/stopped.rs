@@ -1,4 +1,4 @@
-//! Reads the directory of a stopped node.
+//! Reads the directory of a stopped node. A `Store` reads like a node that has only its records.
 //!
 //! Invariants:
 //! - No file in the directory is created or changed.
@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use libp2p::identity::Keypair;
-use tempfile::TempDir;
 
 use super::assemble::founding_roster;
 use super::backup::{BackupParts, BackupSource};
@@ -21,6 +20,8 @@ use super::eventual_starts;
 use super::manage::stuck_in;
 use super::metadata::{NodeMetadata, StoredMetadata, checked_body, intact_metadata, partly_restored};
 use super::recover_alone::OldLogs;
+use super::store_copy::StoreCopy;
+use super::store_file::StoreFile;
 use super::volume::{
     FJALL, IN_MEMORY, JOURNAL_DAMAGED, LOG_DAMAGED, MARKER, MEMORY, METADATA_COPY, METADATA_FILE, SLED, file_bytes,
     load_snapshot, stores_in,
@@ -29,7 +30,7 @@ use crate::cluster::Round;
 use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;
 use crate::directory::{CHANGES, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB};
-use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
+use crate::error::{Error, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
 use crate::machine::{Machine, Roster, Versions};
 use crate::network::{ClusterId, Identity, IdentityInternal as _};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
@@ -37,7 +38,6 @@ use crate::storage::{
     Engine, FileLock, JournaledEngine, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, Rows, SpillFile,
     SpillingEngine, Store, StoreError, Sum, View, layout, read_file,
 };
-use crate::system::access::create_private_directory;
 use crate::system::lock::try_lock_shared;
 use crate::system::replace::is_interrupted;
 use crate::system::space::free_bytes;
@@ -46,6 +46,8 @@ use crate::system::space::free_bytes;
 #[derive(Debug)]
 pub(crate) struct LockedDirectory {
     path: PathBuf,
+    /// Set if the path is that of a `Store`.
+    pub(crate) store_file: Option<StoreFile>,
     /// A copy of a directory may lack this file.
     _lock: Option<FileLock>,
 }
@@ -53,9 +55,20 @@ pub(crate) struct LockedDirectory {
 impl LockedDirectory {
     pub(crate) fn open(path: &Path) -> Result<Self> {
         let refused = |reason: &str| Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) };
+        let is_node = [METADATA_FILE, REDB, EVENTUAL].iter().any(|name| path.join(name).exists());
+        if path.is_file() || (!is_node && StoreFile::is_at(path)) {
+            return Ok(LockedDirectory {
+                path: path.to_owned(),
+                store_file: Some(StoreFile::open(path)?),
+                _lock: None,
+            });
+        }
+
         fs::read_dir(path).map_err(|error| refused(&error.to_string()))?;
-        if ![METADATA_FILE, REDB, EVENTUAL].iter().any(|name| path.join(name).exists()) {
-            return Err(refused("no node has used it: name the `data_dir` of a node, by default `netabase-data`"));
+        if !is_node {
+            return Err(refused(
+                "no node has used it: name the `data_dir` of a node, by default `netabase-data`, or the file of a `Store`",
+            ));
         }
         let lock = match File::open(path.join(LOCK)) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -68,7 +81,7 @@ impl LockedDirectory {
             {
                 Err(refused("its node stopped while it replaced its store: start it once, and it finishes that"))
             }
-            Ok(()) => Ok(LockedDirectory { path: path.to_owned(), _lock: lock.map(FileLock) }),
+            Ok(()) => Ok(LockedDirectory { path: path.to_owned(), store_file: None, _lock: lock.map(FileLock) }),
             Err(TryLockError::WouldBlock) => Err(refused("its node is running: stop it, or connect with an invite")),
             Err(TryLockError::Error(error)) => Err(refused(&error.to_string())),
         }
@@ -108,6 +121,9 @@ impl LockedDirectory {
 
     /// Returns `None` if the directory belongs to no cluster.
     pub(crate) fn metadata(&self) -> Result<Option<NodeMetadata>> {
+        if self.store_file.is_some() {
+            return Ok(None);
+        }
         let bytes = match intact_metadata(self.read(METADATA_FILE)?, self.read(METADATA_COPY)?) {
             None if !self.path.join(LOG).exists() => return Ok(None),
             bytes => bytes.ok_or_else(|| damaged_directory("its file `node` is missing"))?,
@@ -177,7 +193,10 @@ impl LockedDirectory {
         SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)
     }
 
-    fn named_file(&self, is_eventual: bool) -> NamedFile {
+    pub(crate) fn named_file(&self, is_eventual: bool) -> NamedFile {
+        if self.store_file.is_some() {
+            return NamedFile::of_standalone(&self.path);
+        }
         if is_eventual {
             return NamedFile {
                 path: self.path.join(EVENTUAL),
@@ -188,29 +207,14 @@ impl LockedDirectory {
         NamedFile { path: store.unwrap_or_else(|| self.path.join(MEMORY)), advice: store_advice() }
     }
 
-    /// sled and fjall change their files when they open them, so they get a copy.
-    fn open_copy(&self) -> Result<Option<(TempDir, Arc<dyn Engine>)>> {
-        let found = [SLED, FJALL].into_iter().find_map(|name| Some((name, stores_in(&self.path, name).pop()?)));
-        let Some((name, store)) = found else { return Ok(None) };
-        let failed = |error| {
-            Error::storage(
-                format!("`{name}` cannot be copied ({error}): set `TMPDIR` to a directory with enough space"),
-                error,
-            )
-        };
-        let copy = TempDir::new().map_err(failed)?;
-        let path = copy.path().join(name);
-        copy_directory(&store, &path).map_err(failed)?;
-        let engine: Result<Arc<dyn Engine>, StoreError> = match name {
-            #[cfg(feature = "sled")]
-            SLED => crate::storage::SledEngine::open_directory(&path, crate::storage::CACHE_BYTES)
-                .map(|engine| Arc::new(engine) as _),
-            #[cfg(feature = "fjall")]
-            FJALL => crate::storage::FjallEngine::open_directory(&path, crate::storage::CACHE_BYTES)
-                .map(|engine| Arc::new(engine) as _),
-            _ => Err(StoreError::Foreign(format!("`{name}` needs the cargo feature of its engine"))),
-        };
-        Ok(Some((copy, self.wrap_engine(false, engine)?)))
+    fn open_copy(&self) -> Result<Option<(StoreCopy, Arc<dyn Engine>)>> {
+        let mut engines = [("sled", SLED), ("fjall", FJALL)].into_iter();
+        let found = engines.find_map(|(feature, name)| Some((feature, stores_in(&self.path, name).pop()?)));
+        let Some((feature, path)) = found else { return Ok(None) };
+
+        let copy = StoreCopy::open(&NamedFile { path, advice: store_advice() }, feature)?;
+        let engine = self.wrap_engine(false, Ok(Arc::clone(&copy.engine)))?;
+        Ok(Some((copy, engine)))
     }
 
     fn unreadable(&self, name: &str, error: io::Error) -> Error {
@@ -235,21 +239,10 @@ impl SpillFile for ReadOnlyChanges {
     }
 }
 
-/// Only the owner can read the copy.
-fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
-    create_private_directory(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if entry.file_type()?.is_dir() { copy_directory(&from, &to)? } else { fs::copy(from, to).map(drop)? }
-    }
-    Ok(())
-}
-
 /// The contents of the directory.
 #[derive(Debug)]
 pub(crate) struct StoppedNode {
-    /// `None` in a private network.
+    /// `None` in a private network, and for a `Store`.
     pub(crate) metadata: Option<NodeMetadata>,
     /// `None` if the directory belongs to no cluster, or the disk cannot read the log.
     logs: Option<OldLogs>,
@@ -259,16 +252,19 @@ pub(crate) struct StoppedNode {
     /// Why the eventually consistent records lack their last writes.
     pub(crate) journal_damage: Option<String>,
     /// Must be dropped after the stores.
-    _copy: Option<TempDir>,
+    _copy: Option<StoreCopy>,
     pub(crate) directory: LockedDirectory,
 }
 
 impl StoppedNode {
     /// Returns the error of a call that needs a running cluster.
-    pub(crate) fn read_only_error() -> Error {
-        Error::NotAuthorized {
-            reason: "the directory of a stopped node is read-only: start the node, and connect with an invite".into(),
-        }
+    pub(crate) fn read_only_error(&self) -> Error {
+        let reason = if self.directory.store_file.is_some() {
+            "a `Store` is read-only for tools: use its program, or turn it into a node with `netabase restore`"
+        } else {
+            "the directory of a stopped node is read-only: start the node, and connect with an invite"
+        };
+        Error::NotAuthorized { reason: reason.into() }
     }
 
     /// Like `open`, but fails if the records were in memory.
@@ -283,7 +279,8 @@ impl StoppedNode {
     /// With the record types of the node's `program`, also applies the rounds that only the log has.
     pub(crate) fn open_with(directory: LockedDirectory, program: Option<Catalog>) -> Result<Self> {
         let metadata = directory.metadata()?;
-        let (copy, engine) = match directory.open_redb()? {
+        let standalone = directory.store_file.as_ref().map(StoreFile::engine);
+        let (copy, engine) = match standalone.or(directory.open_redb()?) {
             Some(engine) => (None, Some(engine)),
             None if directory.has_memory_store() => (None, Some(directory.open_memory()?)),
             None => directory.open_copy()?.unzip(),

@@ -39,7 +39,7 @@ pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout:
 }
 
 /// Examines the cluster of an invite, the directory of a stopped node, or both, which also shows whether they belong together.
-/// Reads all files of the directory.
+/// Reads all files of the directory. `data_dir` can also be the path of a `Store`.
 ///
 /// # Cancel safety
 /// Dropping the future closes what the call has opened.
@@ -48,8 +48,8 @@ pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout:
 /// [`Error::DataDirectory`] if the directory does not exist or its node is running, and [`Error::InvalidInvite`] or
 /// [`Error::NotAuthorized`] if the invite does not allow this.
 pub async fn examine(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Examination> {
-    let (mut findings, node) = match data_dir.map(LockedDirectory::open).transpose()? {
-        Some(directory) => tasks::spawn_blocking(move || directory::examine(directory)).await??,
+    let (mut findings, node) = match data_dir.map(Path::to_owned) {
+        Some(path) => tasks::spawn_blocking(move || directory::examine(LockedDirectory::open(&path)?)).await??,
         None => (Vec::new(), None),
     };
     let mut members = Vec::new();

@@ -115,14 +115,16 @@ impl Inspector {
 
     /// Opens the directory of a stopped node. Changes no file in it. The node cannot start until the inspector is dropped.
     ///
+    /// Opens the path of a closed [`Store`](crate::store::Store) in the same way, whichever engine it uses.
+    ///
     /// # Cancel safety
     /// Dropping the future closes what the call has opened.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`] if its node is running, or if a file is damaged.
+    /// [`Error::DataDirectory`] if its node is running, if the `Store` is open, or if a file is damaged.
     pub async fn open(data_dir: impl AsRef<Path>) -> Result<Self> {
-        let directory = LockedDirectory::open(data_dir.as_ref())?;
-        let node = tasks::spawn_blocking(move || StoppedNode::open_records(directory)).await??;
+        let path = data_dir.as_ref().to_owned();
+        let node = tasks::spawn_blocking(move || StoppedNode::open_records(LockedDirectory::open(&path)?)).await??;
         let catalog = node.catalog.clone();
         Ok(Inspector::new(Arc::new(node), catalog))
     }
@@ -140,8 +142,9 @@ impl Inspector {
     /// Those of [`open`](Self::open), and [`Error::SchemaMismatch`] if the log cannot be applied with this schema.
     pub async fn open_as<S: Schema>(data_dir: impl AsRef<Path>) -> Result<Self> {
         let program = Catalog::of::<S>()?;
-        let directory = LockedDirectory::open(data_dir.as_ref())?;
-        let node = tasks::spawn_blocking(move || StoppedNode::open_with(directory, Some(program))).await??;
+        let path = data_dir.as_ref().to_owned();
+        let node = tasks::spawn_blocking(move || StoppedNode::open_with(LockedDirectory::open(&path)?, Some(program)))
+            .await??;
         let catalog = node.catalog.clone();
         Ok(Inspector::new(Arc::new(node), catalog))
     }

@@ -22,7 +22,7 @@ impl Backend for StoppedNode {
     }
 
     fn running(self: Arc<Self>) -> Result<Origin> {
-        Err(StoppedNode::read_only_error())
+        Err(self.read_only_error())
     }
 }
 
@@ -32,6 +32,6 @@ impl LocalRecords for StoppedNode {
     }
 
     fn changes_of(&self, _: &RecordVtable) -> Result<(Arc<Hub>, ClusterId)> {
-        Err(StoppedNode::read_only_error())
+        Err(self.read_only_error())
     }
 }

@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use super::cluster::{full_disk, stuck_conversion};
 use crate::directory::LOW_WATER_BYTES;
-use crate::error::{Error, REPAIR_EVENTUAL, Result, repair_advice, store_advice};
+use crate::error::{Error, REPAIR_EVENTUAL, Result, repair_advice};
 use crate::node::{EVENTUAL_IS_OLDER, LockedDirectory, REFETCH_EVENTUAL, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
 use crate::tools::survey::Survey;
@@ -16,8 +16,8 @@ const REPAIR_CHANGES: &str =
 const REPAIR_METADATA: &str = "Check the disk, and start the node: it writes both files again from the intact one.";
 const REPAIR_OLD_COPY: &str = "Use the newest directory of this node, and never run two copies. With this one, the node votes only after it has caught up with a majority.";
 
-fn repair_store() -> String {
-    format!("{}.", store_advice())
+fn repair_store(directory: &LockedDirectory) -> String {
+    format!("{}.", directory.named_file(false).advice)
 }
 
 /// Checks all files. Also returns the node, unless a file is damaged.
@@ -55,11 +55,22 @@ pub(in crate::tools) fn damage(node: &StoppedNode) -> Result<Vec<Finding>> {
 }
 
 fn damaged_pages(directory: &LockedDirectory) -> Result<Vec<Finding>> {
+    if let Some(file) = &directory.store_file {
+        return match file.check_pages() {
+            Ok(()) => Ok(Vec::new()),
+            Err(Error::DataDirectory { .. }) => {
+                let problem = "The file of the `Store` has damaged pages.";
+                Ok(vec![Finding::new(Fault::DamagedFile, None, problem, repair_store(directory))])
+            }
+            Err(error) => Err(error),
+        };
+    }
+
     let findings = directory.damaged_files()?.into_iter().map(|(name, reason)| {
         let advice = match name {
             "changes.redb" => REPAIR_CHANGES.to_owned(),
             "eventual.redb" => format!("{REPAIR_EVENTUAL}."),
-            _ => repair_store(),
+            _ => repair_store(directory),
         };
         Finding::new(Fault::DamagedFile, None, format!("The file `{name}` is damaged ({reason})."), advice)
     });
@@ -78,7 +89,7 @@ fn damaged_rows(node: &StoppedNode) -> Option<Finding> {
         Ok(false) => "The stored records do not match their checksum.".to_owned(),
         Err(error) => format!("The stored records cannot be read ({error})."),
     };
-    Some(Finding::new(Fault::DamagedFile, None, problem, repair_store()))
+    Some(Finding::new(Fault::DamagedFile, None, problem, repair_store(&node.directory)))
 }
 
 /// Returns the faults that show without a check of the files.

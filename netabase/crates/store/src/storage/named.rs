@@ -1,7 +1,8 @@
-//! An engine for tools, whose errors name its file and the remedy. A tool reads a file without checking its pages first.
+//! Errors that name a file and the remedy, and an engine that returns them. A tool reads a file without checking its pages first.
 
+use std::io::ErrorKind;
 use std::ops::Bound;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use super::catch_panic::catch_panic;
 use super::cursor::{BoxedCursor, IsSkipped, RowCursor, rows_of};
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
+use crate::error::{Error, ErrorInternal as _, repair_advice};
 
 /// A file of records, and what to do if it is damaged.
 #[derive(Debug)]
@@ -18,6 +20,45 @@ pub struct NamedFile {
 }
 
 impl NamedFile {
+    /// The file of a store without a node.
+    pub fn of_standalone(path: &Path) -> Self {
+        let advice = "Check the disk, keep the damaged store, and open a copy of a backup instead. Without one, try \
+                      `netabase --dir PATH export`, whose records may be wrong";
+        NamedFile { path: path.to_owned(), advice: advice.to_owned() }
+    }
+
+    /// Returns the error for a file that cannot be opened.
+    pub fn open_error(&self, error: StoreError) -> Error {
+        let path = self.path.display();
+        match self.explain(error) {
+            StoreError::Locked => Error::DataDirectory {
+                reason: format!(
+                    "`{path}` is open in another process, or in this one: close it there. Within a process, clone the `Store`"
+                ),
+            },
+            StoreError::Io(error) => {
+                let advice = match error.kind() {
+                    ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
+                        "check its owner and its mode, and those of its directory"
+                    }
+                    ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::AlreadyExists => "correct the path",
+                    _ => "check the disk and its free space",
+                };
+                Error::storage(format!("`{path}` cannot be opened ({error}): {advice}"), error)
+            }
+            explained @ StoreError::Explained(_) => explained.into_error(),
+            other => self.add_path(other.into_error()),
+        }
+    }
+
+    /// Names the file in an error about it, and replaces the advice for a damaged node by that for this file.
+    pub fn add_path(&self, mut error: Error) -> Error {
+        if let Error::DataDirectory { reason } | Error::Storage { reason, .. } = &mut error {
+            *reason = format!("`{}`: {}", self.path.display(), reason.replace(&repair_advice(), &self.advice));
+        }
+        error
+    }
+
     pub fn explain(&self, error: StoreError) -> StoreError {
         let StoreError::Damaged(what) = error else { return error };
         StoreError::Explained(format!("`{}` is damaged ({what}). {}", self.path.display(), self.advice))
