@@ -159,6 +159,11 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # From a `Store`
+    /// `backup` may also be the path of a closed [`Store`](crate::store::Store) with any engine, or its backup. It stays unchanged.
+    /// The node continues its generated numbers, expiry times, versions and migration steps. Its history begins empty.
+    /// For records above 1 MiB, start all nodes with a higher [`Limits::record_bytes_max`](crate::Limits::record_bytes_max).
+    ///
     /// # Cancel safety
     /// Dropping the future stops the restore and removes the directory, unless it is nearly complete. Until then, the
     /// directory stays locked.
@@ -166,7 +171,9 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// After an error, nothing is left of the new directory:
     /// - [`Error::Configuration`] if the directory exists and is not empty.
-    /// - [`Error::InvalidCall`] if the file is not a backup.
+    /// - [`Error::InvalidCall`] if the file is not a backup, or if a `Store` has a record of 16 MiB or more, an unfinished upgrade, or
+    ///   eventually consistent records of an earlier version.
+    /// - [`Error::DataDirectory`] if a `Store` is open or damaged.
     /// - [`Error::SchemaMismatch`] if the backup was written with an incompatible schema.
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {

@@ -116,4 +116,5 @@ pub(crate) use self::{
     eventual_starts::{EVENTUAL_IS_OLDER, REFETCH_EVENTUAL},
     restore::unusable as unusable_backup,
     stopped::{LockedDirectory, StoppedNode},
+    store_file::StoreFile,
 };

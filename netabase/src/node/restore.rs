@@ -1,5 +1,5 @@
 //! Creates a new cluster of one from a backup: a new cluster id, but the same records. If the backup
-//! is from a private network, the directory belongs to no cluster.
+//! is from a private network, the directory belongs to no cluster. The file of a `Store` also serves as a backup.
 //!
 //! Invariants:
 //! - Until the restore is complete, the directory is marked as incomplete: a start refuses it, and the next restore
@@ -18,12 +18,13 @@ use super::consistency;
 use super::eventual_starts::count_start;
 use super::lost_votes::create_log;
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
+use super::store_file::StoreFile;
 use super::volume::{ReplacedStore, Volume};
 use crate::cluster::{Founder, Genesis, Incarnation};
 use crate::directory::{Directory, LOCK};
 use crate::error::{Error, ErrorInternal as _, Result};
-use crate::eventual::EventualRecords;
-use crate::machine::{Machine, Roster, RoundSource};
+use crate::eventual::{EventualRecords, adopt_records};
+use crate::machine::{Machine, Roster, RoundSource, adopt_standalone};
 use crate::network::Identity;
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
@@ -145,6 +146,10 @@ fn receive(mut reader: Box<dyn Read + Send>, copy: &Path, is_awaited: &IsAwaited
 
 /// Creates the stores. Returns the round of the replicated records, if the backup has any.
 fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog, is_awaited: &IsAwaited) -> Result<Option<u64>> {
+    if StoreFile::is_at(backup) {
+        return fill_from_store(backup, volume, &catalog, is_awaited).map(Some);
+    }
+
     let file = std::fs::File::open(backup)
         .map_err(|error| Error::storage(format!("the backup `{}` cannot be opened", backup.display()), error))?;
     let file = file_backend(file).map_err(StoreError::into_error)?;
@@ -165,6 +170,25 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog, is_awaited: &IsAwa
         }
     }
     store.map(|store| Ok(Machine::open(store, catalog, Roster::default())?.applied())).transpose()
+}
+
+fn fill_from_store(path: &Path, volume: &dyn Volume, catalog: &Catalog, is_awaited: &IsAwaited) -> Result<u64> {
+    let eventual_types = if catalog.has_types() { catalog.only_eventual()? } else { None };
+    let file = StoreFile::open(path)?;
+    file.check_pages()?;
+    let source = Store::open_for_reading(file.engine())?;
+
+    let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
+    let round = adopt_standalone(&source, catalog, &*engine, &**is_awaited)?;
+    drop(engine);
+    volume.install_new_store(KIND, round, ReplacedStore::Gone)?;
+    // This reports a program that the first start would refuse.
+    Machine::open(Store::open(volume.open_store(KIND)?)?, catalog.clone(), Roster::default())?;
+
+    if let Some(types) = eventual_types {
+        adopt_records(&source.view(), &types, volume.open_eventual_store()?, &**is_awaited)?;
+    }
+    Ok(round)
 }
 
 fn fill_replicated(

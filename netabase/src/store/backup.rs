@@ -23,7 +23,7 @@ impl<S: Schema> Store<S> {
     ///
     /// The backup is itself a store. To restore it, copy the file and [`open`](Self::open) the copy with
     /// [`StoreKind::Redb`](crate::StoreKind::Redb), whichever engine this store uses. Opening can convert records and remove
-    /// expired ones, so do not open your only copy. A node cannot restore this file.
+    /// expired ones, so do not open your only copy. `Netabase::restore` turns it into the directory of a node.
     ///
     /// The file gets its name only when it is complete and synced; until then, the name ends in `.unfinished`. It is not
     /// encrypted. On Unix, only its owner can read it.

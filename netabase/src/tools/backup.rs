@@ -1,5 +1,7 @@
 //! Backups and restores without the record types. The files are those of `Netabase::backup`.
 
+mod store_types;
+
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -16,7 +18,7 @@ use crate::error::{Error, ErrorInternal as _, Result};
 use crate::handle::Backup;
 use crate::network::Identity;
 use crate::node::backup::{self, BackupParts, BackupSource, BackupStream, PartialBackup};
-use crate::node::{self, RestoreSource, StoppedNode, unusable_backup};
+use crate::node::{self, RestoreSource, StoppedNode, StoreFile, unusable_backup};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::{StoreError, file_backend};
@@ -130,7 +132,7 @@ impl Drop for RunningBackup<'_> {
 }
 
 /// Creates a new data directory from a backup, as [`Netabase::restore`](crate::Netabase::restore) does. The program compares its schema
-/// with the stored one when it starts.
+/// with the stored one when it starts. A `Store` with eventually consistent records needs that call, which has their types.
 ///
 /// # Cancel safety
 /// Dropping the future stops the restore and removes the directory, unless it is nearly complete. Until then, the directory
@@ -189,6 +191,10 @@ async fn restore_file(backup: &Path, data_dir: &Path, identity: Option<Identity>
 }
 
 fn catalog_of(path: &Path) -> Result<Catalog> {
+    if StoreFile::is_at(path) {
+        return store_types::catalog_of(path);
+    }
+
     let failed = |error| Error::storage(format!("the backup `{}` cannot be opened ({error})", path.display()), error);
     let file = file_backend(File::open(path).map_err(failed)?).map_err(StoreError::into_error)?;
     check(Arc::new(file), path)

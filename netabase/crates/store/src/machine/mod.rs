@@ -8,6 +8,7 @@
 //!   its engine, or cannot apply the round at all.
 //! - One task owns the machine and calls it. Readers use `Views`.
 
+mod adopt;
 mod claims;
 mod convert;
 mod empty_types;
@@ -46,6 +47,7 @@ mod owners;
 #[cfg(test)]
 mod replay;
 
+pub use adopt::adopt_standalone;
 pub use empty_types::{EmptyTypes, bind_standalone};
 pub use erasure::Erasure;
 pub use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};

@@ -21,6 +21,7 @@ mod change_ages;
 mod changes;
 mod compact;
 mod conversion_pass;
+mod copy;
 mod corrections;
 mod counts;
 mod cursor;

@@ -25,6 +25,7 @@
 //! `tests/tests/simulation/sync_model.rs` checks a separate model of the protocol, with three peers and up to three writes. The
 //! model has no scopes, checkpoints, audits or merged fields.
 
+mod adopt;
 mod audit;
 mod checkpoint;
 mod committer;
@@ -68,6 +69,7 @@ mod upgrades;
 mod write_pauses;
 mod write_refusal;
 
+pub use self::adopt::adopt_records;
 pub use self::audit::Audit;
 pub use self::committer::{Author, EventualRecords};
 pub use self::copy_status::CopyStatus;
