@@ -86,6 +86,11 @@ impl Inspector {
         node: Arc<StoppedNode>,
         write: impl FnOnce(&BackupParts<BackupSource>, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        if node.directory.store_file.is_some() {
+            let reason = "a closed `Store` needs no archive: copy it, or call `Store::backup` in its program".into();
+            return Err(Error::InvalidCall { call: "backup", reason });
+        }
+
         let must_be_complete = !self.allows_incomplete_backup;
         let (_caller, is_awaited) = tasks::caller();
         let written = tasks::spawn_blocking(move || {
