@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use netabase::{Cursor, Role};
 
-pub(crate) use self::import::{DateOrder, DecimalMark, Dialect, Import, Spellings};
+pub(crate) use self::import::{DateOrder, DecimalMark, Import, Spellings};
 pub(crate) use self::records::{Order, RecordName, Selection, Undo};
 pub(crate) use self::serve::Serve;
 

@@ -10,12 +10,15 @@ use super::row::{Place, Row};
 use super::spelling::find_name;
 use super::text::{Text, into_string, is_comment};
 use crate::failure::{Failure, Result};
+use crate::output::shortened;
 
 const VALUES_MAX: usize = 4_000_000;
 const OBJECTS_MAX: usize = 500_000;
 /// The limit of serde_json.
 const DEPTH_MAX: usize = 127;
 
+/// Every float keeps a number of this length, with its point.
+const FLOAT_CHARS: usize = f64::DIGITS as usize + 1;
 /// `sqlite3 -json` prints the price 0.99 as 0.98999999999999999111.
 const SQLITE_ADVICE: &str = "If `sqlite3` has added these digits, import its file instead: `netabase import FILE.db`";
 
@@ -116,6 +119,21 @@ fn with_float_aliases(of: &ValueType, record: &Value) -> ValueType {
         floats.contains(field).then(|| (alias.clone(), field.clone()))
     });
     ValueType::Struct(fields.iter().cloned().chain(aliases).collect())
+}
+
+/// Returns a notice if a decimal number in the record looks like a short one that was printed from a float.
+pub(super) fn float_notice(record: &Value, of: &ValueType) -> Option<String> {
+    let ValueType::Struct(fields) = of else { return None };
+    let is_decimal = |field: &ValueType| match field {
+        ValueType::Option(inner) => **inner == ValueType::Decimal,
+        _ => *field == ValueType::Decimal,
+    };
+    fields.iter().filter(|(_, field)| is_decimal(field)).find_map(|(name, _)| {
+        let long = record[name].as_str().filter(|text| text.trim_end_matches('0').len() > FLOAT_CHARS)?;
+        let short = long.parse::<f64>().ok()?.to_string();
+        (short.len() < FLOAT_CHARS)
+            .then(|| format!("`{name}` keeps all digits of {}, and is not {short}. {SQLITE_ADVICE}", shortened(long)))
+    })
 }
 
 fn invalid(error: &serde_json::Error, text: &str, scanner: &Scanner, first_line: u64) -> String {

@@ -10,7 +10,7 @@ use netabase::JsonRecords;
 use netabase::tools::ValueType;
 use serde_json::Value;
 
-use super::json::{JsonRows, with_digits};
+use super::json::{JsonRows, float_notice, with_digits};
 use super::row::{Known, Place, Row};
 use super::spelling::{Marks, Speller};
 use super::table::Table;
@@ -32,6 +32,8 @@ pub(super) struct Source<'s> {
     pub(super) last_numbers: Vec<(String, u64)>,
     /// The first row with text that differs from what a keyboard types for it.
     lookalike: Option<(Place, &'static str)>,
+    /// For the first decimal number that seems to have the digits of a float.
+    float_notice: Option<String>,
 }
 
 enum Rows {
@@ -61,6 +63,7 @@ impl<'s> Source<'s> {
             has_end: false,
             last_numbers: Vec::new(),
             lookalike: None,
+            float_notice: None,
         })
     }
 
@@ -86,6 +89,7 @@ impl<'s> Source<'s> {
         notices.extend(self.lookalike.take().map(|(place, kind)| {
             format!("Text with {kind}, first in {place}, is kept as it is. It does not equal typed text that looks the same.")
         }));
+        notices.extend(self.float_notice.take());
         notices
     }
 
@@ -132,7 +136,12 @@ impl<'s> Source<'s> {
                     return usage("this is an export: omit `--type`");
                 }
                 (Some(name), Ok(record)) if !self.speller.is_table => {
-                    (name.to_owned(), with_digits(record, &text, &self.types[name].value_type))
+                    let value_type = &self.types[name].value_type;
+                    let record = with_digits(record, &text, value_type);
+                    if let (Ok(record), None) = (&record, &self.float_notice) {
+                        self.float_notice = float_notice(record, value_type);
+                    }
+                    (name.to_owned(), record)
                 }
                 (Some(name), record) => (name.to_owned(), record),
             };

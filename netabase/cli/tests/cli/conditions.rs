@@ -37,3 +37,16 @@ async fn each_operator_selects_its_records() -> Result {
     assert_eq!(cluster.cli.text("count account").await?, "6");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_selects_by_one_index_and_sorts_by_another() -> Result {
+    let cluster = Cluster::start(1, 6).await?;
+    let ids = async |options: &str| -> Result<Vec<Value>> {
+        let accounts = cluster.cli.json(&format!("query account {options}")).await?;
+        Ok(accounts.iter().map(|account| account["id"].clone()).collect())
+    };
+    assert_eq!(ids("--from 1 --order-by city").await?, [3, 1, 4, 2, 5]);
+    assert_eq!(ids("--index city --starts-with Par --order-by email --reverse --limit 3").await?, [4, 3, 1]);
+    assert!(cluster.cli.text("explain account --order-by city").await?.contains("city"));
+    cluster.cli.fails("query account --order-by town", 2, "town").await
+}

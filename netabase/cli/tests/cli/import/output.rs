@@ -90,3 +90,45 @@ async fn the_terminal_shows_records_unambiguously() -> Result {
     assert!(site.cli.text("get order 2").await?.starts_with("{\n  \"id\": 2,\n  \"title\": \"b\",\n  \"pieces\": 1,"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn csv_reports_its_apostrophes_or_omits_them() -> Result {
+    let site = Site::start().await?;
+    let orders = [order(1, "+1 555"), Order { note: Some(String::new()), ..order(2, "a") }];
+    site.db.put_records(orders.clone()).await?;
+    let notice = site.cli.run("export order --csv", "").await?.errors;
+    assert!(notice.contains("to 2 cells") && notice.contains("`--no-apostrophes`"), "{notice}");
+    assert_eq!(site.cli.run("export step --csv", "").await?.errors, "");
+
+    let plain = site.cli.run("export order --csv --no-apostrophes", "").await?;
+    let rows: Vec<_> = plain.output.lines().skip(1).collect();
+    assert_eq!(rows, [r#"1,"+1 555",1,"false",,,,,,"[]""#, r#"2,"a",1,"false",,,,,"","[]""#]);
+    assert_eq!(plain.errors, "");
+
+    site.take_orders().await?;
+    let outcome = site.import("--null=", plain.output).await?;
+    assert_eq!(site.take_orders().await?, orders, "{outcome:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_and_its_directory_print_their_record_types() -> Result {
+    let site = Site::start().await?;
+    let text = site.cli.text("schema").await?;
+    for part in [
+        "step (version 1, linearizable)\n  id: integer\n  next: optional integer\n  key (id)\n  index next references step\n",
+        "post (version 1, eventual)",
+        "parts: list of {count: integer, material: optional text, name: text}",
+        "unique index title",
+        "due: optional date",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    let types = site.cli.json("schema").await?;
+    let price = types.iter().find(|known| known["name"] == "price").ok_or("no price")?;
+    assert_eq!(price["value"]["amount"], "decimal");
+
+    site.db.clone().shutdown().await?;
+    assert_eq!(Cli::in_dir(site.path("node")).text("schema").await?, text);
+    Ok(())
+}

@@ -131,3 +131,24 @@ async fn a_record_can_refer_to_a_later_one() -> Result {
     assert_eq!(new.db.query(Step::range(50..)).await?, [Step { id: 50, next: Some(51) }, Step { id: 51, next: None }]);
     Ok(())
 }
+
+/// A table that was imported before the one that it refers to once printed 2,241 lines.
+#[tokio::test(flavor = "multi_thread")]
+async fn equal_errors_are_summed_up() -> Result {
+    let site = Site::start().await?;
+    let orphans: String = (0..50).map(|id| format!("{id},{}\n", id + 100)).collect();
+    let outcome = site.cli.run("import --type step", &format!("id,next\n{orphans}")).await?;
+    outcome.assert_failure(2, "46 more rows");
+    outcome.assert_failure(2, "Refused 50 rows.");
+    assert!(outcome.errors.lines().count() <= 6, "{outcome:?}");
+
+    let words: String = (1..100).map(|id| format!("{id},{}\n", "x".repeat(id))).collect();
+    let input = format!("id,next\n{words}rare,1\n");
+    let outcome = site.cli.run(&format!("import --type step --bad-rows {}", site.path("rest")), &input).await?;
+    assert!(outcome.errors.contains("96 more rows") && outcome.errors.contains("line 101: `id`"), "{outcome:?}");
+    assert_eq!(std::fs::read_to_string(site.path("rest"))?, input);
+
+    let listed = site.cli.run("import --type step --dry-run --json", &input).await?;
+    assert_eq!(listed.errors.matches("\"line\":").count(), 100);
+    Ok(())
+}

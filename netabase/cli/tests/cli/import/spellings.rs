@@ -144,3 +144,19 @@ async fn a_set_is_sorted_only_if_its_type_sorts_it() -> Result {
     assert_eq!([&stored[0]["sorted"], &stored[1]["hashed"]], [&json!(ascending), &json!(descending)]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_long_numbers_of_sqlite3_fit_a_float_and_get_advice_for_a_decimal() -> Result {
+    let site = Site::start().await?;
+    let outcome = site.import("", r#"[{"Id":1,"Title":"a","IsPaid":0,"Weight":0.98999999999999999111}]"#).await?;
+    assert_eq!(site.take_orders().await?, [Order { weight: Some(0.99), ..order(1, "a") }], "{outcome:?}");
+
+    let import = async |json| site.cli.run("import --type price", json).await;
+    import(r#"{"Id":1,"Amount":0.98999999999999999111}"#).await?.assert_failure(2, "`netabase import FILE.db`");
+
+    let kept = import(r#"{"id":1,"amount":0.98999999999999999111}"#).await?;
+    assert!(kept.errors.contains("is not 0.99. If `sqlite3`"), "{kept:?}");
+    assert_eq!(site.cli.json("get price 1").await?[0]["amount"], "0.98999999999999999111");
+    assert_eq!(import(r#"{"id":1,"amount":1.123456789012345678,"discount":1.500000000000000000}"#).await?.errors, "");
+    Ok(())
+}
