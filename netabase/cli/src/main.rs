@@ -14,6 +14,7 @@ mod records;
 mod selection;
 mod serve;
 mod session;
+mod sqlite;
 mod undo;
 mod upgrade;
 mod utc_offset;
@@ -90,6 +91,11 @@ async fn interrupted() -> std::io::Result<()> {
 async fn run(command: Command, options: &Options) -> Result {
     match command {
         Command::Inspect(command) => {
+            if let Inspect::Schema { file: Some(file) } = &*command {
+                let program = sqlite::program(file)?;
+                return options.print(&json!({"program": program}), || program);
+            }
+
             let inspector = session::open(options).await?.ok_or_else(no_source)?;
             // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
             let has_temporary_files =

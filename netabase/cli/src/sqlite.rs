@@ -2,6 +2,7 @@
 
 mod catalog;
 mod names;
+mod program;
 mod table;
 
 use std::fs::File;
@@ -12,6 +13,7 @@ use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 pub(crate) use self::catalog::Catalog;
 pub(crate) use self::names::quoted;
+pub(crate) use self::program::program;
 pub(crate) use self::table::{Column, ForeignKey, Table};
 use crate::failure::{Failure, Result};
 

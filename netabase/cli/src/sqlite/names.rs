@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use heck::ToSnakeCase;
+use heck::{ToSnakeCase, ToUpperCamelCase};
 
 /// Leaves room for `by_` and a number within the 64 bytes of a stored name.
 const NAME_BYTES_MAX: usize = 56;
@@ -15,6 +15,7 @@ pub(crate) fn quoted(name: &str) -> String {
 /// Assigns distinct names in snake case.
 #[derive(Default)]
 pub(super) struct Names {
+    /// In camel case, as in the types that the derive generates. There, `line_1` and `line1` are the same.
     taken: HashSet<String>,
 }
 
@@ -31,7 +32,7 @@ impl Names {
 
         let mut assigned = base.clone();
         let mut number = 1;
-        while !self.taken.insert(assigned.clone()) {
+        while !self.taken.insert(assigned.to_upper_camel_case()) {
             number += 1;
             assigned = format!("{base}_{number}");
         }

@@ -27,6 +27,12 @@ impl Table {
         format!("SELECT {} FROM {}", columns.join(", "), quoted(&self.name))
     }
 
+    /// Returns `"Track" ("Name", "Album")`, with the names escaped.
+    pub(super) fn describe(&self, columns: impl Iterator<Item = usize>) -> String {
+        let names: Vec<_> = columns.map(|column| format!("{:?}", self.columns[column].name)).collect();
+        format!("{:?} ({})", self.name, names.join(", "))
+    }
+
     pub(super) fn position(&self, column_name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name.eq_ignore_ascii_case(column_name))
     }
@@ -48,6 +54,12 @@ pub(crate) struct Column {
 pub(crate) struct Index {
     pub(crate) parts: Vec<IndexPart>,
     pub(crate) is_unique: bool,
+}
+
+impl Index {
+    pub(super) fn columns(&self) -> impl Iterator<Item = usize> {
+        self.parts.iter().map(|part| part.column)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
