@@ -69,7 +69,7 @@ pub(super) const META_SUM: &str = "sum";
 /// codec(the checksum of the rows, and the number of records of each type): see the module `counts`.
 pub(super) const META_COUNTS: &str = "counts";
 /// Whether a node or a program without a node (`netabase::store`) assigns the round numbers: `node` or `alone`.
-pub(crate) const META_ROUND_SOURCE: &str = "keeper";
+pub const META_ROUND_SOURCE: &str = "keeper";
 /// Its value in a `Store`.
 pub(crate) const STANDALONE: &str = "alone";
 /// codec(Descriptor) of all versions that were ever in use.
