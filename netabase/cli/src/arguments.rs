@@ -56,7 +56,7 @@ pub(crate) struct Options {
         value_delimiter = ','
     )]
     pub(crate) peers: Vec<String>,
-    /// Read the directory of a stopped node instead of a cluster
+    /// Read the directory of a stopped node, or the file of a closed `Store`, instead of a cluster
     #[arg(long, global = true)]
     pub(crate) dir: Option<PathBuf>,
     /// Print JSON, one value per line
