@@ -1,4 +1,4 @@
-//! Imports the records of a file, in batches.
+//! Imports the records of a file, in batches. A SQLite file takes the way of `sqlite.rs`.
 //!
 //! ```text
 //! text ─▶ json or table ─▶ spelling ─▶ the member checks ─▶ the cluster stores ─▶ report
@@ -12,6 +12,7 @@ mod report;
 mod row;
 mod source;
 mod spelling;
+mod sqlite;
 mod table;
 mod text;
 mod waiting;
@@ -35,11 +36,12 @@ use crate::arguments::Import;
 use crate::failure::{Failure, Result};
 use crate::output::shortened;
 use crate::session::Session;
+use crate::sqlite::is_database;
 
 /// A batch ends with the row that reaches one of these limits.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 4_096;
-/// A dry run looks up this many keys at a time.
+/// A check looks up this many keys at a time.
 const LOOKUPS_MAX: usize = 256;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -68,6 +70,11 @@ impl Session<'_> {
         let records = self.inspector.records();
         let records =
             &if import.spellings.ignore_unknown { records.ignoring_unknown_fields() } else { records.clone() };
+        if let Some(path) = import.file.as_deref().filter(|path| is_database(path)) {
+            self.catch_up().await?;
+            return sqlite::import(path, records, import, self.options).await;
+        }
+
         if import.dry_run {
             self.catch_up().await?;
         }
@@ -122,20 +129,7 @@ impl Importer<'_> {
             }
         }
         read?;
-        self.skip_numbers(&source.last_numbers).await
-    }
-
-    async fn skip_numbers(&self, last_numbers: &[(String, u64)]) -> Result {
-        for (name, last) in last_numbers.iter().filter(|_| !self.import.dry_run) {
-            match self.records.skip_numbers(name, *last).await {
-                Err(Error::NotAuthorized { .. } | Error::UpgradePending { .. }) => {
-                    let advice = "To prevent that, import the last line as an admin, once all nodes run 0.1.3.";
-                    self.report.notice(&format!("The numbers of `{name}` up to {last} may be used again. {advice}"));
-                }
-                skipped => skipped?,
-            }
-        }
-        Ok(())
+        if self.import.dry_run { Ok(()) } else { skip_numbers(self.records, &source.last_numbers, &self.report).await }
     }
 
     async fn store(&mut self, Batch { record_type, rows, .. }: Batch, pass: Pass) -> Result {
@@ -253,6 +247,19 @@ impl Importer<'_> {
             known.indexes.iter().any(|it| it.name == *index && it.references.as_ref() == Some(&known.name));
         refers_to_own_type || self.import.record_type.is_none()
     }
+}
+
+async fn skip_numbers(records: &JsonRecords, last_numbers: &[(String, u64)], report: &Report<'_>) -> Result {
+    for (name, last) in last_numbers {
+        match records.skip_numbers(name, *last).await {
+            Err(Error::NotAuthorized { .. } | Error::UpgradePending { .. }) => {
+                let advice = "To prevent that, repeat the import as an admin (of an export, the last line is enough), once all nodes run 0.1.3.";
+                report.notice(&format!("The numbers of `{name}` up to {last} may be used again. {advice}"));
+            }
+            skipped => skipped?,
+        }
+    }
+    Ok(())
 }
 
 /// Whether the error is caused by its record, so that others can be stored.

@@ -9,9 +9,12 @@ use crate::utc_offset::parse_offset;
 
 #[derive(Args)]
 pub(crate) struct Import {
-    /// An export, JSON, CSV or TSV [default: standard input]
+    /// A SQLite file, an export, JSON, CSV or TSV [default: standard input]
+    ///
+    /// Each table of a SQLite file goes to the record type with its name, in any case, also in the singular. Times without a zone
+    /// are in UTC. An instant can also be Unix seconds or milliseconds, a UUID a blob, and a list or a struct JSON text
     pub(crate) file: Option<PathBuf>,
-    /// The type of the records. Only an export does not need it
+    /// The type of the records. An export does not need it. In a SQLite file, it selects one table
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) record_type: Option<String>,
     /// Report each row that does not fit its type, and store nothing
@@ -44,7 +47,7 @@ pub(crate) struct Dialect {
 
 #[derive(Args)]
 pub(crate) struct Spellings {
-    /// Leave out the fields and columns that the record type does not have
+    /// Leave out the fields, columns and tables that the schema does not have
     #[arg(long)]
     pub(crate) ignore_unknown: bool,
     /// The decimal mark, for numbers such as 1,234

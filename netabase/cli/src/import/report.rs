@@ -13,7 +13,7 @@ use self::repeats::Repeats;
 use super::row::Place;
 use crate::arguments::{Import, Options};
 use crate::failure::{Failure, Result};
-use crate::output::{counted, note, progress};
+use crate::output::{counted, note, progress, shortened};
 
 pub(super) struct Report<'r> {
     import: &'r Import,
@@ -39,7 +39,7 @@ impl<'r> Report<'r> {
             // An import must not fail for this file after it has stored some records.
             create(path).and_then(|_| std::fs::remove_file(path).map_err(Failure::io(path.display().to_string())))?;
         }
-        let progress = progress("importing: {human_pos}");
+        let progress = progress("importing: {human_pos}{msg}");
         Ok(Report {
             import,
             options,
@@ -68,6 +68,10 @@ impl<'r> Report<'r> {
             .suspend(|| note(&if self.options.json { json!({"notice": text}).to_string() } else { text.to_owned() }));
     }
 
+    pub(super) fn show_step(&self, step: &str) {
+        self.progress.set_message(format!(", {step}"));
+    }
+
     pub(super) fn count_stored(&mut self, has_replaced: bool) {
         self.progress.inc(1);
         self.replaced += u64::from(has_replaced);
@@ -78,6 +82,16 @@ impl<'r> Report<'r> {
     }
 
     pub(super) fn refuse(&mut self, place: Place, text: &str, reason: &str) -> Result {
+        self.refuse_at(&place.to_string(), json!({"line": place.line}), text, reason)
+    }
+
+    pub(super) fn refuse_in_table(&mut self, table: &str, key: &Value, text: &str, reason: &str) -> Result {
+        let place = format!("table `{}`, key {}", table.escape_debug(), shortened(&key.to_string()));
+        self.refuse_at(&place, json!({"table": table, "key": key}), text, reason)
+    }
+
+    /// `json` is an object with the place for `--json`.
+    fn refuse_at(&mut self, place: &str, mut json: Value, text: &str, reason: &str) -> Result {
         self.refused += 1;
         // A name in the reason must not begin a line that looks like another message.
         let message = format!("{place}: {}", reason.replace('\n', "\\n"));
@@ -87,7 +101,8 @@ impl<'r> Report<'r> {
         }
 
         if self.options.json {
-            self.progress.suspend(|| note(&json!({"error": message, "line": place.line}).to_string()));
+            json["error"] = message.into();
+            self.progress.suspend(|| note(&json.to_string()));
         } else if self.repeats.admit(&message) {
             self.progress.suspend(|| note(&message));
         }
