@@ -89,9 +89,9 @@ pub(crate) enum Command {
     Inspect(Box<Inspect>),
     /// Say what is wrong with a cluster, a directory or both, and what to do
     Doctor,
-    /// Create a new data directory from a backup
+    /// Create a new data directory from a backup or a `Store`
     Restore {
-        /// The file that `backup` wrote, or - for standard input
+        /// The file that `backup` wrote, a closed `Store`, which stays unchanged, or - for standard input
         backup: PathBuf,
         /// A directory that is empty or does not exist
         new_dir: PathBuf,
