@@ -12,6 +12,7 @@ mod manage;
 mod modelling;
 mod records;
 mod released;
+mod sqlite_schema;
 mod undo;
 mod upgrades;
 mod web;

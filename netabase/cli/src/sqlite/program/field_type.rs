@@ -117,16 +117,18 @@ pub(super) struct TypeChoice {
     /// The types that hold all values so far, the best one first.
     candidates: Vec<FieldType>,
     has_value: bool,
+    has_number: bool,
 }
 
 impl TypeChoice {
     pub(super) fn new(declared: &'static [FieldType]) -> TypeChoice {
         let candidates = [declared, &[FieldType::Integer, FieldType::Float, FieldType::Text]].concat();
-        TypeChoice { declared, candidates, has_value: false }
+        TypeChoice { declared, candidates, has_value: false, has_number: false }
     }
 
     pub(super) fn add(&mut self, value: ValueRef<'_>) {
         self.has_value |= value != ValueRef::Null;
+        self.has_number |= matches!(value, ValueRef::Integer(_) | ValueRef::Real(_));
         self.candidates.retain(|candidate| candidate.holds(value));
     }
 
@@ -135,6 +137,10 @@ impl TypeChoice {
             return FieldType::Text;
         }
         self.candidates.first().copied().unwrap_or(FieldType::Bytes)
+    }
+
+    pub(super) fn turns_numbers_into_text(&self) -> bool {
+        self.has_number && matches!(self.best(), FieldType::Text | FieldType::Bytes)
     }
 
     /// Returns the declared type if the values have ruled it out.

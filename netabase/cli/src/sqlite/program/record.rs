@@ -9,9 +9,9 @@ use super::field_type::{FieldType, TypeChoice};
 use crate::sqlite::Table;
 use crate::sqlite::table::Index;
 
-/// The types that the program uses without a path, or that the derive generates for its enum.
+/// The types that the program uses without a path, or that the derive generates for its enum. A variant `Key` would be ambiguous.
 const RESERVED_TYPES: &str =
-    "Box Deserialize Netabase NetabaseSchema Option Result Serialize String Tables TablesKey TablesLogEntry Vec";
+    "Box Deserialize Key Netabase NetabaseSchema Option Result Serialize String Tables TablesKey TablesLogEntry Vec";
 
 pub(super) struct Record<'a> {
     pub(super) table: &'a Table,
@@ -85,6 +85,10 @@ impl<'a> Record<'a> {
                 Some(rejected) => comments.push(format!("Some values do not fit `{}`.", rejected.rust())),
                 None => {}
             }
+            if choice.turns_numbers_into_text() {
+                comments.push("The numbers in this column become text.".into());
+            }
+
             let is_optional = column.is_nullable;
             fields.push(Field { field_type: choice.best(), is_optional, index: None, reference: None, comments });
         }

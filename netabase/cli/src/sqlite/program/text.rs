@@ -144,10 +144,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {{
     let start = Netabase::<Tables>::start().data_dir("netabase-data");{limits}
     let db = start.listen("/ip4/127.0.0.1/tcp/0").await?;
 
-    // This file gives full access for a day, so keep it private.
+    // The invite gives full access for a day. Keep this directory out of version control.
     let invite = db.shared_invite(netabase::Role::Admin, std::time::Duration::from_secs(86_400)).await?;
-    std::fs::write("admin.invite", invite.to_string())?;
-    println!("The node is running. In another terminal, run: netabase --invite admin.invite import FILE");
+    std::fs::write("netabase-data/admin.invite", invite.to_string())?;
+    println!("The node is running. In another terminal, run: netabase --invite netabase-data/admin.invite import FILE");
 
     tokio::signal::ctrl_c().await?;
     Ok(db.shutdown().await?)
