@@ -5,6 +5,7 @@ mod backups;
 mod conditions;
 mod doctor;
 mod forms;
+mod from_sqlite;
 mod http;
 mod import;
 mod keys;
