@@ -14,6 +14,7 @@ use super::row::Place;
 use crate::arguments::{Import, Options};
 use crate::failure::{Failure, Result};
 use crate::output::{counted, note, progress, shortened};
+use crate::sqlite::Table;
 
 pub(super) struct Report<'r> {
     import: &'r Import,
@@ -85,9 +86,10 @@ impl<'r> Report<'r> {
         self.refuse_at(&place.to_string(), json!({"line": place.line}), text, reason)
     }
 
-    pub(super) fn refuse_in_table(&mut self, table: &str, key: &Value, text: &str, reason: &str) -> Result {
-        let place = format!("table `{}`, key {}", table.escape_debug(), shortened(&key.to_string()));
-        self.refuse_at(&place, json!({"table": table, "key": key}), text, reason)
+    pub(super) fn refuse_in_table(&mut self, table: &Table, key: &Value, text: &str, reason: &str) -> Result {
+        let noun = if table.columns.iter().any(|column| column.is_added) { "rowid" } else { "key" };
+        let place = format!("table `{}`, {noun} {}", table.name.escape_debug(), shortened(&key.to_string()));
+        self.refuse_at(&place, json!({"table": table.name, noun: key}), text, reason)
     }
 
     /// `json` is an object with the place for `--json`.

@@ -54,6 +54,9 @@ pub(super) async fn import(path: &Path, records: &JsonRecords, import: &Import, 
         return Err(Failure::Usage(format!("`{option}` does not apply to a SQLite file: omit it")));
     }
 
+    // Otherwise a UUID could not be told from other bytes.
+    let records = &records.readable();
+
     // The file of `--bad-rows` is an export, since its rows can have several types.
     let mut report = Report::new(import, options, (String::new(), format!("{END}\n")))?;
     let database = Database::open(path)?;
@@ -185,7 +188,7 @@ impl Importer<'_> {
                 for row in rows? {
                     let reason = self.staging.take_refusal(row.id)?;
                     let line = json!({"type": mapping.record_type.name, "record": row.record});
-                    report.refuse_in_table(&mapping.table.name, &row.key, &line.to_string(), &reason)?;
+                    report.refuse_in_table(&mapping.table, &row.key, &line.to_string(), &reason)?;
                 }
             }
         }

@@ -6,6 +6,7 @@ mod refusals;
 #[cfg(target_os = "linux")]
 mod size;
 mod spellings;
+mod sqlite;
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::{SystemTime, UNIX_EPOCH};

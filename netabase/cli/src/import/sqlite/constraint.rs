@@ -12,6 +12,8 @@ pub(super) struct Constraint {
     pub(super) index: String,
     pub(super) kind: Kind,
     fields: Vec<String>,
+    /// The fields in which `None` leaves a record out of the index. In the others, it is a value.
+    sparse_fields: Vec<String>,
     /// Whether each element of its only field is a value.
     is_list: bool,
     /// The value of its only field that leaves a record out of the index.
@@ -30,10 +32,11 @@ pub(super) enum Kind {
 impl Constraint {
     /// Leaves out the indexes whose values only the Rust type can compute. `imported` has the record type of each table.
     pub(super) fn all(record_type: &JsonType, fields: &[Field], imported: &[String]) -> Vec<Constraint> {
+        let field_of = |name: &str| find_name(name, fields, |field| &field.name);
         let mut constraints = Vec::new();
         for index in &record_type.indexes {
             let covered: Option<Vec<_>> =
-                index.fields.iter().map(|name| find_name(name, fields, |it| &it.name)).collect();
+                index.fields.iter().map(|label| field_of(lowercased(label).unwrap_or(label))).collect();
             let Some(covered) = covered else { continue };
 
             let is_list = covered.iter().any(|field| field.is_list());
@@ -50,7 +53,19 @@ impl Constraint {
             });
             for kind in reference.into_iter().chain(index.unique.then_some(Kind::Unique)) {
                 let fields = covered.iter().map(|field| field.name.clone()).collect();
-                constraints.push(Constraint { index: index.name.clone(), kind, fields, is_list, empty: empty.clone() });
+                let sparse = covered
+                    .iter()
+                    .zip(&index.fields)
+                    .filter(|(_, label)| covered.len() == 1 || lowercased(label).is_some());
+                let sparse_fields = sparse.map(|(field, _)| field.name.clone()).collect();
+                constraints.push(Constraint {
+                    index: index.name.clone(),
+                    kind,
+                    fields,
+                    sparse_fields,
+                    is_list,
+                    empty: empty.clone(),
+                });
             }
         }
         constraints
@@ -79,7 +94,7 @@ impl Constraint {
     /// Returns the values of a record in the spelling of their keys. So `1.0` and `1.00` are equal, as they are in the index.
     pub(super) fn values(&self, records: &JsonRecords, own_type: &str, record: &Value) -> Result<Vec<Value>> {
         let mut values = match &self.fields[..] {
-            [only] if record[only].is_null() => Vec::new(),
+            _ if self.sparse_fields.iter().any(|name| record[name].is_null()) => Vec::new(),
             [only] if self.is_list => record[only].as_array().cloned().unwrap_or_default(),
             [only] => vec![record[only].clone()],
             several => vec![several.iter().map(|name| record[name].clone()).collect()],
@@ -99,4 +114,9 @@ impl Constraint {
         let verb = if self.fields.len() == 1 { "is" } else { "are" };
         format!("`{}` {verb} {}", self.fields.join("`, `"), shortened(value))
     }
+}
+
+/// Returns `email` for `lowercase(email)`.
+fn lowercased(label: &str) -> Option<&str> {
+    label.strip_prefix("lowercase(")?.strip_suffix(')')
 }

@@ -138,16 +138,17 @@ impl Mapper<'_> {
         }
     }
 
-    /// In a record that is stored as JSON, only the Rust type tells a `Vec<u8>` from other lists of integers.
+    /// In a record that is stored as JSON, only the Rust type tells bytes from a `serde_json::Value`: it refuses 256.
     async fn is_byte_list(&self, record_type: &str, field: &Field) -> Result<bool> {
-        if field.value_type != ValueType::List(ValueType::Integer.into()) {
+        if field.value_type != ValueType::Other {
             return Ok(false);
         }
         let Some(example) = self.records.example(record_type).await? else { return Ok(false) };
 
+        let length = example[&field.name].as_array().map_or(0, Vec::len).max(1);
         let probes = [255, 256].map(|number| {
             let mut probe = example.clone();
-            probe[&field.name] = json!([number]);
+            probe[&field.name] = json!(vec![number; length]);
             probe
         });
         Ok(matches!(self.records.check_records(record_type, &probes).await?[..], [Ok(_), Err(_)]))

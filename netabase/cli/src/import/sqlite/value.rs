@@ -30,7 +30,7 @@ impl Field {
     }
 
     pub(super) fn is_list(&self) -> bool {
-        matches!(self.value_type, ValueType::List(_)) && !self.is_byte_list
+        matches!(self.value_type, ValueType::List(_))
     }
 
     /// A value that does not fit stays as it is. The check of the record then refuses it.
@@ -49,7 +49,6 @@ impl Field {
             }
             (_, Integer(_) | Real(_)) => plain(stored),
             (ValueType::Uuid, Blob(blob)) if blob.len() == UUID_BYTES => with_dashes(&hex(blob)).into(),
-            (ValueType::List(_) | ValueType::Tuple(_), Blob(blob)) => blob.into(),
             (_, Text(text) | Blob(text)) => self.parse(utf8(text)?)?,
         };
         speller.respell(&mut value, &self.value_type).map(|()| value)
