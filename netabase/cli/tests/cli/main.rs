@@ -14,6 +14,7 @@ mod modelling;
 mod records;
 mod released;
 mod sqlite_schema;
+mod store_files;
 mod undo;
 mod upgrades;
 mod web;
