@@ -148,7 +148,7 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
             const __RECORDS: &'static [#private::RecordVtable] = &[
                 #(#vtables),*
             ];
-            fn __key(__position: #private::usize, __key: &dyn #private::Any) -> Self::Key {
+            fn __key(__position: #private::usize, __key: &dyn #private::Any) -> #key {
                 match __position {
                     #(#keys)*
                     _ => #private::unreachable!(),
