@@ -118,6 +118,9 @@ impl Session<'_> {
         let records = self.latest(record_type).await?;
         let key = key.map(|key| records.parse_key(record_type, None, &key)).transpose()?;
         let mut writes = records.history(record_type, key.as_ref(), limit.saturating_add(1)).await?.into_iter();
+        if writes.as_slice().is_empty() && self.options.dir.is_some() {
+            note("No such writes are recorded. A `Store` keeps no history; only a node does.");
+        }
         for write in writes.by_ref().take(limit) {
             let change = || change_text(&write.key, write.previous.as_ref(), write.record.as_ref());
             self.options.print(&write, || format!("round {}  {}", write.round, change()))?;

@@ -32,6 +32,7 @@ async fn commands_read_each_engine_and_change_no_file() -> Result {
         assert_eq!(cli.json("status").await?[0]["types"][0]["name"], "account");
         assert_eq!(cli.json("verify").await?[0]["records"], 6);
         cli.text("doctor").await?;
+        assert!(cli.run("history account", "").await?.errors.contains("A `Store` keeps no history"));
         cli.fails("rm account 4", 1, "a `Store` is read-only").await?;
         cli.fails("backup -", 2, "Store::backup").await?;
         assert!(files(root.path())? == before, "{kind:?}");
@@ -40,10 +41,24 @@ async fn commands_read_each_engine_and_change_no_file() -> Result {
 }
 
 #[tokio::test]
+async fn the_stores_of_releases_are_exported() -> Result {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
+    for (release, store) in [("12c9215", "store-redb"), ("12c9215", "store-sled"), ("ad177f5b", "store-fjall")] {
+        let root = tempfile::tempdir()?;
+        let archive = fixtures.join(release).join("engines.tar.gz");
+        assert!(Command::new("tar").arg("xzf").arg(archive).current_dir(&root).status().await?.success());
+
+        let lines = Cli::in_dir(root.path().join(store)).json("export").await?;
+        assert_eq!(lines.iter().filter(|line| line["record"].is_object()).count(), 41, "{store}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_console_shows_the_records() -> Result {
     let (_root, path) = closed_store(StoreKind::Redb)?;
-    let arguments = format!("serve --listen 127.0.0.1:0 --api --token {TOKEN}");
-    let mut process = Cli::in_dir(path).command(&arguments).spawn()?;
+    let arguments = format!("serve --listen 127.0.0.1:0 --token {TOKEN}");
+    let mut process = Cli::in_dir(path).command(&arguments).stderr(Stdio::inherit()).spawn()?;
     let mut lines = BufReader::new(process.stdout.take().ok_or("no output")?).lines();
     let line = tokio::time::timeout(DEADLINE, lines.next_line()).await??.ok_or("it has ended")?;
     let address = line.trim_start_matches("Open http://").trim_end_matches('/');
