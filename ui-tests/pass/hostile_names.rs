@@ -50,7 +50,7 @@ mod bank {
 
     #[derive(NetabaseSchema)]
     pub enum Schema {
-        Account(Account),
+        Key(Account),
     }
 }
 

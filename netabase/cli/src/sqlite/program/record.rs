@@ -9,9 +9,9 @@ use super::field_type::{FieldType, TypeChoice};
 use crate::sqlite::Table;
 use crate::sqlite::table::Index;
 
-/// The types that the program uses without a path, or that the derive generates for its enum. A variant `Key` would be ambiguous.
+/// The types that the program uses without a path, or that the derive generates for its enum.
 const RESERVED_TYPES: &str =
-    "Box Deserialize Key Netabase NetabaseSchema Option Result Serialize String Tables TablesKey TablesLogEntry Vec";
+    "Box Deserialize Netabase NetabaseSchema Option Result Serialize String Tables TablesKey TablesLogEntry Vec";
 
 pub(super) struct Record<'a> {
     pub(super) table: &'a Table,
