@@ -13,6 +13,7 @@ mod manage;
 mod modelling;
 mod records;
 mod released;
+mod restore_store;
 mod sqlite_schema;
 mod store_files;
 mod undo;
