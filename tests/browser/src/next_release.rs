@@ -1,7 +1,7 @@
 //! The next release of the app, in which a task has a colour. `next_worker.js` uses it.
 
 use netabase::NetabaseSchema;
-use netabase_javascript::Connection;
+use netabase_javascript::{Connection, Settings};
 use serde::{Deserialize, Serialize};
 use wasm_bindgen::prelude::*;
 
@@ -34,7 +34,11 @@ enum Records {
 
 /// Like `connect`.
 #[wasm_bindgen]
-pub async fn connect_next(invite: String, token: Option<String>, copy: Option<String>) -> Result<Connection, JsError> {
+#[allow(clippy::too_many_arguments, reason = "JavaScript passes them by position")]
+pub async fn connect_next(invite: String, token: Option<String>, copy: Option<String>, _scoped: Option<bool>, _user: Option<String>, _accepts_restored_cluster: Option<bool>, _offered_invite: Option<String>, _secret: Option<Vec<u8>>, is_in_memory: Option<bool>) -> Result<Connection, JsError> {
+    if is_in_memory == Some(true) {
+        return Connection::open_in_memory::<Records>(&invite, Settings { token, ..Settings::default() }).await;
+    }
     Connection::open::<Records>(&invite, token, copy).await
 }
 
