@@ -84,7 +84,7 @@ fn failure(path: &Path, error: &rusqlite::Error) -> Failure {
         Some(ErrorCode::DatabaseCorrupt) => return damaged(path),
         Some(ErrorCode::NotADatabase) => format!(
             "`{file}` is encrypted, damaged or not a SQLite database: if it is encrypted, make a decrypted copy, for example \
-             with `sqlcipher_export`"
+             with `sqlcipher_export`. For a `Store` of Netabase, use `--dir`"
         ),
         Some(ErrorCode::DatabaseBusy) => format!("another program has locked `{file}`: stop it, or retry later"),
         Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => format!(

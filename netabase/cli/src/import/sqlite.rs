@@ -77,7 +77,7 @@ impl Importer<'_> {
         }
 
         report.show_step("checking keys and references");
-        conflicts::refuse_all(self.records, self.mappings, &self.staging).await?;
+        conflicts::refuse_all(self.records, self.mappings, &self.staging, report).await?;
         let groups = order::groups(self.mappings);
         for group in &groups {
             order::plan(group, self.mappings, &self.staging)?;

@@ -102,6 +102,20 @@ async fn only_committed_rows_of_the_write_ahead_log_arrive() -> Result {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_import_reports_the_records_that_the_file_has_lost() -> Result {
+    let setup = Setup::start().await?;
+    let app = Connection::open(&setup.file)?;
+    app.execute_batch("INSERT INTO department VALUES ('closed', NULL)")?;
+    setup.import().await?;
+
+    app.execute_batch("DELETE FROM department WHERE code = 'closed'")?;
+    let notices = setup.cli.run(&format!("import {}", setup.file.display()), "").await?.errors;
+    assert!(notices.contains("`department` keeps 1 stored record "), "{notices}");
+    assert_eq!(notices.matches(" keeps ").count(), 1, "{notices}");
+    Ok(())
+}
+
 /// A connection that may write would move the log into the file when it closes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_files_of_a_crashed_app_stay_unchanged() -> Result {

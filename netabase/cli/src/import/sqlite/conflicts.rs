@@ -3,6 +3,8 @@
 //! The constraints of the file do not prevent that: SQLite checks foreign keys only on request, the structs can have further
 //! indexes, and the distinct values `1` and `'1'` become one.
 
+use std::cell::Cell;
+
 use futures::{StreamExt, TryStreamExt, stream};
 use netabase::{JsonQuery, JsonRecords};
 
@@ -11,7 +13,8 @@ use super::mapping::Mapping;
 use super::staging::{RowId, Staging, key_text, parse_json};
 use crate::failure::Result;
 use crate::import::LOOKUPS_MAX;
-use crate::output::shortened;
+use crate::import::report::Report;
+use crate::output::{counted, shortened};
 
 struct Conflicts<'c> {
     records: &'c JsonRecords,
@@ -19,16 +22,32 @@ struct Conflicts<'c> {
     staging: &'c Staging,
 }
 
-pub(super) async fn refuse_all(records: &JsonRecords, mappings: &[Mapping], staging: &Staging) -> Result {
+pub(super) async fn refuse_all(
+    records: &JsonRecords,
+    mappings: &[Mapping],
+    staging: &Staging,
+    report: &Report<'_>,
+) -> Result {
     let conflicts = Conflicts { records, mappings, staging };
     conflicts.refuse_equal_keys()?;
     conflicts.refuse_equal_values()?;
 
     for mapping in mappings {
-        if records.first(&mapping.record_type.name, &JsonQuery::all()).await?.is_some() {
-            conflicts.find_replaced(mapping).await?;
-            conflicts.refuse_taken_values(mapping).await?;
+        let name = &mapping.record_type.name;
+        let stored = records.count(name, &JsonQuery::all()).await?;
+        if stored == 0 {
+            continue;
         }
+
+        // After a trial import, these are the rows that the app has deleted since.
+        let kept = stored.saturating_sub(conflicts.find_replaced(mapping).await?);
+        if kept > 0 {
+            let kept = counted(kept, "stored record");
+            report.notice(&format!(
+                "`{name}` keeps {kept} that no row replaces. For an exact copy, import into a new node."
+            ));
+        }
+        conflicts.refuse_taken_values(mapping).await?;
     }
     conflicts.refuse_orphans().await
 }
@@ -61,16 +80,20 @@ impl Conflicts<'_> {
         Ok(())
     }
 
-    async fn find_replaced(&self, mapping: &Mapping) -> Result {
+    /// Returns their number.
+    async fn find_replaced(&self, mapping: &Mapping) -> Result<u64> {
+        let replaced = Cell::new(0);
         let sql = "SELECT id, key FROM records WHERE id BETWEEN ? AND ?";
         let mut query = self.staging.prepare(sql)?;
         look_up(query.rows(RowId::bounds(mapping.position))?, async |(id, key): (RowId, String)| {
             if self.records.get_record(&mapping.record_type.name, &parse_json(key)?).await?.is_some() {
                 self.staging.execute("INSERT INTO replacing VALUES (?)", [id])?;
+                replaced.update(|count| count + 1);
             }
             Ok(())
         })
-        .await
+        .await?;
+        Ok(replaced.get())
     }
 
     async fn refuse_taken_values(&self, mapping: &Mapping) -> Result {
@@ -81,7 +104,9 @@ impl Conflicts<'_> {
             let equal = JsonQuery::index(&mapping.constraints[usize::from(rule)].index).equals(parse_json(&value)?);
             let holders = self.records.page(&mapping.record_type.name, &equal, None).await?.records;
             if holders.iter().any(|holder| key_text(&holder.key) != key) {
-                self.refuse(id, rule, &value, "a stored record has the same value in this unique index: change one")?;
+                let cause =
+                    "a stored record has the same value in this unique index: change one, or import into a new node";
+                self.refuse(id, rule, &value, cause)?;
             }
             Ok(())
         })

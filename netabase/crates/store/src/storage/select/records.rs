@@ -16,7 +16,7 @@ use super::ties::{Next, Ties};
 use super::unsorted::Unsorted;
 use super::{PAGE_SKIPPED_MAX, RUN_ROWS_MAX, Row, RowsExt, Step};
 use crate::batch_size::batch_size;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::schema::{After, Plan, RecordVtable, Selector};
 use crate::storage::{Doomed, Rows};
 
@@ -106,7 +106,11 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             _ if plan.order.is_none() => own(source.scan_plan(plan, &selector.vtable)?),
             (_, Some(Planner { own: Some(range), .. })) => own(PlanRows::Stored(range.scan(source, plan.reverse)?)),
             (_, Some(planner)) => Ties::new(&judge, plan, planner)?.map_or(Feed::Unchosen, Feed::Ties),
-            (_, None) => Feed::Unchosen,
+            (_, None) => {
+                let reason =
+                    "sorting needs the Rust types, which files lack: list an index instead, or ask a running node";
+                return Err(Error::InvalidCall { call: "query", reason: reason.into() });
+            }
         };
         match &planner {
             Some(planner) if matches!(feed, Feed::Own(_)) => judge.probes = planner.probes(&judge),
