@@ -48,7 +48,7 @@ pub(super) async fn export_csv(
         return Err(Failure::Usage("CSV needs a struct with field names and without `flatten`: omit `--csv`".into()));
     };
     let omitted = join_all(fields.iter().map(|field| omitted_cell(records, name, field, &example))).await;
-    if !io::stdout().is_terminal() {
+    if has_marks && !io::stdout().is_terminal() {
         // Without the byte order mark, Excel does not read UTF-8.
         write("\u{feff}".as_bytes())?;
     }

@@ -104,6 +104,7 @@ async fn csv_reports_its_apostrophes_or_omits_them() -> Result {
     let rows: Vec<_> = plain.output.lines().skip(1).collect();
     assert_eq!(rows, [r#"1,"+1 555",1,"false",,,,,,"[]""#, r#"2,"a",1,"false",,,,,"","[]""#]);
     assert_eq!(plain.errors, "");
+    assert!(!plain.output.starts_with('\u{feff}'));
 
     site.take_orders().await?;
     let outcome = site.import("--null=", plain.output).await?;

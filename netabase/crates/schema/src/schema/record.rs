@@ -221,8 +221,7 @@ pub struct RecordVtable {
 impl RecordVtable {
     /// A record type without indexes and without a Rust type. It cannot decode a value.
     pub const fn untyped(name: &'static str, version: u8) -> RecordVtable {
-        const NO_TYPES: &str =
-            "this needs the Rust type of the record, which only the program itself has: ask a running node";
+        const NO_TYPES: &str = "this needs the Rust type of the record, which only the program itself has: select by one index, or ask a running node";
         RecordVtable {
             name,
             version,
