@@ -99,6 +99,7 @@ async fn assert_refused<S: Schema>(store: &Path, dir: &Path, message: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "expiry times are on the wall clock")]
 async fn a_cluster_continues_a_store_of_each_engine() -> Result {
     for kind in [StoreKind::Redb, StoreKind::Sled, StoreKind::Fjall] {
         let source = tempfile::tempdir()?;
