@@ -54,9 +54,6 @@ pages! {
     limits: "reference/limits.md",
     figures: "reference/figures.md",
     glossary: "reference/glossary.md",
-    attributes: "reference/attributes.md",
-    features: "reference/features.md",
-    errors: "reference/errors.md",
     architecture: "internals/architecture.md",
     consensus: "internals/consensus.md",
     storage: "internals/storage.md",
@@ -66,7 +63,13 @@ pages! {
     format_rows: "internals/formats/format-rows.md",
     format_log: "internals/formats/format-log.md",
     format_messages: "internals/formats/format-messages.md",
+    // These two belong to the reference of the API, and are not in the book.
+    attributes: "../src/docs/attributes.md",
+    features: "../src/docs/features.md",
 }
+
+/// Moved to [`Error`](crate::Error).
+pub mod errors {}
 
 /// Keeps the path of a page of an earlier release, as a module that links to its new place.
 macro_rules! moved_pages {

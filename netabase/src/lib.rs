@@ -78,7 +78,7 @@
 //! ```
 //!
 //! Reads and writes return a [`Result`]. If a write fails, [`Error::may_have_happened`] tells whether it may have taken
-//! effect. [`docs::errors`] says what to do about each error.
+//! effect. [`Error`] says what to do about each error.
 //!
 //! # Three nodes
 //!
@@ -129,7 +129,7 @@
 //!
 //! `Store::open_in_browser` keeps records in a file of the browser, also without a network.
 //!
-#![doc = include_str!("../docs/reference/features.md")]
+#![doc = include_str!("docs/features.md")]
 //!
 //! # Guides
 //!

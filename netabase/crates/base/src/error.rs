@@ -125,6 +125,7 @@ pub enum Error {
     },
 
     /// Each time the transaction ran, other writes changed what it had read. Nothing was written.
+    /// Check that its closure writes through `tx` and not `db`.
     #[error(
         "other writes changed what the transaction read each time it ran, so it did not happen: read less in it, or \
          change the same records from fewer callers at a time"
@@ -138,11 +139,11 @@ pub enum Error {
         name: String,
     },
 
-    /// The closure of a transaction aborted it with [`Error::abort`]. Nothing was written.
+    /// The closure of a transaction aborted it with [`Error::abort`]. Nothing was written. [`Error::aborted`] returns the reason.
     #[error("the transaction was aborted: {0}")]
     Aborted(#[source] Box<dyn StdError + Send + Sync>),
 
-    /// The transaction wrote or read more than is allowed. Nothing was written.
+    /// The transaction wrote or read more than is allowed. Nothing was written. Split it.
     #[error("the transaction is too large and was not sent: {reason}")]
     TransactionTooLarge {
         /// The value that exceeds the limit, and the limit.
@@ -186,14 +187,14 @@ pub enum Error {
         limit: usize,
     },
 
-    /// This node or client is not allowed to do this. Nothing was written.
+    /// The role or the rules for clients forbid the call. Nothing was written. Check the invite and the token.
     #[error("not authorized: {reason}")]
     NotAuthorized {
         /// The node that refused, and its requirement.
         reason: String,
     },
 
-    /// The invite is damaged, expired, revoked, already used by another node or client, or for another purpose.
+    /// The invite is damaged, expired, revoked, already used by another node or client, or for another purpose. Get a new one.
     #[error("the invite cannot be used: {reason}")]
     InvalidInvite {
         /// The fault of the invite, and how to correct it.
@@ -210,7 +211,8 @@ pub enum Error {
         theirs: String,
     },
 
-    /// A stored value cannot be decoded, or a new one cannot be encoded. Nothing was written.
+    /// A stored value cannot be decoded, a new one cannot be encoded, or an old program cannot make this edit. Nothing was
+    /// written. Check the type of the value and your `From`, or update that program.
     #[error("the `{record}` cannot be stored or read: {reason}")]
     Codec {
         /// The stored name of the record type.
@@ -302,6 +304,7 @@ pub enum Error {
     },
 
     /// A user of `ClientRules` cannot use this record type until the migration steps have ended. Nothing was written.
+    /// If that lasts, finish the rollout or the trial, or correct a failed step.
     #[error("the rules for clients cannot decide about `{record}` until the migration steps have ended: retry later")]
     MigrationPending {
         /// The stored name of the record type.
@@ -347,7 +350,7 @@ pub enum Error {
         reason: String,
     },
 
-    /// The disk failed or is full. Nothing was written. Acknowledged records can still be read.
+    /// The disk failed or is full. Nothing was written. Acknowledged records can still be read. See `netabase::docs::recovery`.
     #[error("storage failed: {reason}")]
     Storage {
         /// The cause, and how to continue.
@@ -403,7 +406,7 @@ pub enum Error {
         aside: String,
     },
 
-    /// The node or client has been shut down. Nothing was written.
+    /// The node or client has been shut down. Nothing was written. Start or connect again.
     #[error("the node or client has been shut down")]
     ShutDown,
 }
