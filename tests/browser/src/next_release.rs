@@ -35,7 +35,17 @@ enum Records {
 /// Like `connect`.
 #[wasm_bindgen]
 #[allow(clippy::too_many_arguments, reason = "JavaScript passes them by position")]
-pub async fn connect_next(invite: String, token: Option<String>, copy: Option<String>, _scoped: Option<bool>, _user: Option<String>, _accepts_restored_cluster: Option<bool>, _offered_invite: Option<String>, _secret: Option<Vec<u8>>, is_in_memory: Option<bool>) -> Result<Connection, JsError> {
+pub async fn connect_next(
+    invite: String,
+    token: Option<String>,
+    copy: Option<String>,
+    _scoped: Option<bool>,
+    _user: Option<String>,
+    _accepts_restored_cluster: Option<bool>,
+    _offered_invite: Option<String>,
+    _secret: Option<Vec<u8>>,
+    is_in_memory: Option<bool>,
+) -> Result<Connection, JsError> {
     if is_in_memory == Some(true) {
         return Connection::open_in_memory::<Records>(&invite, Settings { token, ..Settings::default() }).await;
     }
