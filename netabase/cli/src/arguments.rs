@@ -176,6 +176,9 @@ pub(crate) enum Inspect {
         limit: usize,
     },
     /// Store a record
+    ///
+    /// It takes the JSON that `get` prints, or what `serde_json` writes, and names a field that it cannot store exactly. A float
+    /// field takes the nearest float.
     Put {
         /// The record type, as `status` prints it
         #[arg(value_name = "TYPE")]
@@ -208,15 +211,64 @@ pub(crate) enum Inspect {
         /// Only these record types
         types: Vec<String>,
         /// Print one record type as CSV, for a spreadsheet
+        ///
+        /// The export fails at a record in an older version.
+        ///
+        /// It puts an apostrophe before a text that begins with =, +, - or @, and says how many it has added. Negative numbers that
+        /// are text in JSON, such as decimals, get it too. A single apostrophe is the empty text in an `Option`.
         #[arg(long, conflicts_with = "json")]
         csv: bool,
         /// Leave texts such as +49 and =A1 as they are, for another database. A missing value is an empty cell without quotes
+        ///
+        /// The empty text is then "".
         #[arg(long, requires = "csv")]
         no_apostrophes: bool,
     },
-    /// Store the records of a file: an export, JSON, CSV or TSV
+    /// Store the records of a file: an export, JSON, CSV, TSV or SQLite
+    ///
+    /// JSON: one record per line, indented records, or an array, with // or # comments between them.
+    ///
+    /// CSV and TSV: commas, semicolons, tabs or |, and a header in the first 50 lines. Comments, units and totals are skipped
+    /// with a notice.
+    ///
+    /// A table needs a struct with field names and without `flatten`. Columns, their variants and the members of JSON match in
+    /// any case and with any spaces, `_` or `-`: `Due Date` is `due_date`. Spaces around a cell count only inside its quotes. A
+    /// list, a map or a nested struct is JSON in its cell. A row needs as many cells as the header, or as most of the first 100
+    /// rows.
+    ///
+    /// Exports: the import fails if the export ends early. It refuses a record in another version than the cluster writes, and
+    /// a field with `merge` above 4 MiB. Use `backup` for such records.
+    ///
+    /// Missing values: a missing field gets its `#[serde(default)]`, or `None`. An empty cell is `None` in an `Option`, the
+    /// empty text in a `String`, and otherwise a missing field, as `\D` always is. Text is not normalised. For numbers,
+    /// booleans and dates, `null`, `NA`, `n/a` and `\N` are also `None`.
+    ///
+    /// Numbers: also `"12"`, `12.0`, `1.2E+3`, `1,234.5`, `1.234,5`, `1 234`, `12,5`, and the negative `(12)` and `12-`. That
+    /// holds for integers, floats, and the decimals of `rust_decimal` and `bigdecimal`. `$12` and integers that may be rounded,
+    /// such as `1.2E+11`, are refused.
+    ///
+    /// Booleans: also yes, no, y, n, t, f, on, off, 1 and 0.
+    ///
+    /// Dates: also `2026/03/25`, `20260325`, `25.03.2026`, `25/03/2026`, `3/25/2026`, `25 Mar 2026` and `March 25, 2026`. They
+    /// work for `SystemTime` and types stored as ISO 8601 text, as in `chrono` and `jiff`. Years need four digits. Serial dates
+    /// are refused.
+    ///
+    /// Times after a date: `10:00`, `10:00:00.5` or `2:30 PM`, then Z, UTC or an offset. A date without a time is at midnight.
+    ///
+    /// References: a record may refer to a later record of the same type, and in an export to one of any type. It then waits in
+    /// a temporary file until the end of the input, with its key in memory. A long chain of references in random order is slow.
+    ///
+    /// Refused rows: the import stops with exit code 2. It has stored the earlier rows. If a unique index or a reference
+    /// refuses the row, later rows may be stored, too.
+    ///
+    /// Output: the import says how many records it has stored, also when it fails. After three rows with the same cause, it
+    /// only prints their number. With `--json`, it lists each row, and prints the numbers `records`, `replaced`, `refused` and
+    /// `unknown`. The last one counts writes that may have happened.
     Import(Import),
     /// Check the store of every node, and print a hash of all records
+    ///
+    /// The hash covers all record types. It can differ between two clusters for records with a `HashSet` or a `HashMap`, whose
+    /// order is random.
     Verify,
     /// Show what the new program of the nodes adds, converts and erases, and check that every record fits it
     CheckUpgrade,

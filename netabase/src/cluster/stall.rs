@@ -31,7 +31,8 @@ pub enum StallCause {
         /// The number of that round.
         round: u64,
     },
-    /// It needs a snapshot to catch up, and its disk has no room for that.
+    /// It needs a snapshot to catch up, and its disk has no room for that. A start that waits for the snapshot fails with
+    /// `Error::Storage`.
     NoRoom {
         /// How much free space the disk must have.
         needed_bytes: u64,

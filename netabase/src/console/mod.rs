@@ -14,6 +14,61 @@
 //! ```
 //!
 //! The server renders all HTML. `console.js` fetches the open page again every second, and replaces the parts that have changed.
+//!
+//! Open pages update themselves with the records of one node, which may lag. The events can miss a change that lasts less
+//! than half a second.
+//!
+//! # Find records
+//!
+//! The URL contains the search, the conditions and the order, so you can bookmark a list:
+//! `/records?type=issue&search=crash&where=priority&op=from&val=2`.
+//!
+//! **The search** finds words: "milk" finds "Oat milk". It looks in the first field with `words`, or else scans all fields.
+//! You can also choose the start of a text that comes first in the key, an index or a filter. An index such as
+//! `fields(project, words(title))` helps only if you add an "is" condition on `project`.
+//!
+//! **Conditions** apply to any field, or to a whole index. A record must meet all of them, and there can be 32.
+//!
+//! - A list matches "is" if one element does, and "is not" if none does.
+//! - `None` is neither below nor above any value.
+//! - For an index over several fields, write an array with the first ones: `[7, "bug"]`.
+//!
+//! **Sorting** needs an index or a filter without `words`. Records with `None` come first. The default order is that of the
+//! keys, unless a condition applies to a whole index. To sort by a filter, the node reads all matching records for each
+//! page.
+//!
+//! ## Scans
+//!
+//! The order and the conditions that have an index or a [filter](crate::docs::modelling) become one query, and the node
+//! chooses the index. The first page shows its plan. The console checks the other conditions, and every "contains", in a
+//! *scan*.
+//!
+//! On a stopped node, the console scans for each field but the first one of the key. It accepts one value or range of a
+//! whole index, which must also give the order. It cannot sort by a filter, and sorting by an index leaves out the records
+//! without a value in it.
+//!
+//! A scan compares decimal numbers by their first 15 digits. It pauses after about 10,000 records at the latest, until you
+//! continue it.
+//!
+//! ## Download
+//!
+//! **Download** sends the whole result as JSON Lines, which `netabase import --type` reads. It reads page by page, so the
+//! file is not a consistent snapshot.
+//!
+//! # Read a record
+//!
+//! The page of a record shows its fields, its last writes, and its references in both directions. Control characters and
+//! invisible spaces appear as escapes, such as `\u202e`.
+//!
+//! # Change records
+//!
+//! In a form, Enter saves, and Shift+Enter begins a second line. A field that you do not touch keeps its exact value. You
+//! cannot change a key, or edit a record that is not converted to the current version yet. Saving fails if the record has
+//! changed since you opened the form. Among concurrent writes of an eventually consistent record, the last one wins as
+//! usual.
+//!
+//! The console removes selected records one by one, and stops at the first failure. To remove all records of a query, use
+//! `netabase rm-all`.
 
 mod controls;
 mod download;

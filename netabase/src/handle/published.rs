@@ -66,6 +66,9 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// A change arrives in the DHT after some seconds. Each copy expires after a day, so the publisher's nodes renew them every
 /// hour. A removed record disappears at the latest after a day. Records of about 8,000 bytes or more are not published.
 ///
+/// If the DHT loses records, a running publisher detects that within 5 minutes, and sends them again. It also does so after
+/// its start.
+///
 /// A node of the DHT stores at most 2 MiB from one IP address, and each record takes about 450 bytes more than its size. In a
 /// DHT of up to 20 nodes, each node gets every record. So one address can publish about 3,800 records of 100 bytes there, or
 /// 275 of 7 KiB. Further records are not stored, and [`Status::published`](crate::Status::published) stays `false`.

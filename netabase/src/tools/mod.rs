@@ -117,6 +117,8 @@ impl Inspector {
     ///
     /// Opens the path of a closed [`Store`](crate::store::Store) in the same way, whichever engine it uses.
     ///
+    /// A store of sled or fjall is first copied to the temporary directory.
+    ///
     /// # Cancel safety
     /// Dropping the future closes what the call has opened.
     ///

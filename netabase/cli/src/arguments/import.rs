@@ -12,21 +12,33 @@ pub(crate) struct Import {
     /// A SQLite file, an export, JSON, CSV or TSV [default: standard input]
     ///
     /// Each table of a SQLite file goes to the record type with its name, in any case, also in the singular. Times without a zone
-    /// are in UTC. An instant can also be Unix seconds or milliseconds, a UUID a blob, and a list or a struct JSON text
+    /// are in UTC. An instant can also be Unix seconds or milliseconds, a UUID a blob, and a list or a struct JSON text.
+    /// Only NULL becomes `None`, unless you add `--null`.
+    ///
+    /// The checks of a SQLite file need room in TMPDIR. Access rules, concurrent writes and indexes whose fields match no
+    /// column, such as computed ones, can still refuse a row later. Rows in a cycle arrive if one of its references is an
+    /// `Option`.
     pub(crate) file: Option<PathBuf>,
     /// The type of the records. An export does not need it. In a SQLite file, it selects one table
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) record_type: Option<String>,
     /// Report each row that does not fit its type, and store nothing
+    ///
+    /// Unique indexes and references are checked only in a SQLite file. If a row is refused, the exit code is 2, or 0 with
+    /// `--bad-rows`.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Skip the rows that are refused, and write them to this new file
+    ///
+    /// You can correct the file and import it. The exit code is 0. Text in a wrong encoding still stops the import.
+    ///
+    /// In a SQLite file, this also skips the rows that refer to a refused one. The new file is then an export.
     #[arg(long, value_name = "FILE")]
     pub(crate) bad_rows: Option<PathBuf>,
     /// The encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(crate) encoding: Option<&'static Encoding>,
-    /// Generate the key of each row. A second import then stores the rows again
+    /// Generate the key of each row. A second import then stores the rows again, and a dry run uses up numbers
     #[arg(long, requires = "record_type")]
     pub(crate) generate_keys: bool,
     #[command(flatten)]
@@ -37,7 +49,7 @@ pub(crate) struct Import {
 
 #[derive(Args, Clone)]
 pub(crate) struct Dialect {
-    /// Read the quotes in a table as a part of the text
+    /// Read the quotes in a table as a part of the text, as in the TSV of `sqlite3 -tabs`
     #[arg(long)]
     pub(crate) no_quotes: bool,
     /// The cell for a missing value, such as NULL. In an optional text, an empty cell is then the empty text if it has quotes
@@ -54,9 +66,11 @@ pub(crate) struct Spellings {
     #[arg(long, value_name = "MARK")]
     pub(crate) decimal: Option<DecimalMark>,
     /// The order of day and month, for dates such as 03/04/2026
+    ///
+    /// 03.04.2026 begins with the day, except with mdy.
     #[arg(long, value_name = "ORDER")]
     pub(crate) date_order: Option<DateOrder>,
-    /// The zone of times that have none: UTC, or an offset such as +01:00
+    /// The zone of times that have none: UTC, or an offset such as +01:00. It is the same in summer and in winter
     #[arg(long, value_name = "OFFSET", value_parser = parse_offset, allow_hyphen_values = true)]
     pub(crate) utc_offset: Option<i32>,
 }

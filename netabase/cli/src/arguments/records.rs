@@ -45,6 +45,8 @@ pub(crate) struct Selection {
     #[arg(long, value_name = "VALUE")]
     pub(crate) leading: Option<String>,
     /// A condition on an index or a filter: NAME=VALUE, also with !=, <, <=, > and >=. NAME alone needs any value, !NAME none
+    ///
+    /// It can also be any condition in JSON: `{"index": "city", "any_of": ["Oslo", "Rome"]}`
     #[arg(long = "where", value_name = "CONDITION")]
     pub(crate) conditions: Vec<String>,
 }

@@ -53,6 +53,10 @@ impl<S: Schema> Start<S> {
     ///
     /// Browsers reach a member through a reverse proxy, whose address is `/dns4/db.example.com/tcp/443/tls/ws`. Nodes
     /// cannot dial that one, so also announce one for them.
+    ///
+    /// Invites and the log have up to 8 addresses per node. With `announce`, they are the announced ones. The start fails if
+    /// nobody could dial one of them, such as `0.0.0.0` or port 0. Without `announce`, the node's names in `founders` come
+    /// first, then public addresses, and then local ones.
     pub fn announce(mut self, address: impl Into<String>) -> Self {
         self.options.cluster.announce.push(address.into());
         self

@@ -58,6 +58,8 @@ impl Discovery {
     ///
     /// The records are not DNS-SD, so service browsers do not show nodes. A device in a private network stores no
     /// addresses, and searches again after each start.
+    ///
+    /// mDNS finds TCP, QUIC and WebSocket ports. Reflectors between networks do not help.
     #[must_use]
     pub fn local() -> Self {
         Discovery { is_local: true, ..Discovery::default() }
@@ -70,6 +72,12 @@ impl Discovery {
     /// such a *bootstrap node*, also for other clusters and private networks:
     /// `Status::dht_addresses` has its addresses. Afterwards, each node remembers others, so
     /// the bootstrap node may disappear. But if all nodes restart at once, one of them needs a fixed port (`dht_listen`).
+    ///
+    /// If you have several bootstrap nodes, list all of them on every node, also on themselves. Keep them off the local network
+    /// of other nodes, whose local addresses they would give to remote nodes.
+    ///
+    /// A node searches at its start, when it loses a peer, and at least every 5 minutes. If no bootstrap node of the DHT
+    /// answers for 15 seconds, a warning has the causes.
     ///
     /// Strangers in the DHT cannot read to which cluster or private network a node belongs. `SAFETY.md` lists what they can
     /// do.
@@ -99,6 +107,8 @@ impl Discovery {
     /// Sets the address on which [`global`](Self::global) listens for other nodes of the DHT, such as
     /// `/ip4/0.0.0.0/tcp/4002`. The default is any free port. A bootstrap node needs a fixed one, which a firewall must let
     /// through. For both IP versions, call this twice. Has no effect without `global`.
+    ///
+    /// For machines that have only IPv6, also pass `/ip6/::/tcp/4002`, and `listen` on an IPv6 address.
     ///
     /// With this option, the node also keeps what it stores for others in the file `dht.store`, so that it survives a restart.
     #[cfg(feature = "dht")]

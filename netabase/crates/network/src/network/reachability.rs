@@ -16,6 +16,23 @@ use crate::sync::lock;
 use crate::tasks::time::Instant;
 
 /// The connection of a node or client to one node, or why there is none.
+///
+/// A node dials an absent peer forever, with pauses of up to 0.75 s in a cluster, and 15 s in a private network. A node
+/// without any address is never dialled, so it has no errors, and no route until it connects by itself.
+///
+/// # Dead connections
+///
+/// A machine that sleeps or changes its network does not close its connections. Pings find them:
+///
+/// | Connection | A ping |
+/// | --- | --- |
+/// | between the nodes of a cluster, and from a client without a copy | every 3 s |
+/// | of a device or a copy, to a client, and in a private network | every 50 to 55 s, and every 3 s while requests get no answer |
+/// | an earlier one of a peer that connects again, except with a shared invite | at once |
+///
+/// A connection is closed if its ping has no answer within 20 s, or 5 s in the last case. It stays open while a large
+/// message is crossing it. Over QUIC, a connection also gets a keep-alive after 28 silent seconds, and ends after 40. Peers
+/// of 0.1.4 and earlier send pings and keep-alives more often.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PeerConnection {
