@@ -24,6 +24,24 @@ const READY_ROUND_TRIPS: u32 = 5;
 /// - `/readyz`: a majority of the voters has just confirmed that this node or client reads the latest writes. A node
 ///   also fails it while it is [stalled](crate::Stall) or a round does not close, and then names the stalls in further lines.
 ///   A new node fails it until it has fetched the eventually consistent records.
+///
+/// `/readyz` answers within 0.9 s, or five round trips if those take longer. So it can also fail while a large record is on its
+/// way to this node.
+///
+/// # During the first sync
+/// Until its [first sync](crate::docs::cluster#the-first-sync) of those records is complete, also after a restart, a node treats
+/// other callers as follows:
+///
+/// | Caller | Result |
+/// | --- | --- |
+/// | a client with a copy or a stored key | uses another node |
+/// | another client | changes to another node with its first call for such a record |
+/// | the HTTP API | waits up to 3 s for such a record, and then answers with 503 |
+/// | a backup, or an admin's verification at this node | waits up to 3 s, and then fails |
+/// | the node's own program and console | use the records that have arrived |
+///
+/// Once the node has the records of another one whose own first sync is complete, it skips the nodes that it has not reached for
+/// 3 s. It waits about 30 s for one that is connected but sends no records, or has left during a fetch.
 pub fn probes<T>(inspector: Inspector) -> Router<T> {
     Router::new().route("/livez", get(live)).route("/readyz", get(ready)).with_state(inspector)
 }

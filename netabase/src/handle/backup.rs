@@ -33,7 +33,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// The file gets its name only when it is complete and synced; until then, the name ends in `.unfinished`. The
     /// node's stores cannot reuse the space of replaced records during the backup, so they may grow. A backup needs
-    /// no other space on the disk of the node, and works when that is full.
+    /// no other space on the disk of the node, and works when that is full. It fails before its file takes the last
+    /// 16 MiB of a disk, or the last eighth of the free space if that is less.
     ///
     /// ```
     /// use netabase::prelude::*;

@@ -134,6 +134,14 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Eventually consistent records
+    /// If the node runs, the call first waits until another one has its eventually consistent writes, and fails if they are still
+    /// under way after 30 s. Meanwhile the node refuses new ones with `Error::Network`, and clients use another node. It takes them
+    /// again after a failure, or 10 s after the call was dropped or has timed out.
+    ///
+    /// The call waits up to 5 s, and then fails, if it would remove the only running source of a [first
+    /// sync](crate::docs::cluster#the-first-sync).
+    ///
     /// # Cancel safety
     /// If you drop the future, the change may still happen. It is safe to repeat the call.
     ///

@@ -175,7 +175,7 @@ impl<S: Schema> Start<S> {
     ///
     /// The node verifies each backup before it deletes an older one. It deletes only its own, so nodes can share a folder.
     /// A folder that cannot be written does not stop the node: watch [`Status::backups`](crate::Status::backups). The
-    /// [guide](crate::docs::recovery#scheduled-backups) has the details.
+    /// [guide](crate::docs::recovery#scheduled-backups) says which file to restore.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -189,6 +189,26 @@ impl<S: Schema> Start<S> {
     /// # db.shutdown().await
     /// # }
     /// ```
+    ///
+    /// # The folder
+    /// The node reads each file again and checks its hash and checksum. Only then does it name the file, and delete the oldest one.
+    ///
+    /// A node begins a new series when it gets a new key, cluster or `eventual.redb`, or returns to an older version of an eventually
+    /// consistent type.
+    ///
+    /// | Case | What the node does |
+    /// | --- | --- |
+    /// | it restarts | counts the interval from its last backup in the folder |
+    /// | it shuts down during a backup | waits up to 3 s, and then cancels the backup. The next start repeats it, and after a kill deletes the `.unfinished` file |
+    /// | the folder is missing | creates it, also if its disk is not mounted |
+    /// | the folder is full or not writable | keeps running, deletes no backup, and retries after 1 s, then less often, up to every 10 minutes |
+    /// | the folder is on the disk of the data directory | logs a warning, and sets `is_on_data_disk`. A backup fails if it would leave less than 80 MiB |
+    /// | it lags, or reaches no majority | writes and deletes no backup, and reports a failure. `db.backup(path)` needs no majority |
+    /// | the clock jumps | may write a backup early. It deletes by number, never by time |
+    /// | a backup takes more than half the interval | pauses for as long as the backup took |
+    ///
+    /// In the status, a last backup that is older than two intervals and a minute counts as a failure. In a private network, the
+    /// status has the age and a failure, and the console shows only a failure. A stopped node reports neither.
     ///
     /// # Errors
     /// Awaiting the start returns [`Error::Configuration`](crate::Error::Configuration) if the interval is below a second, if

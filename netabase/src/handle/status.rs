@@ -40,6 +40,30 @@ pub struct Status {
     pub failure: Option<String>,
     /// The [damage](crate::docs::recovery#damaged-files) that this node has found in its files since it started, each with its remedy. Empty on
     /// a client.
+    ///
+    /// If a node finds a damaged eventually consistent write, it reports that and serves no more stored records to other nodes. It
+    /// still sends its new writes.
+    ///
+    /// If `changes.redb` is damaged, missing or older, the start only logs a warning, and no record is lost. If `node` or `node.copy`
+    /// is, the node writes it again from the other one, and logs an error for `node`.
+    ///
+    /// # What the checks miss
+    /// - **A directory that is exactly as it once was.** A node cannot tell that from a crash at that moment, and only its peers may
+    ///   notice. That includes an older journal, if its redb file has had no commit since then. If a peer notices, the node reports
+    ///   damage and stops voting.
+    /// - **Large files and other engines, at the start.** A start checks the pages of the log, and those of other redb files up to
+    ///   256 MiB. For larger ones, fjall and sled, the check in the background covers records, indexes and the roster, but not
+    ///   sessions, request ids or changes for watches.
+    /// - **Damage under the cache of sled**, under the page cache of macOS or Windows, or under that of a hypervisor or ZFS, until
+    ///   the page is read from the disk again. The checks do detect damage under the caches of redb, fjall and Linux.
+    /// - **Some damage until the next start**: changed bytes in the log, `node`, `identity.key` or `changes.redb`; a deleted
+    ///   `changes.redb`; fjall's journal and its list of tables; a file of sled other than `db`; and on Windows, a replaced file.
+    /// - **Some damaged eventually consistent records can still spread.** The field times of `merge_fields` and the vectors have no
+    ///   checksum. A device does not check its uploads. An update of a damaged record is a new, valid write. The checksum of the rows
+    ///   covers records and indexes, but not their timestamps or contributions. So the background check, a backup and the check
+    ///   before an audit miss damage to those.
+    /// - **An `eventual.redb` that was copied after the last start**. In a private network, a missing or older file looks like that
+    ///   of a node that was offline. The node fetches what the others have.
     pub damage: Vec<String>,
     /// The nodes that run, but [do not take part in writes](crate::docs::monitoring#stalls), each with the cause. Includes those that
     /// the voters report to this node. Empty on a client.
@@ -57,7 +81,7 @@ pub struct Status {
     /// The protocol level that the cluster uses. It rises when all voters and learners run a release of Netabase with a
     /// higher one. From then on, nodes with a lower one are refused. In a private network, it is the level of this program.
     ///
-    /// The guide [Upgrades](crate::docs::rollouts) says what differs while a node has a lower level.
+    /// The guide [Upgrades](crate::docs::rollouts) has the procedure, and the changelog says what differs at a lower level.
     pub protocol_level: u8,
     /// The addresses on which this node listens: public ones first, bridges of containers last. Empty on a client.
     pub listen_addresses: Vec<Multiaddr>,

@@ -43,6 +43,50 @@ impl<S: Schema> Netabase<S> {
     ///
     /// It also waits for the [migration steps](crate::Migrations).
     ///
+    /// # The switch
+    /// The following also holds for an upgrade without this call. The [guide](crate::docs::rollouts#during-a-schema-upgrade) has its
+    /// steps.
+    ///
+    /// `Store::open` returns after the conversion. Without a trial, each start of a single node waits for the switch, and then up to
+    /// 2 s for the conversion. A client writes the old version for up to half a second after the switch, unless it calls `caught_up`.
+    /// A new leader starts the check over.
+    ///
+    /// # Queries during an upgrade
+    /// Queries and records in JSON follow the version that the cluster writes, and a live query in JSON runs again after the switch.
+    /// A watch in JSON reports no change for the switch. `netabase --dir` cannot run your `From`, so it shows and selects each record
+    /// as it is stored.
+    ///
+    /// | The index | Until all records are converted |
+    /// | --- | --- |
+    /// | is unchanged or renamed | Queries read it as usual. |
+    /// | keeps its name across a `From` | The first query on each node converts all records in memory, and compares their keys. Later queries compare only the records that were written since. |
+    /// | is new, or turns out to have other keys | The node computes the keys in the same way, and keeps them in memory. Above [a limit](crate::docs::limits), queries fail with `Error::IndexNotReady`, and live queries wait. `wait_for_index` waits until it is built. |
+    ///
+    /// - **A transaction** that queries a new index or one across a `From` conflicts with each write to the type, since any of them
+    ///   could store other keys. It usually runs twice. Other writes wait briefly for its second run, and such transactions take
+    ///   turns. These conflicts never fail the call. They stop when all records are converted. If your `From` changes no key of that
+    ///   index, they already stop when the conversion starts.
+    /// - **A record for which `From` panics** keeps its old place in the index. A query that reaches it fails with `Error::Codec`.
+    /// - **A page token** is valid in both programs. Across a `From`, the next page starts after the last record itself, like
+    ///   `after(key)`. It fails if that record was removed.
+    ///
+    /// # A new client at an old node
+    /// A query on a new index fails with `Error::IndexNotReady`. With a `From`, such a client reads all records once to compare their
+    /// keys, and makes one more request for each query. Its watches receive all changes of the type. If the keys differ, each query
+    /// reads all records, and [some calls fail](crate::docs::limits). That is why [the procedure](crate::docs::migrations) upgrades
+    /// the nodes first.
+    ///
+    /// # An old client after the switch
+    /// | The old client | Result |
+    /// | --- | --- |
+    /// | queries an index that was changed or retired | the node keeps the old keys [in memory](crate::docs::limits). A transaction with such a query conflicts with each write to the type |
+    /// | queries a `filter` that the new program lacks | the call fails. So keep the attribute, or replace it by an index with the same name |
+    /// | selects or sorts by a retired field | the call fails with `Error::Codec` once records have lost it. So does one with a retired computed index, which might read that field |
+    ///
+    /// A put that keeps the newer fields costs as much as an update, and waits while other writers change the record without a pause.
+    /// The fields that it keeps count for the size of a transaction. New fields of nested structs stay [with their
+    /// elements](crate::docs::old_apps).
+    ///
     /// # Errors
     /// As for [`check_upgrade`](Self::check_upgrade). After [`Error::NoQuorum`] or [`Error::Timeout`], the upgrade may still finish.
     pub fn finish_upgrade(&self) -> Answer<()> {
@@ -69,6 +113,11 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Reads and writes continue. A watch can no longer resume from before the call. The merged fields of removed records are erased,
     /// too, so a put of such a record stores a copy instead of undoing its removal.
+    ///
+    /// A device that has changed such fields while it was offline gets that write back, and a retry uploads the erased values again.
+    ///
+    /// A watch that is not being read gets `Lagged`. A repeated call with an earlier request id is still not executed, but fails if
+    /// it would return a value. If the node that got the call cannot erase, the call fails early, with the cause.
     ///
     /// # Errors
     /// - [`Error::InvalidCall`] names the nodes that are down, or not done after five minutes. They continue by themselves.

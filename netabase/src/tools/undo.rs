@@ -18,7 +18,7 @@ use crate::schema::RecordId;
 const LAG_ROUNDS_MAX: u64 = 16;
 
 /// The removals of one record type in the history of one node. Returned by [`Inspector::removals`]. The
-/// [guide](crate::docs::recovery#undo-a-removal) has the rules.
+/// [guide](crate::docs::recovery#undo-a-removal) shows the commands.
 #[derive(Clone, Debug)]
 pub struct Removals {
     inspector: Inspector,
@@ -112,6 +112,22 @@ impl Removals {
 
     /// Restores the records that were removed in these rounds, with the cascades and the cleared references in these rounds. Records
     /// that were written since stay as they are. Check the report for records that were [refused](super::UndoOutcome::Refused).
+    ///
+    /// | The record | Result |
+    /// | --- | --- |
+    /// | was written or removed since, also after the plan | It stays as it is, and gets no reference back. Restored records may refer to it |
+    /// | has only lost or regained references through other removals and their undo | It gets its references back |
+    /// | had lost references, and another removal has taken it since | It stays away. If you undo that removal, too, repeat this call |
+    /// | has expired | It stays away |
+    /// | has an earlier version | It is converted, or refused if the program has dropped that version |
+    /// | has a reference with `clear` to a missing record | It returns without that reference. Repeat the call after you have restored the other record |
+    /// | has another reference to a missing record, or a unique value that was taken since | It is refused. Restore or change the other record |
+    /// | is in a cycle of two or more records whose references lack `clear` | It is refused. Take one of them from `netabase history TYPE KEY --json`, and `put` it without its references to missing records. Undo again, and then `put` it with them |
+    ///
+    /// One node holds all the old values in memory, and writes them in batches, so readers see them return gradually.
+    ///
+    /// The history must have all these rounds. If it begins less than 256 rounds before the removal, it must also show that the
+    /// removal is whole.
     ///
     /// # Cancel safety
     /// If you drop the future, the node may still continue. It is safe to repeat the call.
