@@ -5,7 +5,10 @@ import type { NewRecords, ReadRecords, Records } from "./records.js";
 // A name below hides a type of the records with the same one. Import that from the path `records` of this package.
 export type * from "./records.js";
 
-/** What a write accepts for a value of this type. */
+/**
+ * What a write accepts for a value of this type: also a `BigInt`, `Date`, `Map`, `Set` or `Uint8Array`. A value that cannot be stored
+ * exactly is an error that names its field.
+ */
 export type Input<T> = unknown extends T ? unknown
     : T extends string ? T | (string extends T ? Date | Uint8Array : never)
     : T extends number ? T | bigint
@@ -60,6 +63,10 @@ export interface NetabaseTextOptions {
      * `null` without a record. The `edits` ascend, and all have the positions of the previous `value`, where `null` counts as empty.
      * They come from a comparison of two reads, so they can differ from the keys that others have pressed.
      *
+     * While a deletion is unsent, the edits of others wait for its write. So it removes exactly the characters that the user saw.
+     * If two users type the same key at one place, such as Enter, each one continues after their own. The other user's new text
+     * disappears while the next key is written.
+     *
      * An exception closes the handle, and goes to `onError`.
      */
     onChange: (change: { value: string | null; edits: NetabaseTextEdit[] }) => void;
@@ -106,7 +113,7 @@ type Indexes<N extends Name> = { [I in keyof Records[N]["indexes"] as I | CamelC
 
 type CamelCase<S> = S extends `${infer First}_${infer Rest}` ? `${First}${Capitalize<CamelCase<Rest>>}` : S & string;
 
-/** Which records to read, in which order, and how many. A selection whose value is `undefined` or `null` is an error. */
+/** Which records to read, in which order, and how many. A selection whose value is `undefined`, `null` or `NaN` is an error. */
 export interface Query<N extends Name, I extends keyof Indexes<N> = never> {
     /** An index or a filter. Without one, the values below are keys. */
     index?: I;
@@ -246,7 +253,16 @@ export interface RemovedRecord<N extends Name = Name> {
     readonly token: string;
 }
 
-/** The calls of one database for one record type take effect in their order, also without `await`. */
+/**
+ * The calls of one database for one record type take effect in their order, also without `await`.
+ *
+ * When another tab takes over the database, it repeats the unfinished calls. Each repeated write counts once. Where a second run could
+ * count twice or undo later writes, the call fails with the `name` `TimeoutError` instead: `putAll`, `removeAll`, and a write to an
+ * eventually consistent record that is not in a copy.
+ *
+ * Browsers may freeze tabs in the background, and keep pages for Back and Forward. Their calls and watches continue afterwards. If that
+ * happens to the tab with a database without a copy, the writes in progress fail with a `TimeoutError`.
+ */
 export interface Database {
     /**
      * Whether the browser has agreed to keep the copy of `offline`. If it has not, it may delete the copy, including the writes
@@ -282,7 +298,7 @@ export interface Database {
     ): NetabaseText;
     /**
      * Keeps an element and a field of the type `Text` equal, while this user and others type. The element is read-only while there is
-     * no record. Returns a function that ends the binding.
+     * no record. Undo and redo go up to 500 steps back. Returns a function that ends the binding.
      *
      * If a write fails and is not retried, the element returns to the stored text, and the error has its previous content in `text`.
      */
@@ -364,6 +380,12 @@ export interface Database {
     /**
      * Replaces the token, for example before it expires. The member uses the new one within a second. This also applies to the other
      * tabs with the same `user`, copy or previous token. To change the user of one tab, call `close` and `connect` instead.
+     *
+     * Detecting a refused token takes up to 10 s. Calls that need a node wait meanwhile, and are repeated once with the next token.
+     * `putAll` and `removeAll` fail with `LoginRefused` instead.
+     *
+     * A page that returns through Back gets a renewed token from the tabs that are still open. It loses its token if any page with the
+     * same `name` has called `setToken("")` in the meantime. A copy in memory takes no token from other pages.
      */
     setToken(token: string): Promise<void>;
     /** Replaces the shared invite for all tabs, before or after it has expired. Any other copy takes its addresses. This needs no connection. */
@@ -397,6 +419,9 @@ export interface Database {
     /**
      * Resolves with the reason when the database has closed: by `close`, by `eraseCopy`, or with `Outdated` for a newer release. That
      * is one with a later version of a record type, or with the same versions and a further type.
+     *
+     * If an old tab does not respond, or has the package of 0.1.4, it keeps the copy. The `connect` of the newer release then fails
+     * with `OtherTab` until the user reloads or closes that tab.
      */
     readonly closed: Promise<NetabaseError>;
 }
@@ -407,6 +432,7 @@ export interface Options {
     /**
      * The name of the database on this origin, `netabase` by default. Tabs with this name share one connection if they have the same
      * `user`, copy or token. Choose different names for different clusters, and for the copies of different users.
+     * `connect` fails with `OtherTab` if the tab with the database lacks the copy that you ask for.
      */
     name?: string;
     /**
@@ -431,7 +457,9 @@ export interface Options {
     memoryFallback?: boolean;
     /**
      * Names the user of the token. The tabs of this user share their newest token that the members accept. While one is open, a
-     * `connect` with this `name` fails for another user, and for none. A copy remains bound to its user.
+     * `connect` with this `name` fails with `OtherTab` for another user, and for none. A copy remains bound to its user.
+     *
+     * A tab without a token acts as its `user`. Without either, it gets `LoginRefused` if another tab of its scoped copy has a token.
      */
     user?: string;
     /**
@@ -445,13 +473,13 @@ export interface Options {
 
 /**
  * Connects to a cluster with an invite for a client. A function is called only if a new invite is needed: without a copy of
- * the records, and when a shared invite expires. With `scoped`, pass a shared invite as a string: it replaces the previous one.
+ * the records, while a copy reaches no node, and when a shared invite expires.
+ * With `scoped`, pass a shared invite as a string: it replaces the previous one.
  */
 export function connect(invite: string | Promise<string> | (() => Promise<string>), options?: Options): Promise<Database>;
 
 /** Deletes the copy with this `name`, also its unsent and refused writes, and closes its database in all tabs. Call it at a logout. */
 export function eraseCopy(name?: string): Promise<void>;
-
 
 /** Makes the values of a field of the Rust type `Position`. They are strings: compare them with `<`. */
 export const Position: {

@@ -73,6 +73,8 @@ use crate::schema::{
 /// - If a change of the token or of the rights shows or hides records of a watch, it reports
 ///   [`Error::Lagged`](crate::Error::Lagged). A live query returns its new result.
 /// - A removal with `cascade` needs the right to read and to remove each record that goes with it.
+/// - A removal of several records is allowed only if the rule would allow them one by one, in some order. So "the last admin stays"
+///   also holds for `remove_records` and for cascades.
 /// - The member calls the rules for every record that a query, a count or a watch selects, until it has found enough readable
 ///   ones. So rules should only compare values, and clients should select few records of others, for example by an index.
 pub struct ClientRules<S, U> {
@@ -99,10 +101,15 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// - If the new user differs from the earlier one, watches and live queries follow as after a new token.
     /// - A write to an agreed record is applied only if everything that the login has read is unchanged. Otherwise it is checked
     ///   again. A transaction is judged by the user from before its own writes, and a large removal by the user of its last check.
+    ///   So join a team in one call, and write to it in the next.
+    /// - Writes to a user's own memberships run one at a time, since each one changes the rights of the next. Store many with one
+    ///   `put_records`.
     /// - The queries of a login may read 10,000 rows. They count towards the limits of each transaction of that user.
-    /// - Records with `consistency = "eventual"` are served and accepted only while the member reaches a majority.
+    /// - Records with `consistency = "eventual"` are served and accepted only while the member reaches a majority, since they can
+    ///   reach it before the removal from a team does. Each read or write costs a round trip between the nodes.
     /// - `Ok(None)` refuses the token. An error or a panic does not: the member logs it, and clients retry. Their calls fail with
-    ///   [`Error::Network`](crate::Error::Network) after their timeout.
+    ///   [`Error::Network`](crate::Error::Network) after their timeout, and HTTP answers 503. Devices keep their records and writes,
+    ///   after an error as after a refusal.
     /// - While migration steps may still fill a type that the login reads, its users wait for those steps. See
     ///   [`serve_during_migrations`](Self::serve_during_migrations).
     pub fn new_with(log_in: impl Fn(&str, &AgreedRecords<S>) -> Result<Option<U>> + Send + Sync + 'static) -> Self
@@ -181,7 +188,6 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     ///
     /// - A write to an agreed record is applied only if everything that the rule has read is unchanged. Otherwise the rule runs
     ///   again. It sees the earlier writes of the same transaction, and its reads count towards the limits of a transaction.
-    /// - A removal of several records is allowed only if the rule would allow them one by one, in some order.
     /// - For a record with `consistency = "eventual"`, the rule reads what the member has when it stores the write. A device
     ///   uploads such records only while its member reaches a majority.
     ///

@@ -106,6 +106,11 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # Refused clients
+    ///
+    /// If the nodes refuse an expired or revoked invite, or a schema that is too old, calls and watches return that cause. But nodes do
+    /// not answer unknown peers, so a client that was disconnected during the revocation gets [`Error::NoQuorum`].
+    ///
     /// # Eventually consistent records
     ///
     /// The member reads and writes records with `consistency = "eventual"` in its own copy. So they work even if this
@@ -138,6 +143,8 @@ impl<S: Schema> Netabase<S> {
 
     /// Replaces the token of this client, for example before it expires. Later calls use the new one, and open watches and live
     /// queries [follow it](crate::docs::watches#when-rights-change).
+    ///
+    /// While the token is refused, calls fail after their timeout, and watches report errors until you replace it.
     ///
     /// Has no effect on a node, which may access all records.
     pub fn set_token(&self, token: impl Into<String>) {
@@ -202,6 +209,8 @@ impl<S: Schema> Connect<S> {
     /// owner can read it.
     ///
     /// With the same key, the client can connect again with the invite that it has already used, also after that has expired.
+    /// That ends when the invite is revoked, or [displaced](crate::docs::limits#members).
+    ///
     /// It remembers the members in a file next to this one, such as `client.key.members`. So it can also connect when the members
     /// that the invite names are down.
     #[cfg(feature = "native")]

@@ -53,6 +53,12 @@ impl<S: Schema> Netabase<S> {
     /// Connects again, after a pause or when the system reports a new network. It replaces the open connections, which may be
     /// dead. A call that waits for a member meanwhile is treated as after any lost connection.
     ///
+    /// Without this call, an idle copy takes up to half a minute to detect that its node has failed or returned. It sends only a few
+    /// messages per minute until its next write, and still receives changes.
+    ///
+    /// A copy that the nodes refuse, as after its token has expired, also idles for up to half a minute. This call, `set_token` and
+    /// `synced` end that wait.
+    ///
     /// # Errors
     /// As [`sync_status`](Self::sync_status).
     pub fn resume_sync(&self) -> Result<()> {

@@ -11,6 +11,39 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Records and keys
+//!
+//! A write accepts what a read returns, and what `serde_json` writes for the record. It refuses an unknown field.
+//!
+//! In a path, write the keys `.`, `..`, the empty text and a text that begins with a quote as JSON strings: `%22..%22`.
+//!
+//! # Patches
+//!
+//! In a patch, objects merge, and any other value replaces the stored one. `null` removes an entry of a map, sets an `Option` to `None`,
+//! leaves a merged field as it is, and gives a field with `#[serde(default)]` its default. For any other field, the request fails with 422.
+//! For another variant of an enum with `serde(tag)` or `untagged`, set the fields of the old one to `null`.
+//!
+//! Concurrent patches to different fields all count. For an eventually consistent record, that holds at one node, and with
+//! `merge_fields` at all of them.
+//!
+//! # Totals
+//!
+//! Totals cover only the records that the user may read. `values` counts those with a value. Records without a value in `by` have the
+//! group `null`.
+//!
+//! # Idempotency keys
+//!
+//! Another request with a used key fails. A failed condition or the patch of a missing record does not use up its key.
+//!
+//! # The document `openapi.json`
+//!
+//! During a change of the schema, a watch, or a read of a record that cannot be converted, can return an older version than the
+//! document describes.
+//!
+//! Netabase finds the required fields of a record with sample values. If your own `Deserialize` refuses those, for example with a pattern,
+//! the document marks no field as required. A write still needs them. The TypeScript type then also lacks the `?` of fields with
+//! `skip_serializing_if`.
 
 mod openapi;
 mod origins;
