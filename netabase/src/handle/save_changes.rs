@@ -16,7 +16,9 @@ impl<S: Schema> Netabase<S> {
     /// [The guide](crate::docs::merged_fields#save-an-editor) has an example.
     ///
     /// - Pass the version of your last successful save as `before`. Otherwise a plain field cannot return to its first value.
-    /// - Without `merge_fields`, a change to one plain field stores all of them.
+    /// - Without `merge_fields`, a change to one plain field stores all of them. A change to only merged fields leaves them alone,
+    ///   as it does in an update.
+    /// - In a plain field, another order of the elements counts as a change, except in a map or a `HashSet`.
     /// - In a merged field, a change that a clone of `after` has stored counts once. Both versions may also come from JSON, and
     ///   each call then counts.
     /// - If the key has no record, the call undoes its removal, or puts `after`. If the key has a new record, the
@@ -26,6 +28,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::InvalidCall`] if the record type is an agreed one, if the keys differ, or if a merged field of `before` is a later
     /// clone of that in `after`. Also if the node [lacks changes](crate::docs::merged_fields#after-a-failover-or-a-restore) that you have read.
+    /// A device keeps its own saves, and does not fail in this way.
     /// Otherwise as for [`put_record`](Self::put_record). If the call was dropped or may have happened,
     /// read the record again before you change it further.
     pub fn save_changes<R: RecordOf<S>>(&self, before: &R, after: &R) -> Answer<Receipt> {

@@ -22,6 +22,36 @@ pub struct ScopeStatus<K> {
 }
 
 /// A change that a device has undone, because the members did not accept it. Returned by [`Netabase::refused_writes`].
+///
+/// A member decides about all unsent changes to one record together (above 4 MiB, in parts). The write rule gets that member's record
+/// before and after these changes.
+///
+/// - A write that loses against a later one does not count as refused.
+/// - The removal of a record that no member has ever had leaves no trace, since no rule could judge it. So the record of another device
+///   with the same key can still arrive, even if it was written earlier.
+/// - A refused change can still appear, if another member has accepted it before and its answer was lost. So read the record before you
+///   offer to restore a refused version.
+///
+/// # After a loss
+/// If the members [have lost writes](crate::docs::scopes#after-a-loss) that a device has, it reports the scope as `Blocked` until it has
+/// done the following. New writes still sync meanwhile.
+///
+/// | Lost write | The device |
+/// | --- | --- |
+/// | its own | uploads it again after 5 seconds. It passes the rules again, and counts once |
+/// | its own, which someone else has overwritten since | uploads that later version in the same way, unless it is a removal |
+/// | that of another device, or of a member | keeps it for 5 minutes, also across restarts, in case it returns. Then it hands the record to the app as a refused write, and downloads the scope again |
+/// | its own, in a scope that the members now deny because they have also lost the right | hands the record to the app as a refused write. Retry it once the user has the right again |
+///
+/// If users have typed in turns, their changes build on each other. They return by themselves if those devices reach the same member
+/// within the 5 minutes. Otherwise retry the refused writes: each change counts once, however many devices retry it, and however late
+/// its author returns.
+///
+/// # Old apps
+/// - If an [old app](crate::docs::old_apps) can no longer see a record, its unsent changes to the merged fields return as a refused write,
+///   although a member may still accept them.
+/// - If an edit conflicts with values that a hand-written `into` has hidden, its retry fails, too. Show the refused record, but do not
+///   store it. The user then edits the current record in the updated app.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct RefusedWrite<R: Record> {
@@ -38,6 +68,10 @@ pub struct RefusedWrite<R: Record> {
 impl<S: Schema> Netabase<S> {
     /// Lets this device store the records of a scope, from now on and after each restart. Needs no connection, and returns
     /// before the records have arrived: [`scopes`](Self::scopes) shows when they have. See the guide [Scopes](crate::docs::scopes).
+    ///
+    /// The call also succeeds for a forbidden scope, whose state becomes `Denied`.
+    ///
+    /// A device adapts to round trips of several seconds. But opening a connection takes about four of them, and must end within 5 seconds.
     ///
     /// # Cancel safety
     /// If you drop the future, the device may have subscribed. The call can be repeated.
@@ -62,7 +96,7 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Returns the scopes of this device in their order. `K` is the type of the field with `scope`.
-    /// [`Event::ScopesChanged`](crate::Event::ScopesChanged) says when to call this again.
+    /// [`Event::ScopesChanged`](crate::Event::ScopesChanged) says when to call this again. Needs no connection.
     ///
     /// # Cancel safety
     /// It changes nothing.
@@ -96,7 +130,7 @@ impl<S: Schema> Netabase<S> {
 
     /// Makes a refused write again, as a new write of this device, and dismisses it. The plain fields then equal those of
     /// [`RefusedWrite::record`], and the merged fields keep what others have changed since. If the members refuse it again, it gets a
-    /// new id. Does nothing if the write is no longer in the list.
+    /// new id. If the record was removed, it returns. Does nothing if the write is no longer in the list.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may be made and still be in the list. The call can be repeated.

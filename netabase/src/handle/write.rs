@@ -53,6 +53,30 @@ impl<S: Schema> Netabase<S> {
     /// fails while a device fetches the record again after `unsubscribe`.
     ///
     /// To move a record, put it under the new key and remove the old one. If changes of others arrive later, both records remain.
+    /// A device can get its changes back as a refused write instead.
+    ///
+    /// An old app cannot copy the fields that it lacks. If a record with merged fields has values there, the removal that ends its move fails
+    /// with [`Error::Codec`], or returns to its device as a refused write. Both records then exist, and a second removal drops those values.
+    ///
+    /// # Eventually consistent records during a schema upgrade
+    /// Before the [switch](crate::docs::old_apps), the new program writes the old version if the record fits into it.
+    /// Reads fill the retired fields, so a record that you read and store again keeps them.
+    /// A write in JSON also keeps the retired fields, and fails if it names one. It has the version of the node or the copy that answers.
+    ///
+    /// A record with a new variant, or with a value in a new field, needs the new version:
+    ///
+    /// | Such a write | Without a trial | In a trial |
+    /// | --- | --- | --- |
+    /// | on a new node, or through it | is stored | fails with `Error::UpgradePending` |
+    /// | through an old node | fails with `Error::UpgradePending` | the same |
+    /// | on a client with a copy | is stored | fails likewise, once the client has reached a node with `upgrade_trial` |
+    /// | on a [device](crate::docs::scopes) | waits there until its node has the new program | waits there until the switch. If the type has a retired field, it fails as on a copy |
+    ///
+    /// A waiting write counts as unsent, and the writes to other records pass it. Its scope is `Blocked`, and `synced` fails with that cause.
+    ///
+    /// On a node and through it, a hand-written `into` decides what the old version gets, even if it drops a value. A copy or a device may be
+    /// offline long after the switch, so it uses `into` only if `From` gives the same record back. A private network has no switch, and always
+    /// writes the new version.
     ///
     /// # Errors
     /// Nothing was written:

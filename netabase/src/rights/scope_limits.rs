@@ -46,7 +46,7 @@ impl ScopeLimits {
 
     /// Sets the size of a scope above which devices can only remove its records. Other writes are
     /// [refused](crate::WriteRefusal::ScopeFull). It includes the changes to merged fields, but no indexes. The default is
-    /// 256 MiB. What remains of removed records may take four times as much in addition.
+    /// 256 MiB. What remains of removed records stays for 30 days, and may take four times as much in addition.
     pub fn scope_bytes_max(self, scope_bytes_max: u64) -> Self {
         ScopeLimits { scope_bytes_max, ..self }
     }

@@ -28,6 +28,18 @@ const SPELLING: &str = "a position: 1 to 1,024 of the characters 0-9 and a-z, wi
 /// ```
 ///
 /// In JSON, it is a string that sorts by its bytes: 1 to 1,024 of the characters `0-9` and `a-z`, without a `0` at the end.
+/// A client in another language may send any such string. In Rust, `parse` and `as_str` convert it.
+///
+/// # Equal positions
+/// Positions are equal if you copy one, or add the field with `since`, which gives all older items the same default. The index then
+/// sorts those items by their keys. [`place`](Self::place) returns `moves` for them, which make room and keep the order.
+///
+/// # Length
+/// A position has 9 characters at first, and about 15 after 10,000 insertions at the start, at the end, or next to one item.
+///
+/// It grows by one character each time that you insert between the two newest items. After about 1,000 such insertions in a row, the call
+/// fails with [`Error::InvalidCall`]. Then give all items new positions, as if you appended them to an empty list. Let the devices sync
+/// first, since their unsent positions refer to the old ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Position(String);

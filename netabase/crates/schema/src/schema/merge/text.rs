@@ -81,6 +81,12 @@ use super::provenance::{Origin, Provenance};
 ///
 /// In JSON and other text formats, it is a string. A write fails if the field was assigned a text from there, or from another
 /// record, whose words it would lose. To store such a text, [`set`](Text::set) it in the record that was read.
+///
+/// # Concurrent edits
+/// If two people type at the same place, one text follows the other. If both replace the same word, the text has both new words.
+///
+/// A node keeps in memory which characters an editor has shown, for about 10,000 keystrokes and 256 editors of a recently changed text.
+/// After that, or after its restart, it may confuse equal characters of others with yours.
 #[derive(Clone, Default)]
 pub struct Text {
     text: String,
