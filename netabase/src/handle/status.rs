@@ -204,6 +204,15 @@ pub struct RecordStatus {
     /// The number of records that cannot be converted, and for the first one its key, the cause and the remedy. The
     /// cluster tries again as soon as that record is corrected, and every 30 seconds. `None` if there are none, while it
     /// tries, and on a client.
+    ///
+    /// For an [eventually consistent type](crate::docs::old_apps#stuck-records), it counts up to 1,000.
+    ///
+    /// | Call | With such a record |
+    /// | --- | --- |
+    /// | `get_record`, `update_record` | fail with `Error::Codec`. A node tells an authenticated user that there is no record |
+    /// | `check_upgrade`, `finish_upgrade` | fail with `Error::ConversionStuck` if that node has it. The old program can still read it |
+    /// | `insert_record` | fails with `Error::AlreadyExists` |
+    /// | `netabase export` | fails at its end, and names it |
     pub stuck: Option<(u64, String)>,
 }
 
