@@ -2,6 +2,7 @@
 """Measures the figures, and writes them into figures.md, puts.svg and the README. Needs Linux, etcd and an idle machine.
 
 When a part ends, it replaces the text between `<!-- PART -->` and `<!-- end -->`. So an interrupted run keeps its finished parts.
+The tables of the README combine several parts, so they take their numbers from figures.md.
 """
 
 import argparse
@@ -79,10 +80,6 @@ def puts(peers: Peers) -> Texts:
         rows = ([count, *(medians[system, count][value] / unit for system in systems)] for count in callers)
         return table(["Callers", SYSTEMS["embedded"], SYSTEMS["client"], etcd], rows)
 
-    def times_etcd(system: str) -> str:
-        ratios = [medians[system, count]["per_second"] / medians["etcd", count]["per_second"] for count in callers]
-        return f"{min(ratios):.1f} to {max(ratios):.1f} times"
-
     return {
         CHART: (SCRATCH / "chart.svg").read_text(),
         FIGURES: paragraphs(
@@ -93,12 +90,6 @@ def puts(peers: Peers) -> Texts:
             "The memory of the largest process, in MiB:",
             table_of("memory_bytes", 2**20),
             origin(f"peers {arguments}"),
-        ),
-        README: paragraphs(
-            f"These are durable puts per second, with three nodes on one machine with {report['cores']} cores:",
-            table_of("per_second", 1),
-            f"That is {times_etcd('embedded')} the rate of etcd in your program, "
-            f"and {times_etcd('client')} through a client, which is how etcd is called.",
         ),
     }
 
@@ -121,21 +112,13 @@ def shop(peers: Peers) -> Texts:
     names = "disk;put;update;create;checkout;eventual put;put, 32 callers;create, 32 callers;checkout, 32 callers;removal"
     output = peers.run(f"{arguments} --rows '{names}'")
     rows = comparisons(output)
-    [(netabase, sqlite, ratio)] = find(r"disk +(\d+ MB) +(\d+ MB) +([\d.]+)", output)
+    [(netabase, sqlite)] = find(r"disk +(\d+ MB) +(\d+ MB)", output)
 
-    summary = [
-        ["one caller", *extremes([row for row in rows if "callers" not in row.name])],
-        ["32 callers, against SQLite's single writer", *extremes([row for row in rows if "callers" in row.name])],
-    ]
     return {
         FIGURES: paragraphs(
             table(["Write", "Netabase", "SQLite", "Times as fast"], ([row.name, *row.cells()] for row in rows)),
             f"A minute after the load, the directory of the node has {netabase}, and the files of SQLite {sqlite}.",
             origin(f"peers {arguments}"),
-        ),
-        README: paragraphs(
-            table([f"Writes among {orders:,} orders", "Best", "Worst"], summary),
-            f"These orders need {float(ratio):.1f} times the disk space of SQLite.",
         ),
     }
 
@@ -164,13 +147,7 @@ def lists(peers: Peers) -> Texts:
 
     head = ["Query", f"Netabase, {records // 10:,} records", "SQLite", "Times as fast", f"Netabase, {records:,}", "SQLite", "Times as fast"]
     rows = ([name, *tenth.cells(), *full.cells()] for name, (tenth, full) in queries.items())
-    counts = [full for _, full in queries.values() if re.search("count|total|group", full.name)]
-    others = [full for _, full in queries.values() if full not in counts]
-    summary = [["for records", *extremes(others)], ["with counts or sums", *extremes(counts)]]
-    return {
-        FIGURES: paragraphs(table(head, rows), origin(f"peers {arguments}")),
-        README: table([f"Queries among {records:,} records", "Best", "Worst"], summary),
-    }
+    return {FIGURES: paragraphs(table(head, rows), origin(f"peers {arguments}"))}
 
 
 def failover(_: Peers) -> Texts:
@@ -207,6 +184,47 @@ def voters(_: Peers) -> Texts:
 PARTS: dict[str, Callable[[Peers], Texts]] = {part.__name__: part for part in [puts, calls, shop, growth, lists, failover, devices, voters]}
 
 
+def summary(page: str) -> str:
+    """Returns the tables of the README, with the numbers in the text of figures.md."""
+    parts = dict(find(r"(?s)<!-- (\w+) -->(.+?)<!-- end -->", page))
+
+    def row(part: str, name: str) -> list[str]:
+        return find(rf"^\| {name} \| (.+) \|$", parts[part])[0].split(" | ")
+
+    def calls_without_http(name: str) -> list[str]:
+        embedded, client, _, etcd = row("calls", name)
+        return [embedded, client, etcd]
+
+    def times(part: str, name: str) -> list[str]:
+        # The times of a query among all records come last.
+        *_, netabase, sqlite, _ = row(part, name)
+        return [f"{netabase} µs", f"{sqlite} µs"]
+
+    next_to_etcd = [
+        ["durable writes, 1 caller", *row("puts", "1")],
+        ["durable writes, 256 callers", *row("puts", "256")],
+        ["reads of the latest write, 32 callers", *calls_without_http("linearizable get")],
+        ["competing transactions, 32 callers", *calls_without_http("checkout")],
+    ]
+    next_to_sqlite = [
+        ["store a record", *times("shop", "put")],
+        ["the same per record, with 32 callers against SQLite's one writer", *times("shop", "put, 32 callers")],
+        ["update a record", *times("shop", "update")],
+        ["a transaction with three writes", *times("shop", "checkout")],
+        ["read a record by its key", *times("lists", "get")],
+        ["read 20 records through an index", *times("lists", "page")],
+        ["search without an index", *times("lists", "scan")],
+        ["sort 25,000 records", *times("lists", "sorted stream")],
+        ["disk space", *find(r"\d+ MB", parts["shop"])],
+    ]
+    origins = {find(r"Measured with (.+? cores)", parts[part])[0] for part in ["puts", "calls", "shop", "lists"]}
+    return paragraphs(
+        table(["Three nodes, per second (more is better)", *row("puts", "Callers")], next_to_etcd),
+        table(["One node with 1 to 2 million records (less is better)", "Netabase", "SQLite"], next_to_sqlite),
+        f"Measured with {' and '.join(sorted(origins))}, with all nodes on one machine.",
+    )
+
+
 def run(command: str) -> str:
     """Shows the output of a command while it runs, and returns it."""
     print(f"$ {command}", flush=True)
@@ -236,11 +254,6 @@ def microseconds(duration: str) -> float:
 def comparisons(output: str) -> list[Comparison]:
     found = find(rf"^  (.+?) +{TIME} +{TIME} +([\d.]+)$", output)
     return [Comparison(name, microseconds(netabase), microseconds(sqlite), float(speed)) for name, netabase, sqlite, speed in found]
-
-
-def extremes(rows: list[Comparison]) -> list[str]:
-    ranked = sorted(rows, key=lambda row: row.speed)
-    return [f"{cell(row.speed)} ({row.name.removesuffix(', 32 callers')})" for row in [ranked[-1], ranked[0]]]
 
 
 def cell(value: str | float) -> str:
@@ -292,12 +305,16 @@ def main() -> None:
         shutil.copy(FIGURES, SCRATCH)
         shutil.copy(README, SCRATCH)
 
+    def target(file: Path) -> Path:
+        return SCRATCH / file.name if options.trial else file
+
     remaining = options.parts or list(PARTS)
     for part in remaining.copy():
         began = time.monotonic()
         try:
             for file, text in PARTS[part](peers).items():
-                write(SCRATCH / file.name if options.trial else file, part, text)
+                write(target(file), part, text)
+            write(target(README), "summary", summary(target(FIGURES).read_text()))
         except (OSError, ValueError, subprocess.CalledProcessError) as error:
             print(f"{part} failed: {error}", file=sys.stderr)
         except KeyboardInterrupt:

@@ -55,6 +55,7 @@ pages! {
     figures: "reference/figures.md",
     glossary: "reference/glossary.md",
     architecture: "internals/architecture.md",
+    terms: "internals/terms.md",
     consensus: "internals/consensus.md",
     storage: "internals/storage.md",
     sync: "internals/sync.md",
