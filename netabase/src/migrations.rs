@@ -89,6 +89,16 @@ use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclarati
 /// Such a database runs all pending steps at once. Until the last one ends, retired fields and types keep what was stored, and what
 /// earlier steps have written to them.
 ///
+/// # Under rules for clients
+/// A node withholds from users each type that a pending step visits or has written, or that the release adds or changes.
+///
+/// | A user's | Until the steps end | Afterwards |
+/// | --- | --- | --- |
+/// | read, new watch or new live query | `Error::MigrationPending`; 503 over HTTP | a start in earlier history gets `Error::Compacted` |
+/// | write | that error, or `Error::UpgradePending` | |
+/// | open watch or live query on a client | waits | the watch reports `Error::Lagged`, and the live query reads again |
+/// | call whose rule for scopes or writes reads such a type | is denied. A device keeps its records and its unsent writes | the device continues |
+///
 /// # Failures
 /// If a closure returns an error or panics, the steps stop with [`Error::MigrationFailed`](crate::Error::MigrationFailed), and
 /// nothing is erased. A corrected program continues at that record. So does any program after a crash. The old schema cannot return.

@@ -28,6 +28,10 @@ impl<S: Schema> Netabase<S> {
     /// The key field needs `#[netabase(key, generated)]`. A `u64` gets the next number in the log, from 1 on. A number is never
     /// used twice, and a call that fails may leave a gap. A `Uuid` gets one of version 7, which also works offline.
     ///
+    /// A generated `u64` is above all keys stored so far, and all removed ones below 2⁶³. `netabase export` and `import` carry
+    /// that counter along, except in CSV. A number can cost another round of consensus, and a handle reserves up to 1,025 at a
+    /// time.
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};

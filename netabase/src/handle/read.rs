@@ -83,6 +83,11 @@ impl<S: Schema> Netabase<S> {
     /// On a node, the call itself reads the records. After about a millisecond it moves to another thread, and ends there if you
     /// drop the future.
     ///
+    /// A `Store` and a transaction read on your thread.
+    ///
+    /// An index of words is no order. If the query begins with a range of the index in `order_by`, only the values in the range
+    /// count for the order. A sort in memory above the limit of [`Query::order_by`] fails with [`Error::InvalidCall`].
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};
@@ -199,6 +204,8 @@ impl<S: Schema> Netabase<S> {
     /// [`Query::order_groups_by`] sorts the groups by their count. An `order_by` with another field neither chooses nor sorts them. It is
     /// refused if that field also begins with a `K`, or if the query limits, skips or sorts the groups.
     ///
+    /// A query with `or` is refused.
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};
@@ -226,6 +233,8 @@ impl<S: Schema> Netabase<S> {
 
     /// Returns the count, sum, minimum and maximum of an index or a filter, over the records that a query selects. `V` is the type
     /// that it contains. [Totals](crate::docs::queries#totals) has an example.
+    ///
+    /// A sum of floats may differ in its last digits with the rows that the node reads.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if the values are no `V`, or a record has several. Otherwise as for [`query`](Self::query).
@@ -263,6 +272,9 @@ impl<S: Schema> Netabase<S> {
     /// The `limit` of the query is the size of a page: at least 1, and by default 100. Each page is read at its own moment. A
     /// token still works after the last record of its page was changed or removed.
     ///
+    /// A token overrides the `offset`. It contains the value by which its record is sorted, so do not sort pages by a long
+    /// text.
+    ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};
@@ -292,6 +304,8 @@ impl<S: Schema> Netabase<S> {
     /// Like [`page`](Self::page), and also returns the records of the [included](Query::include) types to which the page refers.
     ///
     /// All of them are read at the same moment. A client needs one request for that, up to 255 records or 1 MiB.
+    ///
+    /// A referenced record that the rules hide from a client is `None`.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -330,6 +344,29 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Use it to check that a query has the right index. The node chooses among the indexes while a query runs, so this runs
     /// one that has conditions or an `order_by`. Of any other it only counts the rows.
+    ///
+    /// | Query | Reads |
+    /// | --- | --- |
+    /// | `by_tags("tea").and(by_author(7))` | about as many records as the rarer condition has |
+    /// | `by_author(any_of(..))` with a `limit` | the first index row of each author, and then only the page |
+    /// | `by_team(7).and(by_time(5..))` | only the result, if there is an index with `fields(team, time)` |
+    /// | `a.or(b)` | the rows of both, or all records if one side has no index |
+    /// | `matching(..)` | the references to the matching records, or the target of each record if over 10,000 match |
+    /// | `referred_by(..)` | the matching referrers, or the references to each record if over 10,000 match |
+    /// | `order_by` an index, also with `lowercase` | that index up to the `limit`, or the records of a rarer condition |
+    /// | `order_by` an index on an `Option` | the same, and a scan once it reaches the records with `None` |
+    /// | `order_by(by_state).then_by(by_time, …)` with a `limit` | the page and the rest of its ties. A large tie uses an index on `time`, or at best one with `fields(state, time)`, in any direction |
+    /// | `order_by` a filter or a list, and `then_by` without a `limit` | all selected records, which it sorts in memory |
+    /// | `by_team(7).and(by_due(None))` | only the result, if there is an index with `fields(team, due)` |
+    /// | only filters, or `None` of a field with which no such index begins | all records up to the `limit`: a *scan* |
+    /// | groups with a `limit` | the records up to the last group. All selected ones with `order_groups_by`, in a transaction of a cluster, or by a filter |
+    /// | `count(Article::all())` | one stored number |
+    /// | `count` of an index, also of `None` | its rows, without the records |
+    ///
+    /// A count or an offset reads the records if it has a filter or ranges of several indexes, under rules, in a transaction,
+    /// and while expired or removed records are still stored.
+    ///
+    /// If the fastest choice exceeds the rows that a transaction may read, its query takes the one with the fewest rows.
     ///
     /// ```
     /// # use netabase::prelude::*;

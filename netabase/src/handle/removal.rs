@@ -23,11 +23,17 @@ impl<S: Schema> Netabase<S> {
     ///
     /// The call is one decision: it removes all of the records with their cascades, or none. References among them do not
     /// prevent it. A record that is changed during the call is removed only if the query still selects it, and one that is added
-    /// may remain. [Large removals](crate::docs::modelling#large-removals) has the details.
+    /// may remain.
+    ///
+    /// A [large removal](crate::docs::modelling#large-removals) first locks its records. Then all disappear from reads at one moment.
+    /// Watches report them over the next rounds, each before the records to which it refers. One node holds all their keys in
+    /// memory, so remove many millions of records by repeating a call with a `limit`.
     ///
     /// For records with `consistency = "eventual"`, the call works in steps, among those that this node has. If the rules for
     /// clients refuse one of them, a client without a copy removes none, unless a record or a right changes during the call. A device
     /// removes them from its copy, and the nodes decide about each one later.
+    ///
+    /// A `matching` or a `referred_by` is refused if it reads more rows than a transaction may.
     ///
     /// ```
     /// # use netabase::prelude::*;

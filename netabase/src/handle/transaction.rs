@@ -50,6 +50,9 @@ impl<S: Schema> Netabase<S> {
     /// After two conflicts, a transaction gets a turn: all writes to what it has read wait for its next run, on every node. A query
     /// of an index counts as its whole record type there.
     ///
+    /// On one node or client, conflicting transactions wait in a queue. `Tuning::request_timeout` limits neither that wait
+    /// nor the wait for a turn.
+    ///
     /// To abort, return an error: nothing is written, and the caller gets the error. [`Error::abort`] creates one with
     /// your own reason. To return your own error type, use [`try_transaction`](Self::try_transaction).
     ///

@@ -38,6 +38,9 @@ use crate::schema::{
 /// All reads return the records of one moment, together with the transaction's own writes. Writes take effect when the
 /// closure has returned `Ok`. Use a `Tx` only inside its closure: later calls return an error.
 ///
+/// On a client, a read takes a round trip. A record that the run has already read or written takes none, unless it can
+/// expire or the run has removed a record since. With rules for clients, a written record is fetched again.
+///
 /// ```
 /// # use netabase::prelude::*;
 /// # use serde::{Deserialize, Serialize};

@@ -55,6 +55,9 @@ impl<S: Schema> Netabase<S> {
     ///
     /// The watch ends when the node stops, and does not keep the node running.
     ///
+    /// Under rules for clients, a watch reports `Error::Lagged` if the node cannot compare the rights, as can happen after the
+    /// client has moved to another node. A watch that starts after a cursor does not report an earlier change of the rights.
+    ///
     /// # Errors
     /// Awaiting the `Watch` returns:
     /// - [`Error::InvalidCall`] if the query has a `limit`, `reverse` or `after`, or if more than one start was

@@ -3,6 +3,16 @@
 //! A [`Cluster`] has nodes with faults. In a [`Simulation`], it runs on virtual time and repeats from a seed.
 //! [Test under faults](crate::docs::testing) is the guide.
 //!
+//! # What needs threads
+//! `Cluster` also works in a `#[tokio::test]`, on real threads and real time. There, the seed decides only the faults.
+//! These need threads:
+//!
+//! - real sockets (`over_sockets`), and nodes of a private network;
+//! - a full disk under the records, `hold_syncs`, and backups through a client, which all block a thread;
+//! - races between threads: a simulation switches tasks only at an `.await`.
+//!
+//! The disks of a `Cluster` are in memory, so it runs neither fjall nor sled.
+//!
 //! # Memory or sockets
 //! A [`Cluster`] runs in memory by default. There, messages are delivered whole, so they can be lost, duplicated and
 //! reordered. [`Setup::over_sockets`] runs the same cluster over libp2p on loopback, as in production. The faults are

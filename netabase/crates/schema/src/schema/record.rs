@@ -21,6 +21,68 @@ use crate::schema::QueryInternal as _;
 use crate::schema::ValueVersion;
 
 /// A type whose values are stored: a struct with a key. Implemented by `#[derive(NetabaseSchema)]`.
+///
+/// # Refused fields and values
+/// These fields do not compile:
+///
+/// - a field with only one of `skip_serializing` and `skip_deserializing`, unless it has `store`;
+/// - a borrowed field;
+/// - `flatten` in a record with merged fields.
+///
+/// The following values fail at the start or in a write, so test your types with real values. The error names the field and
+/// the remedy.
+///
+/// | Where | Refused |
+/// | --- | --- |
+/// | both encodings | a nested field or a variant whose value serde would lose by skipping it; a `SystemTime` before 1970 |
+/// | bincode | a nested struct with `tag`; a nested `skip_serializing_if` for another value than `None`, empty or zero; a `RawValue`; a type that is written as one type and read as another; a type that needs JSON, if an earlier field with a validating type hides it |
+/// | JSON | infinity, NaN and `Some(None)`; a map with tuples or structs as keys; a variant of an untagged enum that is read as an earlier one |
+/// | a `Set` | an element with a skipped field, or after a skipped variant |
+///
+/// A default or a `From` must give the same value each time. A node checks this with one record when it starts.
+///
+/// # Which changes are detected
+/// Netabase traces the types of a record through their `Deserialize`, and stores that shape. A program with another shape
+/// does not start until you declare the change.
+///
+/// A `String`, a `Url` and most dates have the same shape. After a change to such a type, the first start reads all records
+/// of that record type, and is refused if one does not decode. Declare the change with `retyped`.
+///
+/// serde does not show the inside of a tagged enum, an untagged enum or a struct with `flatten`. So each new build of your
+/// program reads all records of such a type at its first start, and is refused if it would lose or change a value.
+///
+/// You can add a variant or an optional field there without an attribute. But an old node then cannot read the new variant,
+/// and drops the new field if it stores the record again. `since` prevents that: the new program then writes no record of
+/// that type until the upgrade is complete. A node refuses a record from a newer client that it cannot read completely. If
+/// the record arrives from another copy of eventually consistent records, the node keeps it unread.
+///
+/// In bincode, a type that accepts none of the tracer's samples hides changes to the later elements of its *tuple*. The
+/// first start of each build logs a warning. Use a struct with field names, or `json`. The console and exports may also
+/// show a variant of such a record under an alias.
+///
+/// A stricter check in your own `try_from` shows only when a stored record is read. The page `failures` of the manual lists
+/// the changes that lose values unnoticed.
+///
+/// # Changing a type without records
+/// On a `Store` or a single node, an agreed type without records can change with no attribute.
+///
+/// - After you remove the last record, stop the node with `shutdown()`. A type counts as used while only the log has a
+///   write to it.
+/// - If the type has had records, its history is dropped. Watches and `undo` cannot reach those records, but other types
+///   keep theirs.
+/// - Clients need the new program, too. Restore an earlier backup with `netabase restore`, or with the earlier program.
+/// - A node with a learner is a cluster, and must declare each change. So must one with `StoreKind::Memory`.
+///
+/// # Indexes and references
+/// Only the writer runs the function of a computed index, which sees merged fields as empty. The keys are stored with the
+/// record, and count towards its size. Under `ClientRules`, a node refuses keys that differ from its own.
+///
+/// In a word search, punctuation and signs such as `™` separate words. In Thai, Japanese, Chinese and other scripts without
+/// spaces, it finds the letters in a row: `上海` is in `我在上海工作`, but not in `海上`. A text without words finds nothing.
+///
+/// A field with `clear` cannot be part of the key, and such an `Option` cannot be part of a unique index over several
+/// fields. If clearing would give a record a new key in a computed unique index, the removal fails with `Error::Codec`. A
+/// record type with `ttl` cannot be the target of a reference.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a record",
     label = "expected a struct with `#[derive(NetabaseSchema)]`",
