@@ -14,6 +14,7 @@
 mod changed;
 mod edits;
 mod failure;
+mod open;
 mod streams;
 mod values;
 
@@ -22,8 +23,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::UNIX_EPOCH;
 
-use netabase::Keypair;
-use netabase::{Cursor, Events, Invite, JsonQuery, JsonRecords, Netabase, Schema};
+use netabase::{Cursor, Events, Invite, JsonQuery, JsonRecords, Schema};
 use serde::Deserialize;
 use serde_json::Value;
 use wasm_bindgen::prelude::*;
@@ -33,6 +33,7 @@ pub use {wasm_bindgen, wasm_bindgen_futures};
 
 use crate::changed::{Origin, in_bytes};
 use crate::failure::{coded, invalid, of_watch};
+pub use crate::open::Settings;
 pub use crate::streams::{Changes, LiveList, ScopeEvents};
 use crate::values::{from_js, has_large_numbers, json, restore_digits, to_js};
 
@@ -91,28 +92,6 @@ pub fn typescript<S: Schema>() -> Result<String, JsError> {
     Ok(format!("{types}\n// Versions: {versions}\n"))
 }
 
-/// Where a connection keeps its copy.
-enum CopyPlace {
-    File(String),
-    Memory,
-}
-
-/// The options of `connect` in the npm package.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct Settings {
-    pub token: Option<String>,
-    /// The name of the file with the copy.
-    pub copy: Option<String>,
-    pub is_scoped: bool,
-    pub user: Option<String>,
-    pub accepts_restored_cluster: bool,
-    /// The invite that the page has passed, if its copy has kept another one.
-    pub offered_invite: Option<String>,
-    /// The key of a client without a copy.
-    pub secret: Option<Vec<u8>>,
-}
-
 /// A connection to a cluster. It ends when it is dropped.
 #[wasm_bindgen]
 pub struct Connection {
@@ -121,73 +100,6 @@ pub struct Connection {
     events: Box<dyn Fn() -> Events>,
     /// When the invite expires, in milliseconds since 1970. `None` unless it is a shared one.
     shared_until_ms: Cell<Option<f64>>,
-}
-
-impl Connection {
-    /// Connects to a cluster with this schema. With the name of a copy, keeps the eventually consistent records in the browser.
-    ///
-    /// # Errors
-    /// Those of `Netabase::connect`.
-    pub async fn open<S: Schema>(invite: &str, token: Option<String>, copy: Option<String>) -> Result<Self, JsError> {
-        Self::open_with::<S>(invite, Settings { token, copy, ..Settings::default() }).await
-    }
-
-    /// Connects to a cluster with this schema, and keeps the subscribed scopes in the copy with this name.
-    ///
-    /// # Errors
-    /// Those of `Netabase::connect`.
-    pub async fn open_scoped<S: Schema>(invite: &str, token: Option<String>, copy: String) -> Result<Self, JsError> {
-        Self::open_with::<S>(invite, Settings { token, copy: Some(copy), is_scoped: true, ..Settings::default() }).await
-    }
-
-    #[doc(hidden)]
-    pub async fn open_with<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
-        let place = settings.copy.clone().map(CopyPlace::File);
-        Self::connect::<S>(invite.parse().map_err(coded)?, place, settings).await
-    }
-
-    /// Connects with a copy that has no file.
-    #[doc(hidden)]
-    pub async fn open_in_memory<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
-        Self::connect::<S>(invite.parse().map_err(coded)?, Some(CopyPlace::Memory), settings).await
-    }
-
-    /// Opens a stored copy for a page that has lost its invite.
-    #[doc(hidden)]
-    pub async fn open_without_invite<S: Schema>(settings: Settings) -> Result<Self, JsError> {
-        let copy = settings.copy.clone().ok_or_else(|| invalid("only a stored copy opens without an invite"))?;
-        let invite = Netabase::<S>::invite_of_copy(&copy).await.map_err(coded)?;
-        Self::connect::<S>(invite, Some(CopyPlace::File(copy)), settings).await
-    }
-
-    async fn connect<S: Schema>(kept: Invite, place: Option<CopyPlace>, settings: Settings) -> Result<Self, JsError> {
-        // The copy refuses the invite of another cluster, which is better than writes that never arrive.
-        let offered = settings.offered_invite.and_then(|invite| invite.parse::<Invite>().ok());
-        let invite = offered.filter(|offered| !offered.is_for_same_cluster(&kept)).unwrap_or(kept);
-
-        let shared_until_ms = Cell::new(shared_until_ms(&invite));
-        let secret = settings.secret.filter(|_| !invite.is_shared());
-        let mut connect = Netabase::<S>::connect(invite).token(settings.token.unwrap_or_default());
-        if let Some(secret) = secret {
-            connect = connect.identity(Keypair::ed25519_from_bytes(secret).map_err(invalid)?);
-        }
-        if let Some(place) = place {
-            connect = match place {
-                CopyPlace::File(name) => connect.data_dir(name),
-                CopyPlace::Memory => connect.copy_in_memory(),
-            };
-            connect = if settings.is_scoped { connect.scoped() } else { connect };
-        }
-        if let Some(user) = settings.user {
-            connect = connect.user(user);
-        }
-        if settings.accepts_restored_cluster {
-            connect = connect.accept_restored_cluster();
-        }
-
-        let db = connect.await.map_err(coded)?;
-        Ok(Connection { records: db.json().map_err(coded)?, events: Box::new(move || db.events()), shared_until_ms })
-    }
 }
 
 #[wasm_bindgen]
