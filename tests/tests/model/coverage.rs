@@ -19,7 +19,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("Store", "open open_in_browser open_with_migrations open_in_browser_with_migrations"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
-    ("Netabase", "set_invite erase_copy sync_status sync_status_after synced pause_sync resume_sync"),
+    ("Netabase", "set_invite erase_copy invite_of_copy sync_status sync_status_after synced pause_sync resume_sync"),
     ("Netabase", "invite shared_invite revoke remove_member move_leader upgrade_plan check_upgrade finish_upgrade"),
     (
         "Netabase",
