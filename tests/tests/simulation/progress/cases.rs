@@ -14,7 +14,6 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 test_in_simulation!(
     a_large_record_crosses_each_link_once,
-    a_bulk_write_leaves_room_for_small_writes,
     a_longer_round_trip_causes_no_election,
     a_second_writer_does_not_wait_for_the_first,
     a_leader_with_a_slow_disk_hands_over,
@@ -58,26 +57,6 @@ async fn a_large_record_crosses_each_link_once() -> Result<()> {
     assert!((14..17).contains(&took.as_secs()), "{took:?}");
     assert!(timed_put(&cluster, follower, parcel(2, 16)).await? < SECOND);
     assert!(sent_bytes(&cluster) - before < 2 * 900_000 * 12 / 10);
-    Ok(())
-}
-
-async fn a_bulk_write_leaves_room_for_small_writes() -> Result<()> {
-    let (cluster, [leader, follower, _]) = three_nodes().await?;
-    (0..3).for_each(|node| cluster.limit_uplink(node, Some(5 * MBIT)));
-
-    let began = Instant::now();
-    let db = cluster.node(leader);
-    let bulk = db.put_records((1..=400).map(|id| parcel(id, 10_000))).into_future();
-    let small = async {
-        while began.elapsed() < 10 * SECOND {
-            let took = timed_put(&cluster, follower, parcel(0, 16)).await?;
-            assert!(took < 3 * SECOND, "{took:?}");
-            sleep(100 * MS).await;
-        }
-        Ok(())
-    };
-    futures::try_join!(bulk, small)?;
-    assert!(began.elapsed() < 15 * SECOND, "the link needs 12.8 s, and it took {:?}", began.elapsed());
     Ok(())
 }
 

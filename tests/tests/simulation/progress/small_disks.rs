@@ -2,7 +2,6 @@
 
 use std::io::Read;
 
-use netabase::StallCause;
 use netabase_tests::test_in_simulation;
 
 use super::conditions::MBIT;
@@ -15,7 +14,6 @@ test_in_simulation!(
     a_node_joins_one_without_room_for_a_copy,
     a_sender_with_room_serves_a_copy,
     a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender,
-    a_receiver_without_room_says_how_much_it_needs,
     a_backup_needs_no_flush
 );
 
@@ -75,30 +73,6 @@ async fn a_slow_receiver_does_not_fill_the_disk_of_a_busy_sender() -> Result<()>
 
     cluster.limit_bandwidth(None);
     finish_join(&cluster).await
-}
-
-/// The doctor found no fault.
-async fn a_receiver_without_room_says_how_much_it_needs() -> Result<()> {
-    let mut cluster = sender(200 * MIB).await?;
-    let node = cluster.join_later(0, Role::Learner).await?;
-    cluster.set_disk_size(node, 66 * MIB);
-    cluster.restart(node).await?;
-    sleep(20 * SECOND).await;
-
-    let stalls = cluster.node(0).status().await?.stalls;
-    let Some(StallCause::NoRoom { needed_bytes }) = stalls.first().map(|stall| stall.cause) else {
-        panic!("{stalls:?}")
-    };
-    let need = format!("needs {} MiB", needed_bytes.div_ceil(MIB));
-    let findings = cluster.node(0).inspector()?.overview().await?.findings;
-    assert!(findings.iter().any(|finding| finding.problem.contains(&need)), "{findings:?}");
-    assert!(!cluster.files(0).contains(&"snapshot.out"), "the sender keeps a snapshot that nobody fetches");
-
-    cluster.set_disk_size(node, cluster.disk_bytes_used(node) + needed_bytes.next_multiple_of(MIB));
-    finish_join(&cluster).await?;
-    sleep(3 * SECOND).await;
-    assert_eq!(cluster.node(0).status().await?.stalls, []);
-    Ok(())
 }
 
 /// A backup waited for a flush, which waited for free space.

@@ -16,6 +16,7 @@ mod migrating;
 mod modelling;
 mod monitoring;
 mod private_network;
+mod progress;
 mod prototypes;
 mod recovering;
 mod reordering;

@@ -92,3 +92,40 @@ async fn a_single_node_starts_after_its_steps() -> Result<()> {
     assert_eq!(db.status().await?.migrations[0].state, MigrationState::Done);
     db.shutdown().await
 }
+
+#[tokio::test]
+async fn the_errors_lead_to_a_step_that_fills_a_new_reference() -> Result<()> {
+    #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    #[netabase(name = "post")]
+    struct OldPost {
+        #[netabase(key)]
+        id: u64,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+    struct Post {
+        #[netabase(key)]
+        id: u64,
+        #[netabase(since = 2, references(Self))]
+        thread: u64,
+    }
+
+    let directory = tempfile::tempdir().or_abort()?;
+    let old = Netabase::<OldPost>::start().data_dir(directory.path()).await?;
+    old.put_record(OldPost { id: 1 }).await?;
+    old.shutdown().await?;
+
+    let start = || Netabase::<Post>::start().data_dir(directory.path());
+    let db = start().await?;
+    let refused = db.put_record(Post { id: 1, thread: 1 }).await.expect_err("the old version has no thread");
+    assert!(refused.to_string().contains("`status()` lists"), "{refused}");
+    let (_, advice) = db.status().await?.records.remove(0).stuck.expect("there is no post 0");
+    assert!(advice.contains("set it in a migration step"), "{advice}");
+    db.shutdown().await?;
+
+    let steps = Migrations::new().for_each("threads", |tx, post: Post| tx.put_record(Post { thread: post.id, ..post }));
+    let db = start().migrations(steps).await?;
+    db.put_record(Post { id: 2, thread: 1 }).await?;
+    assert_eq!(db.query(Post::by_thread(1)).await?, [1, 2].map(|id| Post { id, thread: 1 }));
+    db.shutdown().await
+}
