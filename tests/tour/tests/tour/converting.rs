@@ -8,7 +8,7 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{ClientRules, NetworkKey, Schema};
-use netabase_tests::{impl_from, record, wait_until};
+use netabase_tests::{impl_from, plain, record, wait_until};
 
 // Has fields whose bytes differ each time they are decoded and encoded again.
 record!(Profile(name = "profile") { settings: HashMap<String, u8>, tags: HashSet<u8> });
@@ -196,6 +196,34 @@ fn an_old_full_copy_edits_a_newer_record_and_keeps_its_new_field() {
         wait_until(async || matches!(node.get_record::<New>(1).await, Ok(Some(new)) if new.labels.contains_key(&7)))
             .await;
         assert_eq!(node.get_record::<New>(1).await?.map(|new| new.note).as_deref(), Some("kept"));
+        Ok(())
+    });
+}
+
+/// The warning about a new field in the values of a map advises an `id`.
+#[test]
+fn a_value_with_an_id_keeps_its_new_field_when_an_old_app_renames_its_key() {
+    plain! {
+        struct OldShelf { id: u8 }
+        struct Shelf { id: u8, height: u8 }
+    }
+    record!(OldRoom(name = "room", consistency = "eventual") { shelves: HashMap<String, OldShelf> });
+    record!(Room(name = "room", consistency = "eventual", since(2, "Shelf::height")) {
+        shelves: HashMap<String, Shelf>,
+    });
+
+    Simulation::seeds(1).run(async |_| -> netabase::Result<()> {
+        let cluster = Cluster::<Room>::start(1).await?;
+        let node = cluster.node(0);
+        let room = |key: &str| Room { id: 1, shelves: HashMap::from([(key.into(), Shelf { id: 5, height: 90 })]) };
+        node.put_record(room("left")).await?;
+        let copy = cluster.start_copy_with::<OldRoom>(&Device::default()).await?;
+        wait_until(async || matches!(copy.get_record::<OldRoom>(1).await, Ok(Some(_)))).await;
+
+        copy.put_record(OldRoom { id: 1, shelves: HashMap::from([("right".into(), OldShelf { id: 5 })]) }).await?;
+        let is_renamed = |room: Room| room.shelves.contains_key("right");
+        wait_until(async || node.get_record::<Room>(1).await.is_ok_and(|room| room.is_some_and(is_renamed))).await;
+        assert_eq!(node.get_record::<Room>(1).await?, Some(room("right")));
         Ok(())
     });
 }

@@ -1,5 +1,6 @@
 //! The metrics, the spans, the health probes, and the parts of the console that need no browser.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 use netabase::console::Console;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
-use netabase_tests::{deploy, impl_from, scoped, wait_until};
+use netabase_tests::{deploy, impl_from, plain, scoped, wait_until};
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::fmt::format::FmtSpan;
@@ -191,11 +192,18 @@ async fn the_start_and_the_plan_warn_about_changes_that_need_a_guess() -> Result
         WithoutId { name: String, due: u8 },
         Later,
     }
-    scoped!(First() { steps: Vec<OldStep> });
-    scoped!(Second(since(2, "Step::WithId::due", "Step::WithoutId::due", "Step::Later")) { steps: Vec<Step> });
-    scoped!(Third(version = 3, from = Second, into = Second) { plan: Vec<Step> });
-    impl_from!(Second => Third, |old| Third { id: old.id, plan: old.steps });
-    impl_from!(Third => Second, |new| Second { id: new.id, steps: new.plan });
+    plain! {
+        struct OldShelf { name: String }
+        struct Shelf { name: String, height: u8 }
+    }
+    scoped!(First() { steps: Vec<OldStep>, shelves: BTreeMap<u8, OldShelf> });
+    scoped!(Second(since(2, "Step::WithId::due", "Step::WithoutId::due", "Step::Later", "Shelf::height")) {
+        steps: Vec<Step>,
+        shelves: BTreeMap<u8, Shelf>,
+    });
+    scoped!(Third(version = 3, from = Second, into = Second) { plan: Vec<Step>, shelves: BTreeMap<u8, Shelf> });
+    impl_from!(Second => Third, |old| Third { id: old.id, plan: old.steps, shelves: old.shelves });
+    impl_from!(Third => Second, |new| Second { id: new.id, steps: new.plan, shelves: new.shelves });
 
     if !netabase::testing::in_own_process() {
         return Ok(());
@@ -210,11 +218,14 @@ async fn the_start_and_the_plan_warn_about_changes_that_need_a_guess() -> Result
     deploy::<Third>(&mut cluster, 0).await?;
 
     for text in [plan, std::fs::read_to_string(log.path())?] {
-        assert!(
-            text.contains("2 adds `Step::WithoutId::due`") && text.contains("3 has a hand-written `into`"),
-            "{text}"
-        );
-        assert_eq!(text.matches("To be safe").count(), 2, "{text}");
+        for warning in [
+            "2 adds `Step::WithoutId::due` to list elements",
+            "2 adds `Shelf::height` to map values",
+            "3 has a hand-written `into`",
+        ] {
+            assert!(text.contains(warning), "{warning}: {text}");
+        }
+        assert_eq!(text.matches("To be safe").count(), 3, "{text}");
     }
     Ok(cluster.shutdown().await?)
 }
