@@ -1,7 +1,7 @@
 //! A page reads about a page, and a query in a transaction finds rows that fit.
 
 use std::ops::RangeFull;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use netabase::SortDirection::{Ascending, Descending};
 use netabase::prelude::*;
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 test_in_simulation!(
     queries_fit_into_the_last_rows_of_a_transaction,
     a_record_that_enters_a_page_is_a_conflict,
+    a_page_of_matching_does_not_depend_on_all_targets,
     a_transaction_takes_many_jobs_one_by_one,
 );
 
@@ -174,6 +175,28 @@ async fn a_record_that_enters_a_page_is_a_conflict() -> Result<()> {
             Ok(page)
         });
         assert_eq!(page.await?.1, expected, "{query:?}");
+    }
+    cluster.shutdown().await
+}
+
+/// A scan would pass the children of 150 other parents first, and the transaction would have read all these parents.
+async fn a_page_of_matching_does_not_depend_on_all_targets() -> Result<()> {
+    let cluster = filled().await?;
+    let db = cluster.node(0);
+    let children = Job::by_parent(matching(Job::range(200..=200))).limit(3);
+
+    for (parent, expected_runs) in [(100, 1), (200, 2)] {
+        let runs = AtomicU32::new(0);
+        let page = db.transaction(async |tx| {
+            let page = tx.query(children.clone()).await?;
+            if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+                db.put_record(Job { hours: 99, ..job(parent) }).await?;
+            }
+            tx.put_record(job(0))?;
+            Ok(page)
+        });
+        assert_eq!(page.await?.1, [300, 301, 302].map(job));
+        assert_eq!(runs.into_inner(), expected_runs, "after a change of {parent}");
     }
     cluster.shutdown().await
 }

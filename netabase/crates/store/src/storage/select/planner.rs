@@ -155,7 +155,7 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
             let leader = self.current().and_then(|current| race.ahead_of(current, self.reverse));
             self.chosen = leader.or(self.merge.take()).or(self.chosen.take());
             if self.current().is_none_or(|current| current.fields == 0) {
-                winner = race.into_ordered_references();
+                winner = race.end_with_ordered_references();
             }
             self.race = Some(Race::ended());
         }
@@ -200,7 +200,12 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
     fn run_race(&mut self, judge: &Judge<'a, R>, cost: usize) -> Result<bool> {
         let mut race = self.race.take().map_or_else(|| self.line_up(judge), Ok)?;
         let turns = race.turns();
-        if let Some(winner) = race.run(&self.course(judge, Goal::Speed), cost)? {
+        let mut winner = race.run(&self.course(judge, Goal::Speed), cost)?;
+        if race.has_one_rival() && judge.selector.bounds == Bounds::everything() {
+            // Some records in the same order cannot be more than all, so the query need not wait for their end.
+            winner = race.end_with_ordered_references();
+        }
+        if let Some(winner) = winner {
             self.winner =
                 Some(winner).filter(|winner| winner.cover.is_some() && winner.cover.as_ref() != self.current());
         }

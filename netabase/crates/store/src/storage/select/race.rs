@@ -180,6 +180,10 @@ impl<'a, R: Rows + ?Sized> Runner<'a, R> {
         Ok(())
     }
 
+    fn has_ordered_references(&self) -> bool {
+        matches!(&self.track, Track::Cover(cover) if cover.is_ordered() && !self.target_rows.is_empty())
+    }
+
     /// Returns its cover and how far it has got in the result, if its rows show that.
     fn place(&self) -> Option<(&Cover, [Vec<u8>; 2])> {
         let Track::Cover(cover) = &self.track else { return None };
@@ -270,22 +274,27 @@ impl<'a, R: Rows + ?Sized> Race<'a, R> {
             }
 
             if let Some((_, position)) = ended.into_iter().min() {
-                let Runner { track, rows, target_rows, .. } = std::mem::take(&mut self.runners).swap_remove(position);
-                let cover = if let Track::Cover(cover) = track { Some(cover) } else { None };
-                return Ok(Some(Winner { cover, rows, target_rows }));
+                return Ok(Some(self.end_with(position)));
             }
         }
         Ok(None)
     }
 
-    /// Returns a runner that has not ended, but whose rows follow from references and are in the order of the result.
-    pub(super) fn into_ordered_references(self) -> Option<Winner> {
-        self.runners.into_iter().find_map(|Runner { track, rows, target_rows, .. }| match track {
-            Track::Cover(cover) if cover.is_ordered() && !target_rows.is_empty() => {
-                Some(Winner { cover: Some(cover), rows, target_rows })
-            }
-            _ => None,
-        })
+    /// Lets a runner win that has not ended, but whose rows follow from references and are in the order of the result.
+    pub(super) fn end_with_ordered_references(&mut self) -> Option<Winner> {
+        let position = self.runners.iter().position(Runner::has_ordered_references)?;
+        Some(self.end_with(position))
+    }
+
+    fn end_with(&mut self, winner: usize) -> Winner {
+        let Runner { track, rows, target_rows, .. } = std::mem::take(&mut self.runners).swap_remove(winner);
+        let cover = if let Track::Cover(cover) = track { Some(cover) } else { None };
+        Winner { cover, rows, target_rows }
+    }
+
+    /// Returns whether only one runner competes with the plan's own range.
+    pub(super) fn has_one_rival(&self) -> bool {
+        matches!(&self.runners[..], [Runner { track: Track::Own(_), .. }, _])
     }
 
     /// Returns the cover that has got furthest in the result, if that is further than `current`.
