@@ -13,7 +13,7 @@
 //! - A program supports all levels from [`Level::FIRST`] to its own.
 //! - A program that announces nothing has the first level. So the first level needs no byte in the log or on the wire.
 //! - The active level of a cluster depends on the log alone, and never decreases.
-//! - A level is final once a release has it, since that release announces the level and could not read an addition. Levels 1 to 4
+//! - A level is final once a release has it, since that release announces the level and could not read an addition. Levels 1 to 5
 //!   are final.
 
 use std::fmt;
