@@ -132,6 +132,7 @@ fn loopback() -> Ipv4Addr {
 /// Called in the node process: sets its clock wrong, and adds the options that its [`Host`] requested.
 pub fn apply_environment<S: Schema>(start: Start<S>) -> Start<S> {
     let start = start.tuning(apply_clock_and_tuning());
+    #[cfg(feature = "second-tier")]
     if let Ok(bootstrap) = std::env::var(ONLY_DHT) {
         let bootstrap = Some(bootstrap).filter(|address| !address.is_empty());
         let dht = Discovery::global(bootstrap).dht_listen("/ip4/127.0.0.1/tcp/0").without_mdns();

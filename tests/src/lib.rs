@@ -2,6 +2,7 @@
 //! store.
 
 pub mod boards;
+#[cfg(feature = "second-tier")]
 pub mod chain;
 mod error;
 mod eventual;
@@ -9,8 +10,9 @@ mod host;
 mod levels;
 pub mod library;
 pub mod machine;
-#[cfg(target_os = "linux")]
+#[cfg(all(feature = "second-tier", target_os = "linux"))]
 pub mod net;
+mod node;
 mod note;
 mod port;
 mod processes;
@@ -27,6 +29,7 @@ pub use levels::{LEVEL, draw_level};
 use netabase::testing::Cluster;
 pub use netabase::testing::Random;
 use netabase::{Netabase, Schema};
+pub use node::run_node;
 pub use note::{Note, NoteV2, StoredNote};
 pub use port::free_port;
 pub use processes::{Processes, Program, VERSION, cpu_time_of_this_thread};

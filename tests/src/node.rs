@@ -1,7 +1,8 @@
 //! A node process for tests. It executes the commands on its standard input (see `words`), and exits when the input
 //! ends.
 
-mod private_node;
+#[cfg(feature = "second-tier")]
+mod private;
 
 use std::io::{BufRead, Write};
 use std::process::ExitCode;
@@ -9,25 +10,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use netabase::{Event, Invite, Netabase, Role, Status};
-use netabase_tests::{Note, NoteV2, StoredNote, VERSION, apply_environment, words};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing_subscriber::EnvFilter;
+
+use crate::{Note, NoteV2, StoredNote, VERSION, apply_environment, wait_until, words};
 
 /// The maximum number of queued commands.
 const LINES_MAX: usize = 64;
 /// The number of parallel writers that fill a store.
 const FILLERS: usize = 32;
 
+/// Runs the node that the arguments of this process describe.
 #[tokio::main]
-async fn main() -> ExitCode {
+pub async fn run_node() -> ExitCode {
     // The log goes to the file `complaints` in the node's directory. `RUST_LOG` sets its level.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::from_default_env())
         .with_writer(std::io::stderr)
         .try_init();
+    #[cfg(feature = "second-tier")]
     if let Some(key) = std::env::args().nth(3).and_then(|argument| argument.parse().ok()) {
-        return private_node::run(key).await;
+        return private::run(key).await;
     }
     match std::env::var(VERSION).as_deref() {
         Ok("2") => node::<NoteV2>().await,
@@ -71,10 +75,7 @@ async fn node<N: StoredNote>() -> ExitCode {
             },
             "flushed" => {
                 let applied = db.status().await.map_or(u64::MAX, |status| status.applied_round);
-                netabase_tests::wait_until(async || {
-                    db.status().await.is_ok_and(|status| status.durable_round >= applied)
-                })
-                .await;
+                wait_until(async || db.status().await.is_ok_and(|status| status.durable_round >= applied)).await;
                 print_line("flushed ok");
             }
             "leader" => {
@@ -82,6 +83,7 @@ async fn node<N: StoredNote>() -> ExitCode {
                 print_line(&format!("leader {}", leader.map_or_else(|| "-".to_owned(), |peer| peer.to_string())));
             }
             "changes" => print_line(&format!("changes {}", changes.swap(0, Ordering::Relaxed))),
+            #[cfg(feature = "second-tier")]
             "dht" => {
                 let addresses = db.status().await.map(|status| status.dht_addresses).unwrap_or_default();
                 print_line(&format!("dht {}", addresses.first().map_or_else(|| "-".to_owned(), ToString::to_string)));

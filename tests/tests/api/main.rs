@@ -1,4 +1,5 @@
-//! The public API in rare cases and after mistakes, with nodes and clients in this process. `tests/tour` has the everyday use.
+//! The public API with optional cargo features, with the stored files of each release, in rare cases and after mistakes. The nodes
+//! and clients run in this process. `tests/tour` has the everyday use.
 
 mod advice;
 mod bad_input;
@@ -6,6 +7,7 @@ mod batches;
 mod connecting;
 mod contention;
 mod damage;
+mod directories;
 mod dropped_calls;
 mod events;
 mod eventual;
@@ -13,12 +15,14 @@ mod file_modes;
 mod groups;
 mod handover;
 mod history;
+mod http;
 mod identity;
 mod key_files;
 mod lagging_transactions;
 mod linearizable;
 mod membership;
 mod modifiers;
+mod monitoring;
 mod one_cluster;
 mod pages;
 mod queries;
@@ -39,3 +43,4 @@ mod stopped_backups;
 mod stuck_records;
 mod upgrading_eventual;
 mod watch_progress;
+mod websocket;

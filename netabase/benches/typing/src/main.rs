@@ -1,7 +1,7 @@
 //! Measures what a keystroke costs as a text grows, next to yrs, and what a write costs after many starts.
 //!
-//! Run it on Linux with `cargo run --release -p netabase-typing -- [EDITS [STARTS]]`. The files are in `TMPDIR`. The CPU time is
-//! that of the whole process, so it includes both devices and the kernel.
+//! Run it on Linux with `cargo run --release --manifest-path netabase/benches/typing/Cargo.toml -- [EDITS [STARTS]]`.
+//! The files are in `TMPDIR`. The CPU time is that of the whole process, so it includes both devices and the kernel.
 
 mod session;
 mod starts;

@@ -1,5 +1,7 @@
-//! A tour of the features that the README names, through the public API. It has real sockets, killed processes, and the stored files
-//! of each release. Plain `cargo test` runs it, so keep wide matrices and long runs in `tests/tests`.
+//! A tour of the everyday features, through the public API, with real sockets and killed processes.
+//!
+//! Plain `cargo test` runs it, with the cargo features of the examples. Tests that need others, wide matrices and long runs are in
+//! `tests/tests`.
 
 mod bank;
 mod clients;
@@ -7,14 +9,11 @@ mod cluster;
 mod contention;
 mod converting;
 mod crash;
-mod directories;
-mod http;
 mod joining;
 mod locks;
 mod merging;
 mod migrating;
 mod modelling;
-mod monitoring;
 mod private_network;
 mod progress;
 mod prototypes;
@@ -23,4 +22,3 @@ mod reordering;
 mod request_ids;
 mod transactions;
 mod watches;
-mod websocket;

@@ -1,9 +1,10 @@
 //! What a start checks, and how much it reads for that.
 
-use netabase::{Error, Netabase, Record, Result, Tuning};
+use netabase::{Error, Netabase, Record, Result};
 use tempfile::TempDir;
 
-use super::records::{Account, Bank, account};
+use super::records::{Account, Bank};
+use super::{compare, for_each_release, write};
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
@@ -31,27 +32,22 @@ async fn a_start_checks_the_eventual_records_once() -> Result<()> {
     db.shutdown().await
 }
 
-#[tokio::test]
-async fn no_watch_gets_a_damaged_change_right_after_a_start() -> Result<()> {
-    let directory = TempDir::new().expect("a temporary directory");
-    let start = || Netabase::<Bank>::start().data_dir(directory.path()).tuning(Tuning::default().write_buffer_bytes(0));
-    let changes = directory.path().join("changes.redb");
-    let large = Account { city: "x".repeat(10_000), ..account(0) };
-    let db = start().await?;
-    for _ in 0..40 {
-        db.put_record(large.clone()).await?;
-    }
-    db.shutdown().await?;
+/// Whether a node spills its changes before it flushes them depends on its speed, so the file comes from a fixture.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_watch_gets_a_damaged_change_right_after_a_start() {
+    for_each_release("spilled", |folder| async move {
+        let changes = folder.join("changes.redb");
+        let mut bytes = std::fs::read(&changes).expect("the fixture has the file");
+        for text in bytes.chunks_mut(8).filter(|text| *text == b"xxxxxxxx") {
+            text[0] = b'y';
+        }
+        std::fs::write(&changes, bytes).expect("the file is writable");
 
-    let mut bytes = std::fs::read(&changes).expect("the node has spilled its changes");
-    for text in bytes.chunks_mut(8).filter(|text| *text == b"xxxxxxxx") {
-        text[0] = b'y';
-    }
-    std::fs::write(&changes, bytes).expect("the file is writable");
-
-    let db = start().await?;
-    assert!(matches!(db.watch(Account::all()).from_round(1).await, Err(Error::Compacted { .. })));
-    assert_eq!(db.query(Account::all()).await?, [large]);
-    db.put_record(account(1)).await?;
-    db.shutdown().await
+        let db = Netabase::<Bank>::start().data_dir(folder).await?;
+        assert!(matches!(db.watch(Account::all()).from_round(1).await, Err(Error::Compacted { .. })));
+        compare(&db, &[]).await?;
+        write(&db, 100).await?;
+        db.shutdown().await
+    })
+    .await;
 }

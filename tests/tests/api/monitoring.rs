@@ -140,9 +140,9 @@ async fn all_released_metrics_exist() -> Result {
 /// The rustdoc lists every metric, and the dashboard uses only metrics that exist.
 fn check_documents(scrape: &str) -> Result {
     for name in scrape.lines().filter_map(|line| line.strip_prefix("# TYPE netabase_")?.split(' ').next()) {
-        assert!(include_str!("../../../../netabase/src/handle/metrics.rs").contains(&format!("`{name}")), "{name}");
+        assert!(include_str!("../../../netabase/src/handle/metrics.rs").contains(&format!("`{name}")), "{name}");
     }
-    let dashboard = include_str!("../../../../netabase/docs/operate/grafana.json");
+    let dashboard = include_str!("../../../netabase/docs/operate/grafana.json");
     serde_json::from_str::<serde_json::Value>(dashboard)?;
     for name in dashboard
         .split(|letter: char| !letter.is_alphabetic() && letter != '_')

@@ -87,7 +87,7 @@ async fn a_founder_that_loses_its_disk_after_the_migration_is_recalled() -> Resu
 async fn a_migrated_directory_has_only_documented_files() -> Result<()> {
     let cluster = old("founded");
     let formats =
-        read_text(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../netabase/docs/internals/formats/format.md"));
+        read_text(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../netabase/docs/internals/formats/format.md"));
     let unknown = || {
         let names = names_in(&cluster.path().join("a")).into_iter();
         names.filter(|name| !formats.contains(&format!("| `{name}` |"))).collect::<Vec<_>>()

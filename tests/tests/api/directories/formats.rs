@@ -56,7 +56,7 @@ const OPENED: &[&str] = &[
 ];
 
 fn package() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../netabase")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../netabase")
 }
 
 /// Returns the value of the `const FORMAT` in a source file.

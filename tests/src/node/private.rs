@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use netabase::{Discovery, Netabase, NetabaseSchema, NetworkKey, PublisherId, Record};
-use netabase_tests::words;
 use serde::{Deserialize, Serialize};
 
 use super::{lines, print_line};
+use crate::words;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual", publish)]

@@ -3,29 +3,29 @@
 //! `tests/fixtures/<commit>` has the files that a release wrote, and `tests/fixtures/bin` the program that describes them.
 //! `tests/fixtures/write <commit>` adds a release. Never write a fixture again: it is what users have on their disks.
 
-#[path = "../../../fixtures/bin/blog.rs"]
+#[path = "../../fixtures/bin/blog.rs"]
 mod blog;
-#[path = "../../../fixtures/bin/cards.rs"]
+#[path = "../../fixtures/bin/cards.rs"]
 mod cards;
 mod clusters;
-#[path = "../../../fixtures/bin/edited.rs"]
+#[path = "../../fixtures/bin/edited.rs"]
 mod edited;
 mod eventual;
 mod formats;
-#[path = "../../../fixtures/bin/json.rs"]
+#[path = "../../fixtures/bin/json.rs"]
 mod json;
 mod migration;
-#[path = "../../../fixtures/bin/records.rs"]
+#[path = "../../fixtures/bin/records.rs"]
 mod records;
-#[path = "../../../fixtures/bin/scoped.rs"]
+#[path = "../../fixtures/bin/scoped.rs"]
 mod scoped;
 mod single;
-#[path = "../../../fixtures/bin/staff.rs"]
+#[path = "../../fixtures/bin/staff.rs"]
 mod staff;
 mod starts;
-#[path = "../../../fixtures/bin/tracker.rs"]
+#[path = "../../fixtures/bin/tracker.rs"]
 mod tracker;
-#[path = "../../../fixtures/bin/types.rs"]
+#[path = "../../fixtures/bin/types.rs"]
 mod types;
 mod upgrades;
 mod values;
@@ -45,7 +45,7 @@ const FIRST_RELEASE: &str = "12c9215";
 const ANY_PORT: &str = "/ip4/127.0.0.1/tcp/0";
 
 fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
 }
 
 /// Returns the names in a folder, sorted.
