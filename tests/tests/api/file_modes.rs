@@ -77,11 +77,12 @@ async fn a_node_works_below_a_directory_that_it_cannot_list() -> Result {
     if !in_own_process() {
         return Ok(());
     }
+    let parent = tempfile::tempdir()?;
     // Modes do not apply to root. The threads of the node inherit this user.
     if geteuid().is_root() {
+        std::os::unix::fs::chown(&parent, Some(65_534), None)?;
         rustix::thread::set_thread_uid(Uid::from_raw(65_534))?;
     }
-    let parent = tempfile::tempdir()?;
     let start = || Netabase::<Note>::start().data_dir(parent.path().join("data"));
     fs::set_permissions(&parent, Permissions::from_mode(0o300))?;
     assert!(parent.path().read_dir().is_err());
