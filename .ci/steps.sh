@@ -22,7 +22,8 @@ steps() { # steps FUNCTION…: runs each one in a subshell, and notes its times
     done
 }
 
-# The second line of `times` has the user and system time of the ended children, such as `2m5.120s 0m7.004s`.
+# The second line of `times` has the user and system time of the ended children, such as `2m5.120s 0m7.004s`. It lacks processes
+# that outlive their parent, as those of a killed browser do.
 note_times() { # note_times NAME BEGUN EXIT_CODE
     local name=$1
     [ "$3" = 0 ] || name+=" (FAILED)"

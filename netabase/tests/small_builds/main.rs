@@ -1,5 +1,5 @@
 //! Small sets of features. `.ci/long` runs this file with each of them, since all other
-//! tests use all features.
+//! tests use at least the default features.
 
 use netabase::prelude::*;
 use netabase::store::Store;

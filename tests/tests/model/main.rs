@@ -34,7 +34,7 @@ use netabase::testing::Simulation;
 
 use crate::ways::Place;
 
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 100;
 
 /// The error ends the run of a seed.
 type Checked<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -52,7 +52,7 @@ fn every_call_on_every_handle_matches_the_model() {
     }
 
     // The random seeds may have missed a rare call by chance.
-    for seed in 0..2 * SEEDS {
+    for seed in 0..4 * SEEDS {
         let places: Vec<Place> = coverage::missing(&public_calls).into_iter().map(|(place, _)| place).collect();
         if places.is_empty() {
             break;

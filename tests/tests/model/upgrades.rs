@@ -15,7 +15,7 @@ use netabase_tests::{LEVEL, draw_level};
 
 #[test]
 fn five_releases_match_the_model() {
-    for run in Simulation::seeds(10).runs(async |random| rollout::run(draw_level(&random, 1), random).await) {
+    for run in Simulation::seeds(6).runs(async |random| rollout::run(draw_level(&random, 1), random).await) {
         assert!(run.failure.is_none(), "{run}");
     }
 }

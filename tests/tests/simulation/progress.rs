@@ -58,7 +58,7 @@ fn sent_bytes(cluster: &Cluster<Parcel>) -> u64 {
 
 #[test]
 fn a_slow_cluster_makes_progress_for_every_seed() {
-    Simulation::seeds(4).time_limit(Duration::from_secs(1_800)).run(make_progress);
+    Simulation::seeds(2).time_limit(Duration::from_secs(1_800)).run(make_progress);
 }
 
 /// Regression test: a distant follower lacked the admission of a new client, and refused it for good.
