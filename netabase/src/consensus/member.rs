@@ -296,7 +296,7 @@ impl ConsensusTask {
         self.flush();
         self.snapshot_server.withdraw_if_unused(Instant::now(), &self.context, self.retention.synced_by_all_round());
         self.installer.release_if_caught_up(&self.context);
-        self.retention.prune(&self.context, self.snapshot_server.retained_after());
+        self.prune_log();
         Ok(())
     }
 

@@ -95,6 +95,7 @@ impl ConsensusTask {
             Report::Announced => self.chores.on_announced(now),
             Report::Flushed => {
                 self.end_flush().await?;
+                self.prune_log();
                 self.flush_if_full();
             }
         }
@@ -215,6 +216,14 @@ impl ConsensusTask {
         if is_buffer_full(unflushed, write_buffer_bytes(&self.context)) {
             self.flush();
         }
+    }
+
+    pub(super) fn prune_log(&mut self) {
+        // A fast writer causes several flushes between two heartbeats.
+        if self.paxos.leads() {
+            self.retention.count_synced_by_all(&self.context, &self.peers);
+        }
+        self.retention.prune(&self.context, self.snapshot_server.retained_after());
     }
 
     /// Waits for the running flush and completes it.

@@ -21,6 +21,7 @@ mod disk;
 mod election;
 mod epochs;
 mod far_behind;
+mod fast_writer;
 mod handover;
 mod harness;
 mod integrity;
