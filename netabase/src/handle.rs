@@ -108,7 +108,9 @@ pub use self::live::Live;
 pub(crate) use self::origin::Origin;
 #[cfg(feature = "dht")]
 pub use self::published::PublishedRecords;
-pub use self::status::{MemberStatus, MigrationState, MigrationStatus, PeerStatus, RecordStatus, Status};
+pub use self::status::{
+    MemberStatus, MemoryPart, MemoryStatus, MigrationState, MigrationStatus, PeerStatus, RecordStatus, Status,
+};
 pub use self::stream::Records;
 pub use self::undo::RemovedRecord;
 pub use self::watch::{Changes, Watch};

@@ -197,7 +197,7 @@ mod tests;
 // The modules of the inner crates.
 #[cfg(feature = "testing")]
 use netabase_base::simulated;
-use netabase_base::{batch_size, clock, collections, entropy, error, level, sync, system};
+use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sync, system};
 #[doc(hidden)]
 pub use netabase_schema::__private;
 use netabase_schema::schema;
@@ -250,8 +250,8 @@ pub use crate::{
     cluster::{Event, Role, Stall, StallCause},
     eventual::{SyncProgress, WriteRefusal},
     handle::{
-        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MigrationState, MigrationStatus,
-        Netabase, PeerStatus, RecordStatus, Records, RemovedRecord, Status, Watch,
+        Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MemoryPart, MemoryStatus,
+        MigrationState, MigrationStatus, Netabase, PeerStatus, RecordStatus, Records, RemovedRecord, Status, Watch,
     },
     network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };

@@ -18,6 +18,7 @@ mod batch;
 mod browser;
 mod expire;
 mod open;
+mod options;
 #[cfg(test)]
 mod spellings;
 mod transaction;
@@ -27,31 +28,33 @@ use std::fmt;
 use std::iter;
 use std::marker::PhantomData;
 use std::ops::RangeFull;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
+pub use self::options::StoreOptions;
 pub use self::transaction::StoreTx;
 use crate::command::{Refusal, Write};
-use crate::error::{Error, ErrorInternal as _, Result};
+use crate::error::{Error, Result};
 pub use crate::machine::Verified;
 use crate::machine::{Migrator, Step, Versions, WriteRules, bind_standalone, stored_descriptor, verify};
+use crate::memory::Memory;
 use crate::migrations::with_steps;
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
 use crate::schema::evolution::{self, Choice, Phase, Upgrade};
 use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
-    TotalsPlan, assert_no_merged_fields, check_moved_fields,
+    TotalsPlan, check_moved_fields,
 };
-use crate::storage::{self, Engine, NamedFile, Pages, RowsExt, StoreError, StoreKind, Urgency, View, Views};
+use crate::storage::{self, Engine, Pages, RowsExt, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 /// A store has no thread of its own, so a write makes up to this many steps of a compaction.
-const COMPACTION_STEPS: usize = 4;
+const COMPACTION_STEPS: usize = 16;
 /// A program that has made this many writes will probably make enough further ones to finish a copy.
 const LONG_RUN_COMMITS: u64 = 100;
 /// No single write copies a store with more records than this.
@@ -133,20 +136,20 @@ impl<S> Store<S> {
     where
         S: Schema,
     {
-        const { assert_no_merged_fields::<S>() };
-        Store::open_path(path.as_ref(), kind, Catalog::of::<S>()?, &[])
+        Store::options().open(path, kind)
     }
 
-    fn open_path(path: &Path, kind: StoreKind, catalog: Catalog, steps: &[Step]) -> Result<Self> {
-        Store::from_engine(open::open_engine(path, kind)?, catalog, steps)
-            .map_err(|error| NamedFile::of_standalone(path).add_path(error))
-            .map_err(|error| error.or_start_over(&format!("`{}`", path.display())))
-    }
-
-    fn from_engine(engine: Arc<dyn Engine>, catalog: Catalog, steps: &[Step]) -> Result<Self> {
+    fn from_engine(
+        engine: Arc<dyn Engine>,
+        catalog: Catalog,
+        steps: &[Step],
+        memory: &Memory,
+        scratch_folder: Option<PathBuf>,
+    ) -> Result<Self> {
         let catalog = with_steps(catalog, steps)?;
         // 0 bytes for the change table: a store without a node has no watchers.
         let mut store = storage::Store::open_with(engine, 0)?;
+        store.set_memory(memory, scratch_folder);
         store.keep_removed_numbers(true);
         let versions = bind_standalone(&mut store, &catalog, &catalog.newest_and_steps())?;
         expire::log_if_clock_ahead(&store.view())?;

@@ -115,8 +115,6 @@ impl Host {
                 command
             }
         };
-        // Without it, glibc keeps a memory arena per thread, which distorts the measured memory.
-        command.env("MALLOC_ARENA_MAX", "2");
         command.envs(self.settings.iter().map(|(name, value)| (name, value)));
         command
     }

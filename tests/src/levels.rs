@@ -3,7 +3,7 @@
 use netabase::testing::{Random, set_protocol_level};
 
 /// The protocol level of this release.
-pub const LEVEL: u8 = 5;
+pub const LEVEL: u8 = 6;
 
 /// Sets and returns the level of the programs that start next. Half of the seeds get an earlier one, down to `oldest`.
 pub fn draw_level(random: &Random, oldest: u8) -> u8 {

@@ -25,6 +25,7 @@ use crate::directory::{Directory, Disk, wait_until_unlocked};
 use crate::error::{Error, Result};
 use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
+use crate::memory::Memory;
 use crate::network::{ClusterId, Identity};
 use crate::schema::evolution::{Phase, Upgrade};
 use crate::schema::{Catalog, RecordId, codec};
@@ -73,9 +74,9 @@ pub(super) struct KnownCluster {
 impl CopyFiles {
     /// Opens the files in this directory, and creates it if necessary.
     #[cfg(feature = "native")]
-    pub(crate) async fn open(directory: &std::path::Path) -> Result<Self> {
+    pub(crate) async fn open(directory: &std::path::Path, memory: &Memory) -> Result<Self> {
         wait_until_unlocked(directory).await;
-        let disk = Arc::new(Directory::open(directory, crate::storage::CACHE_BYTES)?);
+        let disk = Arc::new(Directory::open(directory, memory.clone())?);
         Self::on_disk(disk, Identity::load_or_create(directory)?)
     }
 
@@ -90,10 +91,11 @@ impl CopyFiles {
 
     /// Opens the file with this name, or creates it.
     #[cfg(target_family = "wasm")]
-    pub(crate) async fn open(name: &std::path::Path) -> Result<Self> {
+    pub(crate) async fn open(name: &std::path::Path, memory: &Memory) -> Result<Self> {
         let name = name.to_string_lossy().into_owned();
+        let memory = memory.clone();
         // In a task of its own, since the objects of the browser are not `Send`.
-        let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name).await });
+        let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name, &memory).await });
         Self::in_engine(Arc::new(opened.await.ok_or(Error::ShutDown)??))
     }
 
@@ -243,6 +245,7 @@ impl CopyFiles {
             engine: self.engine,
             history: PruningRule::HISTORY,
             history_room: crate::storage::SharedRoom::default(),
+            memory: client.submitter.memory.clone(),
             #[cfg(feature = "native")]
             disk: self.disk,
             network: client.network(),

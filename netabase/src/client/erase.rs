@@ -8,6 +8,7 @@ use crate::directory::{
     Directory, EVENTUAL, EVENTUAL_COMPACT, EVENTUAL_JOURNAL, LOG, REDB, sync_directory, wait_until_unlocked,
 };
 use crate::error::{Error, Result};
+use crate::memory::Memory;
 #[cfg(feature = "native")]
 use crate::network::{Identity, IdentityInternal as _};
 #[cfg(target_family = "wasm")]
@@ -25,7 +26,7 @@ pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
     }
 
     wait_until_unlocked(path).await;
-    let directory = Directory::open(path, crate::storage::CACHE_BYTES)?;
+    let directory = Directory::open(path, Memory::default())?;
     // A damaged file does not say whose it is. But a node of a cluster has a log.
     let is_copy = match directory.open_eventual_store().and_then(CopyFiles::is_copy) {
         Err(Error::DataDirectory { reason }) if reason.contains("is damaged") => {
@@ -57,7 +58,7 @@ pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
         if !opfs::exists(&name).await? {
             return Ok(());
         }
-        check_is_copy(&path, CopyFiles::is_copy(std::sync::Arc::new(opfs::open(&name).await?))?)?;
+        check_is_copy(&path, CopyFiles::is_copy(std::sync::Arc::new(opfs::open(&name, &Memory::default()).await?))?)?;
         opfs::remove(&name).await
     };
     crate::tasks::spawn(erase).await.unwrap_or(Err(Error::ShutDown))

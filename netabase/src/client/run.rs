@@ -41,6 +41,7 @@ use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::machine::explain_changed_index;
+use crate::memory::Part;
 use crate::schema::{Catalog, Plan, RecordId};
 use crate::sync::lock;
 use crate::tasks::time;
@@ -122,12 +123,13 @@ impl Run {
         if shared.has_ended() {
             return Err(shared.end_error());
         }
+        let known_values = KnownValues::new(shared.submitter.memory.budget().bytes_of(Part::Queries));
         Ok(Run {
             seen_round: shared.seen(),
             shared,
             predicted_refusals,
             id: u64::from_be_bytes(entropy::bytes()),
-            state: Mutex::new(State { place, ..State::default() }),
+            state: Mutex::new(State { known_values, place, ..State::default() }),
             waiting_reads: WaitingReads::default(),
             sent_writes: tokio::sync::Mutex::default(),
         })

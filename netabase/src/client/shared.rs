@@ -25,6 +25,7 @@ use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::EventualStore;
 use crate::level::Level;
+use crate::memory::Memory;
 use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId};
 use crate::sync::lock;
@@ -102,6 +103,7 @@ impl Shared {
         link: Link,
         catalog: Catalog,
         timeout: Duration,
+        memory: &Memory,
         token: String,
         has_stored_key: bool,
         gets: GetQueues,
@@ -110,7 +112,7 @@ impl Shared {
             link: Mutex::new(link),
             token: Token::new(token),
             has_stored_key,
-            submitter: Arc::new(Submitter::new(catalog.clone(), timeout)),
+            submitter: Arc::new(Submitter::new(catalog.clone(), timeout, memory)),
             catalog,
             timeout,
             connection: watch::Sender::new(ConnectionState::Looking),

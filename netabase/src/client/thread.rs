@@ -17,6 +17,7 @@ use super::shared::{GetQueues, Shared};
 use super::{ClientTarget, get_sender};
 use crate::cluster::{Invite, MembersFile, NetworkSource, Role};
 use crate::error::{Error, Result};
+use crate::memory::Memory;
 use crate::network::{Identity, Sockets, describe_addresses};
 use crate::schema::Catalog;
 use crate::sync::lock;
@@ -34,6 +35,7 @@ pub(crate) struct ClientParts {
     pub(crate) network_source: NetworkSource,
     /// How long a call waits for an answer.
     pub(crate) request_timeout: Duration,
+    pub(crate) memory: Memory,
     /// Identifies the user, for the rules of the cluster.
     pub(crate) token: String,
     /// The storage of the client's copy, if it keeps one.
@@ -211,6 +213,7 @@ async fn run(
         target,
         network_source,
         request_timeout,
+        memory,
         token,
         members_file,
         ..
@@ -225,7 +228,7 @@ async fn run(
     let (local, local_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let (linearizable, linearizable_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let gets = GetQueues { local, linearizable };
-    let shared = Arc::new(Shared::new(link, catalog, request_timeout, token, has_stored_key, gets));
+    let shared = Arc::new(Shared::new(link, catalog, request_timeout, &memory, token, has_stored_key, gets));
     tasks::spawn_local(CommandSender::new(Arc::clone(&shared)).run());
     for (linearizable, queue) in [(false, local_gets), (true, linearizable_gets)] {
         let reader = MemberReader { shared: Arc::clone(&shared), linearizable };

@@ -164,7 +164,7 @@ impl Router {
                 Ok(Request::Tool(ToolRequest::Health)) => return send(reply, self.tools.health()),
                 Ok(Request::Tool(ToolRequest::Stuck)) => return send(reply, self.tools.stuck()),
                 Ok(Request::Tool(ToolRequest::Connections)) => return send(reply, self.tools.connections()),
-                Ok(Request::Tool(ToolRequest::Stalls)) => return send(reply, Ok(self.tools.stalls())),
+                Ok(Request::Tool(ToolRequest::Stalls)) => return self.tools.send_stalls(reply),
                 Ok(Request::Tool(ToolRequest::RoundTrips)) => return send(reply, Ok(self.parts.network.round_trips())),
                 Ok(Request::Tool(ToolRequest::Backups)) => return send(reply, self.tools.scheduled_backups()),
                 Ok(Request::Tool(ToolRequest::FirstSync)) => {

@@ -18,6 +18,7 @@ use super::parts::ClientServerParts;
 use super::quota::InProgress;
 use crate::cluster::client_message::{CommandStatus, SETTLE_TIMEOUT};
 use crate::cluster::relay::RelayedCommand;
+use crate::cluster::{Stall, StallCause};
 use crate::command::{OwnerId, Refusal};
 use crate::machine::Locks;
 use crate::tasks;
@@ -150,5 +151,6 @@ async fn report_when_unlocked(
 
 fn expects_no_leader(parts: &ClientServerParts) -> bool {
     let status = parts.local_status.borrow();
-    status.leader.is_none() && status.stalls.iter().any(|stall| stall.node == parts.network.peer_id())
+    let is_stuck = |stall: &Stall| stall.node == parts.network.peer_id() && stall.cause != StallCause::SlowStore;
+    status.leader.is_none() && status.stalls.iter().any(is_stuck)
 }

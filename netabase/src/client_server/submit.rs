@@ -28,16 +28,15 @@ use crate::collections::HashMap;
 use crate::command::{Command, EncodedCommand, OwnerId, Refusal, SessionId};
 use crate::entropy;
 use crate::level::Level;
+use crate::memory::Part;
 use crate::storage::Ticket;
 
 /// How long commands in progress are kept for the next question of their client.
 const KEPT_TIME: Duration = Duration::from_secs(15);
 /// For how many sessions a member keeps the client that has opened them.
 const SESSIONS_MAX: usize = 4_096;
-/// The commands that one user may have in progress: half of the bytes of the relay. With the size for which a small one counts, that
-/// is also half of its commands.
-const USER_BYTES_MAX: usize = 32 << 20;
-const COMMAND_BYTES_MIN: usize = 4 << 10;
+/// One user may have half of the commands of the relay in progress, or half of its bytes.
+const USER_COMMANDS_MAX: usize = 8_192;
 /// How long after its start a member waits for a higher protocol level than the first.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the request of a client below protocol level 5 waits for turns. It would take a longer wait for a failed member.
@@ -53,18 +52,21 @@ pub(super) struct Commands {
     last_ticket: Cell<u64>,
     of_client: Quota<PeerId>,
     of_user: Quota<OwnerId>,
+    user_bytes_max: usize,
     started: Instant,
 }
 
 impl Commands {
     pub(super) fn new(parts: &Rc<ClientServerParts>) -> Self {
+        let user_bytes_max = parts.submitter.memory.budget().bytes_of(Part::Queues) / 2;
         Commands {
             parts: Rc::clone(parts),
             sessions: RefCell::default(),
             kept: RefCell::default(),
             last_ticket: Cell::new(u64::from_be_bytes(entropy::bytes())),
             of_client: Quota::new(COMMANDS_IN_PROGRESS_MAX),
-            of_user: Quota::new(USER_BYTES_MAX),
+            of_user: Quota::new(user_bytes_max),
+            user_bytes_max,
             started: Instant::now(),
         }
     }
@@ -97,11 +99,11 @@ impl Commands {
         let sizes = commands
             .iter()
             .flat_map(|(_, command)| command)
-            .map(|command| command.as_bytes().len().max(COMMAND_BYTES_MIN));
+            .map(|command| command.as_bytes().len().max(self.user_bytes_max / USER_COMMANDS_MAX));
         let of_user = client
             .access
             .user()
-            .map(|user| self.of_user.take(user, sizes.sum::<usize>().min(USER_BYTES_MAX)))
+            .map(|user| self.of_user.take(user, sizes.sum::<usize>().min(self.user_bytes_max)))
             .transpose()?;
         let is_forbidden = commands.iter().any(|(_, command)| matches!(command, Err(Refusal::NotAllowed { .. })));
         if is_forbidden && self.parts.catches_up_from(checked_round).await {

@@ -64,7 +64,7 @@ impl Tools {
             ToolRequest::Health => send(reply, self.health()),
             ToolRequest::Stuck => send(reply, self.stuck()),
             ToolRequest::Connections => send(reply, self.connections()),
-            ToolRequest::Stalls => send(reply, Ok(self.stalls())),
+            ToolRequest::Stalls => self.send_stalls(reply),
             ToolRequest::RoundTrips => send(reply, Ok(self.parts.network.round_trips())),
             ToolRequest::LostFiles => send(reply, self.lost_files()),
             ToolRequest::FirstSync => send(reply, Ok(self.parts.gate.first_sync().is_complete())),
@@ -157,8 +157,10 @@ impl Tools {
         Ok(self.node()?.lost_files())
     }
 
-    pub(super) fn stalls(&self) -> Vec<Stall> {
-        self.parts.local_status.borrow().stalls.to_vec()
+    pub(super) fn send_stalls(&self, reply: Reply) {
+        let mut stalls: Vec<Stall> = self.parts.local_status.borrow().stalls.to_vec();
+        stalls.retain(|stall| stall.is_known_at(reply.level()));
+        send(reply, Ok(stalls));
     }
 
     fn describe(&self) -> Description {

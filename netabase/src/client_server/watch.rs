@@ -52,7 +52,8 @@ pub(super) struct Watches {
 
 impl Watches {
     pub(super) fn new(parts: &Rc<ClientServerParts>, clients: &Rc<Clients>) -> Self {
-        Watches { parts: Rc::clone(parts), clients: Rc::clone(clients), watches: RefCell::default() }
+        let watches = RefCell::new(WatchTable::new(&parts.submitter.memory));
+        Watches { parts: Rc::clone(parts), clients: Rc::clone(clients), watches }
     }
 
     pub(super) fn expire(&self, now: Instant) {

@@ -9,24 +9,23 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use crate::cluster::client_message::Follower;
+use crate::memory::{Memory, Part, Share};
 use crate::rights::WatchRights;
 use crate::tasks::time::Instant;
 
 /// How long an entry outlasts its last request: the reader may be slow, or the user may have to log in again.
 const KEPT_TIME: Duration = Duration::from_secs(600);
-const TABLE_BYTES_MAX: usize = 64 << 20;
 /// The memory for an entry with its user, in addition to its scopes.
 const ENTRY_BYTES: usize = 512;
 /// How many watches of a client are compared with its queries. It has at most 256, but closed ones keep their entries.
 const COMPARED_WATCHES_MAX: usize = 512;
 
-#[derive(Default)]
 pub(super) struct WatchTable {
     /// By the secret id of the watch alone, since a client with a shared invite has another peer id on each connection.
     entries: BTreeMap<[u8; 16], Entry>,
     /// The ids of the entries of each client, in the order of their last use.
     by_client: BTreeMap<PeerId, BTreeSet<(Instant, [u8; 16])>>,
-    bytes: usize,
+    share: Share,
 }
 
 struct Entry {
@@ -46,6 +45,10 @@ pub(super) enum Earlier {
 }
 
 impl WatchTable {
+    pub(super) fn new(memory: &Memory) -> Self {
+        WatchTable { entries: BTreeMap::new(), by_client: BTreeMap::new(), share: memory.share(Part::Sync) }
+    }
+
     pub(super) fn find(&self, follower: &Follower) -> Earlier {
         match self.entries.get(&follower.id) {
             Some(entry) if entry.notices == follower.notices => Earlier::Rights(entry.rights.clone()),
@@ -64,10 +67,10 @@ impl WatchTable {
     pub(super) fn keep(&mut self, now: Instant, client: PeerId, follower: &Follower, rights: WatchRights) {
         let entry = Entry { client, rights, notices: follower.notices, used_at: now };
         self.remove(follower.id);
-        self.bytes += entry.bytes();
+        self.share.add(entry.bytes());
         self.entries.insert(follower.id, entry);
         self.by_client.entry(client).or_default().insert((now, follower.id));
-        if self.bytes > TABLE_BYTES_MAX {
+        if self.share.is_exceeded() {
             self.shrink();
         }
     }
@@ -81,7 +84,7 @@ impl WatchTable {
 
     fn remove(&mut self, id: [u8; 16]) {
         let Some(entry) = self.entries.remove(&id) else { return };
-        self.bytes -= entry.bytes();
+        self.share.subtract(entry.bytes());
 
         let of_client = self.by_client.entry(entry.client).or_default();
         of_client.remove(&(entry.used_at, id));
@@ -104,7 +107,7 @@ impl WatchTable {
         }
         ranked.sort_by_key(|(bytes, _)| *bytes);
 
-        while self.bytes > TABLE_BYTES_MAX / 4 * 3
+        while self.share.used_bytes() > self.share.bytes_max() / 4 * 3
             && let Some((_, id)) = ranked.pop()
         {
             self.remove(id);

@@ -22,11 +22,11 @@ use super::submit::{CommandSource, OutgoingCommand};
 use crate::collections::HashMap;
 use crate::command::{Action, Command, EncodedCommand, SessionId};
 use crate::machine::CommandAnswer;
+use crate::memory::{Memory, Part, Share};
 use crate::sync::lock;
 
-/// The maximum number of clients' commands in progress on one node, and their maximum size.
+/// The maximum number of clients' commands in progress on one node.
 const COMMANDS_MAX: usize = 16_384;
-const BYTES_MAX: usize = 64 << 20;
 
 /// Identifies a command and its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -91,7 +91,8 @@ struct State {
     queue: VecDeque<RelayId>,
     /// The commands that are under way, although no one waits for them any more. Their clients send them again.
     abandoned: HashMap<CommandKey, RelayId>,
-    bytes: usize,
+    /// The size of the waiting commands. One always fits.
+    share: Share,
     closed: bool,
 }
 
@@ -111,8 +112,8 @@ pub(crate) struct RelayFull {
 }
 
 impl Relay {
-    pub(super) fn new(wake: Arc<Notify>) -> Self {
-        Relay { state: Mutex::default(), wake }
+    pub(super) fn new(wake: Arc<Notify>, memory: &Memory) -> Self {
+        Relay { state: Mutex::new(State { share: memory.share(Part::Queues), ..State::default() }), wake }
     }
 
     /// Submits a client's command. Dropping the result cancels it, unless it was already sent.
@@ -123,7 +124,8 @@ impl Relay {
     ) -> Result<RelayedCommand, RelayFull> {
         let mut state = lock(&self.state);
         let bytes = command.as_bytes().len();
-        if state.closed || state.waiting.len() >= COMMANDS_MAX || state.bytes.saturating_add(bytes) > BYTES_MAX {
+        let has_room = state.waiting.is_empty() || state.share.has_room_for(bytes);
+        if state.closed || state.waiting.len() >= COMMANDS_MAX || !has_room {
             return Err(RelayFull { limit: COMMANDS_MAX });
         }
         let (settled, outcome) = oneshot::channel();
@@ -135,7 +137,7 @@ impl Relay {
         let queued = under_way.is_none();
         let uncertain_sends = if queued { 0 } else { 2 };
 
-        state.bytes += bytes;
+        state.share.add(bytes);
         state.named.entry(name).or_default().push(ticket);
         state.queue.extend(queued.then_some(ticket));
         let pending = PendingCommand { command, queued, uncertain_sends, settled };
@@ -266,7 +268,7 @@ impl State {
 
     fn forget(&mut self, ticket: RelayId) -> Option<PendingCommand> {
         let waiting = self.waiting.remove(&ticket)?;
-        self.bytes -= waiting.command.as_bytes().len();
+        self.share.subtract(waiting.command.as_bytes().len());
         if let Some(tickets) = self.named.get_mut(&ticket.name) {
             tickets.retain(|other| *other != ticket);
             if tickets.is_empty() {

@@ -5,6 +5,8 @@ use std::fmt;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
+use crate::level::Level;
+
 /// A node that runs, but has made no progress for some seconds. Listed in [`Status::stalls`](crate::Status::stalls).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -41,6 +43,16 @@ pub enum StallCause {
     NotCatchingUp,
     /// It answers the leader, but its votes do not arrive, or it lags too far to vote.
     NoVotes,
+    /// Its write buffer is full, and a flush of its store takes long. Writes that need this node wait for that flush, for up to ten
+    /// minutes. A leader hands over if the stores of a majority keep up. Programs up to 0.1.5 do not get this cause.
+    SlowStore,
+}
+
+impl Stall {
+    /// Returns whether a program with this protocol level can decode it.
+    pub(crate) fn is_known_at(&self, level: Level) -> bool {
+        self.cause != StallCause::SlowStore || level >= Level::SIXTH
+    }
 }
 
 impl StallCause {
@@ -55,6 +67,7 @@ impl StallCause {
             StallCause::NoRoom { .. } => "no_room",
             StallCause::NotCatchingUp => "not_catching_up",
             StallCause::NoVotes => "no_votes",
+            StallCause::SlowStore => "slow_store",
         }
     }
 }
@@ -78,6 +91,7 @@ impl fmt::Display for StallCause {
             }
             StallCause::NotCatchingUp => f.write_str("answers, but does not catch up"),
             StallCause::NoVotes => f.write_str("answers, but does not vote"),
+            StallCause::SlowStore => f.write_str("holds writes back until a long flush of its store has ended"),
         }
     }
 }

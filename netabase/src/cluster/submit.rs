@@ -26,6 +26,7 @@ use super::turns::{Turns, Writer};
 use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, Refusal, SessionId};
 use crate::error::{Error, Result};
 use crate::machine::{Attempt, CommandAnswer};
+use crate::memory::Memory;
 use crate::schema::Catalog;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -46,6 +47,8 @@ const HELD_PAUSE: Duration = Duration::from_millis(5);
 /// The node's session and its commands without an outcome.
 pub(crate) struct Submitter {
     catalog: Catalog,
+    /// The budget of this node or client.
+    pub(crate) memory: Memory,
     pub(crate) patience: Patience,
     permits: Arc<Semaphore>,
     state: Mutex<State>,
@@ -119,14 +122,15 @@ impl std::fmt::Debug for Submitter {
 }
 
 impl Submitter {
-    pub(crate) fn new(catalog: Catalog, timeout: Duration) -> Self {
+    pub(crate) fn new(catalog: Catalog, timeout: Duration, memory: &Memory) -> Self {
         let wake = Arc::new(Notify::new());
         Submitter {
             catalog,
+            memory: memory.clone(),
             patience: Patience::new(timeout),
             permits: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
             state: Mutex::default(),
-            relay: Arc::new(Relay::new(Arc::clone(&wake))),
+            relay: Arc::new(Relay::new(Arc::clone(&wake), memory)),
             wake,
             turns: Turns::default(),
             locks: LockWatch::default(),

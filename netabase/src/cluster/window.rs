@@ -4,10 +4,13 @@
 
 use std::time::Duration;
 
+use crate::memory::Budget;
+
 const BYTES_MIN: usize = 16 << 10;
 const BYTES_FIRST: usize = 64 << 10;
 #[cfg(target_family = "wasm")]
 const BYTES_FIRST_LOCAL: usize = 2 << 20;
+/// More gains nothing, also with a large budget.
 const BYTES_MAX: usize = 8 << 20;
 /// A smaller record counts as this size, since applying it takes about as long.
 const RECORD_BYTES_MIN: usize = 256;
@@ -20,18 +23,19 @@ const HEADROOM: u32 = 16;
 #[derive(Debug)]
 pub(crate) struct Window {
     bytes: usize,
+    bytes_max: usize,
     fastest: Duration,
 }
 
 impl Window {
-    pub(crate) fn new() -> Self {
-        Window { bytes: BYTES_FIRST, fastest: Duration::MAX }
+    pub(crate) fn new(budget: Budget) -> Self {
+        Window { bytes: BYTES_FIRST, bytes_max: budget.in_flight_bytes().min(BYTES_MAX), fastest: Duration::MAX }
     }
 
     /// For writes that cross no link. Each of their commits may copy most pages of the file, so they need few and large ones.
     #[cfg(target_family = "wasm")]
-    pub(crate) fn for_local_writes() -> Self {
-        Window { bytes: BYTES_FIRST_LOCAL, ..Window::new() }
+    pub(crate) fn for_local_writes(budget: Budget) -> Self {
+        Window { bytes: BYTES_FIRST_LOCAL, ..Window::new(budget) }
     }
 
     /// Returns the bytes that a record of this size occupies.
@@ -54,7 +58,7 @@ impl Window {
             // Another limit may have kept the window from filling.
             self.bytes.min(2 * in_flight).saturating_sub(weight / 2)
         };
-        self.bytes = bytes.clamp(BYTES_MIN, BYTES_MAX);
+        self.bytes = bytes.clamp(BYTES_MIN, self.bytes_max);
     }
 }
 
@@ -64,7 +68,7 @@ mod tests {
 
     /// Returns the longest time that a full window takes, and the last one.
     fn times(round_trip: Duration, bytes_per_second: usize) -> (Duration, Duration) {
-        let mut window = Window::new();
+        let mut window = Window::new(Budget::of_app(Some(512 << 20)).unwrap());
         let mut longest = Duration::ZERO;
         let mut took = Duration::ZERO;
         for _ in 0..30 {

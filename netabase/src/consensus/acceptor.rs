@@ -27,6 +27,7 @@ use super::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
 use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, PaxosTypes};
 use crate::command::{Entry, EntryId};
+use crate::memory::Part;
 use crate::network::RefusalReason;
 
 /// The acceptor of one Paxos instance.
@@ -126,6 +127,12 @@ impl Acceptor {
 
     async fn propose(&self, from: &PeerId, round: Round, ballot: Ballot, entry: Entry) -> Option<PaxosAnswer> {
         let Some(local) = self.local_round_if_unapplied(round) else { return Some(self.converged(round)) };
+        // Each accepted entry stays in memory until the flush has ended. To the leader, this is the same as a lost proposal.
+        let queue_bytes_max = self.context.config.memory.budget().bytes_of(Part::Queues);
+        if self.is_write_buffer_full() && self.context.log.durable(Mirror::accepted_bytes) >= queue_bytes_max {
+            return None;
+        }
+
         let _passing = self.context.gate.read().await;
         self.context.note_seal(round, &entry);
         match self.handler.handle_proposal(local, ballot, Arc::new(PaxosEntry(entry.clone()))).await {
@@ -158,7 +165,7 @@ impl Acceptor {
         self.context.note_decided(round);
         let Some(local) = self.local_round_if_unapplied(round) else { return Some(PaxosAnswer::Committed) };
         // The store is slower than that of the leader. This node fetches the round after its flush, as if the commit were lost.
-        if self.context.replica.machine().overlay_bytes() >= 2 * self.context.config.write_buffer_bytes {
+        if self.is_write_buffer_full() {
             return Some(PaxosAnswer::Unknown);
         }
         let committed = match entry_or_id {
@@ -171,6 +178,11 @@ impl Acceptor {
             Err(CommitError::InvalidEntryId(_)) => Some(PaxosAnswer::Unknown),
             Err(_) => None,
         }
+    }
+
+    fn is_write_buffer_full(&self) -> bool {
+        self.context.replica.machine().overlay_bytes()
+            >= self.context.config.memory.budget().bytes_of(Part::WriteBuffer)
     }
 
     /// Commits a chosen row that this node fetched from a peer.

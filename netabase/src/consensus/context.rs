@@ -27,6 +27,7 @@ use super::replica::Replica;
 use super::vote_error::VoteError;
 use crate::collections::HashMap;
 use crate::command::{Batch, Entry};
+use crate::memory::Memory;
 use crate::network::{ClusterId, Network};
 use crate::tasks::time::Instant;
 
@@ -51,8 +52,7 @@ pub(crate) struct EpochConfig {
     pub(crate) entry_bytes_max: usize,
     /// How long a vote waits at least for a voter that answers nothing.
     pub(crate) vote_timeout: Duration,
-    /// The size of the applied rows at which the store is flushed.
-    pub(crate) write_buffer_bytes: usize,
+    pub(crate) memory: Memory,
 }
 
 /// The shared state of an epoch. It is only used on the node's own thread.

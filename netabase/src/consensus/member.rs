@@ -235,6 +235,9 @@ impl ConsensusTask {
                     applied_at = Instant::now();
                     self.fetch.on_progress(Instant::now(), &self.context);
                     self.flush_if_full();
+                    if self.retention.is_pruning_due(&self.context) {
+                        self.prune_log();
+                    }
                 }
                 () = self.submitter.woken() => {}
                 () = tokio::time::sleep_until(wakeup) => {}

@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::checkpoint::{Checkpoint, CheckpointComparison};
 use super::id::{Ballot, Round};
 use super::log;
-use crate::cluster::Stall;
 pub(crate) use crate::cluster::message::{
     Envelope, Greeting, HeartbeatMessage, InquiryAnswer, JoinAnswer, JoinRequest, LastSeen, Recall,
 };
+use crate::cluster::{Stall, StallCause};
 use crate::command::{Entry, EntryId};
+use crate::level::Level;
 use crate::machine::SnapshotId;
 
 /// Requests to an acceptor, on channel `Paxos`.
@@ -106,6 +107,18 @@ pub(crate) struct Condition {
     pub(crate) reached_voters: u32,
     /// The stalls that it has detected itself.
     pub(crate) stalls: Vec<Stall>,
+}
+
+impl Condition {
+    /// Returns the part that a node with this protocol level can decode.
+    pub(crate) fn known_at(&self, level: Level) -> Condition {
+        let stalls = self.stalls.iter().filter(|stall| stall.is_known_at(level)).copied().collect();
+        Condition { stalls, ..*self }
+    }
+
+    pub(crate) fn has_slow_store(&self) -> bool {
+        self.stalls.iter().any(|stall| stall.cause == StallCause::SlowStore)
+    }
 }
 
 /// The part that a node has in Paxos at the moment.

@@ -18,10 +18,9 @@ use super::instance::AppendOutcome;
 use crate::cluster::BatchDelay;
 use crate::collections::HashMap;
 use crate::command::{BATCH_BYTES, BatchBuilder, EncodedCommand, Entry};
+use crate::memory::{Memory, Part, Share};
 use crate::tasks::time::Instant;
 
-/// The maximum size of all queued commands, in bytes.
-const QUEUE_BYTES: usize = 64 << 20;
 /// The maximum number of queued commands.
 const QUEUE_COMMANDS: usize = 65_536;
 /// How many commands per open round, or bytes in total, must be queued before another round is opened.
@@ -55,7 +54,7 @@ pub(crate) struct Proposal {
 #[derive(Debug, Default)]
 pub(crate) struct Proposer {
     queue: VecDeque<EncodedCommand>,
-    queue_bytes: usize,
+    queued: Share,
     open: HashMap<u64, OpenProposal>,
     next: u64,
     leads: bool,
@@ -88,16 +87,21 @@ struct Retry {
 }
 
 impl Proposer {
-    /// Queues all of the commands, or none of them.
+    pub(crate) fn new(memory: &Memory) -> Self {
+        Proposer { queued: memory.share(Part::Queues), ..Proposer::default() }
+    }
+
+    /// Queues all of the commands, or none of them. An empty queue takes commands of any size.
     pub(crate) fn push(
         &mut self,
         commands: impl ExactSizeIterator<Item = EncodedCommand> + Clone,
     ) -> Result<(), ProposerFull> {
         let bytes: usize = commands.clone().map(|command| command.as_bytes().len()).sum();
-        if self.queue.len() + commands.len() > QUEUE_COMMANDS || self.queue_bytes + bytes > QUEUE_BYTES {
+        let has_room = self.queue.is_empty() || self.queued.has_room_for(bytes);
+        if self.queue.len() + commands.len() > QUEUE_COMMANDS || !has_room {
             return Err(ProposerFull);
         }
-        self.queue_bytes += bytes;
+        self.queued.add(bytes);
         self.queue.extend(commands);
         Ok(())
     }
@@ -123,12 +127,12 @@ impl Proposer {
         let mut batch = BatchBuilder::new();
         let mut commands = Vec::new();
         if !closing {
-            let stop_at_bytes = self.queue_bytes.saturating_sub(self.entry_bytes());
+            let stop_at_bytes = self.queued.used_bytes().saturating_sub(self.entry_bytes());
             while let Some(command) = self.queue.front() {
-                if self.queue_bytes <= stop_at_bytes || !batch.push(command) {
+                if self.queued.used_bytes() <= stop_at_bytes || !batch.push(command) {
                     break;
                 }
-                self.queue_bytes -= command.as_bytes().len();
+                self.queued.subtract(command.as_bytes().len());
                 commands.extend(self.queue.pop_front());
             }
         }
@@ -176,7 +180,7 @@ impl Proposer {
             return false;
         }
         let is_delayed = self.delay.delays(now, self.commands());
-        let is_large = self.queue_bytes >= BATCH_BYTES_MIN || self.queue.len() >= BATCH_COMMANDS_ENOUGH;
+        let is_large = self.queued.used_bytes() >= BATCH_BYTES_MIN || self.queue.len() >= BATCH_COMMANDS_ENOUGH;
         let has_waited = self.spaced_until().is_some_and(|until| until <= now);
         is_large || (!is_delayed && (has_waited || self.queue.len() >= self.open.len() * BATCH_COMMANDS_MIN))
     }
@@ -223,7 +227,7 @@ impl Proposer {
 
     fn queue_again(&mut self, commands: Vec<EncodedCommand>) {
         for command in commands.into_iter().rev() {
-            self.queue_bytes += command.as_bytes().len();
+            self.queued.add(command.as_bytes().len());
             self.queue.push_front(command);
         }
     }
@@ -278,7 +282,7 @@ impl Proposer {
         self.leads = false;
         self.delay = BatchDelay::default();
         self.queue.clear();
-        self.queue_bytes = 0;
+        self.queued.set_used_bytes(0);
         self.failed_rounds = 0;
         self.retry = None;
         self.seal = None;

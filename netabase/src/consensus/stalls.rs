@@ -1,7 +1,8 @@
 //! Tells a slow cluster from a stuck one. It is pure: the time and the observations are arguments.
 //!
-//! A node *advances* while it applies rounds, or while large messages move for it. Calls then keep waiting (`cluster::patience`).
-//! Work that does neither for several seconds, and for much longer than a round takes, is a [`Stall`].
+//! A node *advances* while it applies rounds, while large messages move for it, or while it waits for a flush of a voter's store. Calls
+//! then keep waiting (`cluster::patience`). Work that does not advance for several seconds, and for much longer than a round takes,
+//! is a [`Stall`]. So is such a flush, although calls wait for it.
 
 use std::time::Duration;
 
@@ -37,8 +38,18 @@ pub(super) struct Observation {
     /// Why its last attempt to fetch a snapshot has failed.
     pub(super) snapshot_stall: Option<StallCause>,
     pub(super) is_disk_hung: bool,
+    /// Whether its write buffer is full, and a flush runs.
+    pub(super) awaits_own_flush: bool,
+    /// Whether it waits for a voter that has reported the same.
+    pub(super) awaits_other_flush: bool,
     /// The voters that answer this leader, and do not vote at the moment.
     pub(super) absent_voters: Vec<PeerId>,
+}
+
+impl Observation {
+    fn awaits_flush(&self) -> bool {
+        self.awaits_own_flush || self.awaits_other_flush
+    }
 }
 
 #[derive(Debug)]
@@ -71,7 +82,7 @@ impl StallDetector {
 
     pub(super) fn observe(&mut self, now: Instant, seen: &Observation) -> Verdict {
         let has_applied = std::mem::replace(&mut self.applied, seen.applied) != seen.applied;
-        if has_applied || seen.is_transferring || !seen.has_calls {
+        if has_applied || seen.is_transferring || seen.awaits_flush() || !seen.has_calls {
             self.advanced_at = now;
         }
 
@@ -86,18 +97,24 @@ impl StallDetector {
         let lasting = self.suspected.iter().filter(|(stall, since)| is_certain(stall) || now >= **since + stall_time);
         let stalls: Vec<Stall> = lasting.map(|(stall, _)| *stall).collect();
 
-        let advances = now < self.advanced_at + stall_time && stalls.iter().all(|stall| stall.node != self.me);
+        let is_stuck = stalls.iter().any(|stall| stall.node == self.me && stall.cause != StallCause::SlowStore);
+        let advances = now < self.advanced_at + stall_time && !is_stuck;
         Verdict { stalls, wait_until: advances.then(|| now + GRACE_TIME + GRACE_STEPS * seen.step) }
     }
 
     fn suspects(&self, seen: &Observation, has_applied: bool) -> Vec<Stall> {
         let could_decide = seen.majority_answers && !seen.is_transferring;
+        let could_catch_up = seen.majority_answers && !seen.awaits_own_flush;
         let own = [
             (StallCause::HungDisk, seen.is_disk_hung),
             (StallCause::NoMajority, !seen.majority_answers),
             (StallCause::NoLeader, could_decide && !seen.has_leader),
-            (StallCause::OpenRound { round: seen.applied + 1 }, could_decide && seen.has_open_round),
-            (StallCause::NotCatchingUp, seen.majority_answers && seen.is_behind && !has_applied),
+            (
+                StallCause::OpenRound { round: seen.applied + 1 },
+                could_decide && seen.has_open_round && !seen.awaits_flush(),
+            ),
+            (StallCause::NotCatchingUp, could_catch_up && seen.is_behind && !has_applied),
+            (StallCause::SlowStore, seen.awaits_own_flush),
         ];
 
         let own = own.into_iter().filter(|(_, holds)| *holds).map(|(cause, _)| cause);
@@ -129,6 +146,12 @@ mod tests {
             (idle.clone(), None, true),
             (open.clone(), Some(StallCause::OpenRound { round: 1 }), false),
             (Observation { is_transferring: true, ..open.clone() }, None, true),
+            (
+                Observation { awaits_own_flush: true, is_behind: true, ..open.clone() },
+                Some(StallCause::SlowStore),
+                true,
+            ),
+            (Observation { awaits_other_flush: true, ..open.clone() }, None, true),
             (Observation { step: Duration::from_secs(2), ..open }, None, true),
             (Observation { has_calls: true, ..idle.clone() }, None, false),
             (Observation { has_leader: false, ..idle.clone() }, Some(StallCause::NoLeader), false),

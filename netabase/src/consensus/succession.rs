@@ -1,6 +1,7 @@
 //! Decides when another voter would be a clearly better leader. It is pure: the time and the conditions are arguments.
 //!
-//! paxakos counts the leader's own vote, so a majority cannot bypass a leader with a slow disk. And a voter that cannot reach the
+//! paxakos counts the leader's own vote, so a majority cannot bypass a leader with a slow disk. A leader with a slow store takes
+//! no commands during its flush. And a voter that cannot reach the
 //! leader cannot write.
 //!
 //! Invariants:
@@ -26,6 +27,7 @@ const ATTEMPT_PAUSE: Duration = Duration::from_secs(30);
 pub(super) enum Reason {
     UnreachableVoter,
     SlowDisk,
+    SlowStore,
 }
 
 impl Reason {
@@ -34,6 +36,8 @@ impl Reason {
             // When a voter dies or returns, the others detect that up to two probes later than the leader.
             Reason::UnreachableVoter => Duration::from_secs(4),
             Reason::SlowDisk => Duration::from_secs(15),
+            // A flush has taken 5 s before it counts. Followers with the same disks report theirs a moment later.
+            Reason::SlowStore => Duration::from_secs(3),
         }
     }
 
@@ -43,6 +47,8 @@ impl Reason {
             Reason::UnreachableVoter => Duration::ZERO,
             // On a busy machine, a few late heartbeats make a slow disk look bearable.
             Reason::SlowDisk => Duration::from_secs(3),
+            // So the second long flush of a load counts at once.
+            Reason::SlowStore => Duration::from_secs(15),
         }
     }
 }
@@ -60,6 +66,7 @@ pub(super) fn better_voter(
     majority: usize,
     round_trip: Duration,
 ) -> Option<Successor> {
+    followers.retain(|(_, follower)| !follower.has_slow_store());
     followers.sort_by_key(|(_, follower)| follower.usual_sync);
     let majority_sync = followers.get(majority - 1).map(|(_, follower)| follower.usual_sync);
     followers.retain(|(_, follower)| follower.reached_voters & leader.reached_voters == leader.reached_voters);
@@ -68,8 +75,14 @@ pub(super) fn better_voter(
         return Some(Successor { peer, reason: Reason::UnreachableVoter });
     }
 
-    // The fsync of a leader runs in parallel to the round trip, so a shorter one delays nothing.
     let &(peer, fastest) = followers.first()?;
+    if leader.has_slow_store()
+        && majority_sync.is_some_and(|sync| sync <= SLOW_SYNC_MIN.max(SLOW_FACTOR * leader.usual_sync))
+    {
+        return Some(Successor { peer, reason: Reason::SlowStore });
+    }
+
+    // The fsync of a leader runs in parallel to the round trip, so a shorter one delays nothing.
     let bearable = SLOW_FACTOR * majority_sync?.max(fastest.usual_sync) + round_trip * 3 / 2;
     (leader.usual_sync > bearable.max(SLOW_SYNC_MIN)).then_some(Successor { peer, reason: Reason::SlowDisk })
 }

@@ -9,6 +9,7 @@ use axum::routing::get;
 
 use crate::cluster::client_message::FIRST_SYNC_PENDING;
 use crate::cluster::{Stall, StallCause};
+use crate::consensus::LocalStatus;
 use crate::node::PrivateNode;
 use crate::tasks::time::timeout;
 use crate::tools::{Inspector, short_id};
@@ -82,11 +83,13 @@ fn has_leader(inspector: &Inspector) -> bool {
 /// Returns a line for each stall, if one of them affects this node. A read needs no disk, so it would succeed nevertheless.
 fn stalls(inspector: &Inspector) -> Option<String> {
     let node = inspector.backend.as_member()?;
-    let stalls = node.local_status().stalls;
+    let LocalStatus { stalls, voters, .. } = node.local_status();
     let affects_node = |stall: &Stall| match stall.cause {
         StallCause::OpenRound { .. } => true,
         // The read shows these two, and without a delay once they are over.
         StallCause::NoMajority | StallCause::NoLeader => false,
+        // It still reads, and under a load all voters may have this. Callers then have no better node.
+        StallCause::SlowStore if voters.iter().all(|voter| stalls.iter().any(|stall| stall.node == *voter)) => false,
         _ => stall.node == node.peer_id,
     };
 

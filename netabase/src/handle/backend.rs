@@ -37,6 +37,7 @@ use crate::command::{Applied, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::ExchangedRecords;
+use crate::memory::Memory;
 use crate::network::Network;
 use crate::schema::{Plan, RecordId, RecordVtable};
 
@@ -73,6 +74,8 @@ pub(crate) trait Running: Backend {
     fn event_bus(&self) -> &EventBus<Event>;
 
     fn record_bytes_max(&self) -> usize;
+
+    fn memory(&self) -> &Memory;
 
     /// Returns the eventually consistent records in this process, and their exchange with other nodes. Fails on a client without
     /// a copy, which cannot do what `call` does.

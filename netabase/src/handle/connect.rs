@@ -11,6 +11,7 @@ use super::Netabase;
 use crate::client::{Client, ClientParts, ClientTarget, CopyFiles, erase_copy, no_shared_invite};
 use crate::cluster::{Invite, NetworkSource, REQUEST_TIMEOUT, Role, request_admission};
 use crate::error::{Error, Result};
+use crate::memory::{Budget, Memory};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
 #[cfg(feature = "discovery")]
@@ -52,7 +53,7 @@ use crate::schema::{Catalog, Schema};
 /// - [`Error::NoQuorum`] if members answer, but no majority can admit the client.
 /// - [`Error::NotAuthorized`] if the rules of the cluster refuse the token.
 /// - [`Error::Network`] if the network cannot be used, or no member accepts a shared invite.
-/// - [`Error::Configuration`] if more than one key is given.
+/// - [`Error::Configuration`] if more than one key is given, or if the memory budget is too small.
 /// - [`Error::DataDirectory`] if the key file or the data directory cannot be used.
 #[derive(Clone, Debug)]
 #[must_use = "await this to connect"]
@@ -65,6 +66,7 @@ pub struct Connect<S: Schema> {
     accepts_restored_cluster: bool,
     user: Option<String>,
     request_timeout: Duration,
+    memory_bytes: Option<usize>,
     token: String,
     #[cfg(feature = "discovery")]
     pub(super) discovery: Discovery,
@@ -140,6 +142,7 @@ impl<S: Schema> Netabase<S> {
             accepts_restored_cluster: false,
             user: None,
             request_timeout: REQUEST_TIMEOUT,
+            memory_bytes: None,
             token: String::new(),
             #[cfg(feature = "discovery")]
             discovery: Discovery::default(),
@@ -199,7 +202,7 @@ impl<S: Schema> Netabase<S> {
     #[cfg(target_family = "wasm")]
     #[doc(hidden)]
     pub async fn invite_of_copy(name: &str) -> Result<Invite> {
-        CopyFiles::open(Path::new(name)).await?.into_invite()
+        CopyFiles::open(Path::new(name), &Memory::default()).await?.into_invite()
     }
 }
 
@@ -324,6 +327,13 @@ impl<S: Schema> Connect<S> {
         self
     }
 
+    /// Sets the [memory budget](crate::docs::sizing#memory) of the client and its copy, in bytes: at least 64 MiB. The default is a
+    /// third of the machine or the container, and at most 192 MiB.
+    pub fn memory_bytes(mut self, bytes: usize) -> Self {
+        self.memory_bytes = Some(bytes);
+        self
+    }
+
     /// Sets the timeouts of the client.
     #[cfg(feature = "paxos")]
     pub fn tuning(mut self, tuning: Tuning) -> Self {
@@ -365,9 +375,9 @@ impl<S: Schema> Connect<S> {
         }
     }
 
-    async fn open_copy(&self, place: &CopyPlace) -> Result<CopyFiles> {
+    async fn open_copy(&self, place: &CopyPlace, memory: &Memory) -> Result<CopyFiles> {
         let files = match place {
-            CopyPlace::DataDir(path) => CopyFiles::open(path).await?,
+            CopyPlace::DataDir(path) => CopyFiles::open(path, memory).await?,
             #[cfg(target_family = "wasm")]
             CopyPlace::Memory => CopyFiles::in_engine(std::sync::Arc::new(crate::storage::MemoryEngine::default()))?,
         };
@@ -386,8 +396,9 @@ impl<S: Schema> Connect<S> {
         }
         #[cfg(target_family = "wasm")]
         self.invite.check_websocket()?;
+        let memory = Memory::new(Budget::of_app(self.memory_bytes)?);
         let files = match &self.copy {
-            Some(place) => Some(self.open_copy(place).await?),
+            Some(place) => Some(self.open_copy(place, &memory).await?),
             None => None,
         };
         // A client that has a key may have used its invite already. It then stays a member when the invite expires.
@@ -430,6 +441,7 @@ impl<S: Schema> Connect<S> {
             target,
             network_source,
             request_timeout,
+            memory,
             token,
             files,
             members_file,

@@ -7,7 +7,6 @@ use super::encode::encode_unmarked;
 use super::origin::Origin;
 use super::pipeline::{IN_FLIGHT_MAX, run_all};
 use super::{Answer, Netabase, Receipt};
-use crate::cluster::Window;
 use crate::error::{Error, Result};
 use crate::schema::{Key, RecordId, RecordOf, Schema};
 
@@ -66,7 +65,7 @@ pub(super) async fn insert_missing<V>(
     origin.sync_copy_of(record).await?;
 
     let count = Arc::new(AtomicU64::new(0));
-    run_all(values, IN_FLIGHT_MAX, Window::new(), |value| counted(insert(value), Arc::clone(&count))).await?;
+    run_all(values, IN_FLIGHT_MAX, origin.window(), |value| counted(insert(value), Arc::clone(&count))).await?;
     Ok(count.load(Ordering::Relaxed))
 }
 

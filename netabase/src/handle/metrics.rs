@@ -11,7 +11,7 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use super::Netabase;
+use super::{MemoryPart, MemoryStatus, Netabase};
 use crate::client_server::ManagedNode as _;
 use crate::cluster::Stall;
 use crate::error::Result;
@@ -68,6 +68,7 @@ impl<S: Schema> Netabase<S> {
     /// | `backup_failed`, `backup_age_seconds` | only with [scheduled backups](crate::docs::recovery#scheduled-backups), and the age only after the first one |
     /// | `stuck_records` | records that [cannot be converted](crate::docs::migrations), by `record` type |
     /// | `store_bytes`, `log_bytes`, `disk_free_bytes` | the [disk](crate::docs::storage#full-and-failing-disks) |
+    /// | `memory_budget_bytes`, `memory_part_bytes`, `memory_used_bytes` | the [budget](crate::docs::sizing#memory), and by `part` the size and the use of its parts |
     /// | `refusals_total` | refused connections and messages, by `reason` |
     ///
     /// # Errors
@@ -143,6 +144,7 @@ impl Collector for NodeMetrics {
                 out.gauge("backup_age_seconds", "The age of the last scheduled backup.", age.as_secs())?;
             }
         }
+        out.memory(&MemoryStatus::of(&node.submitter.memory))?;
         out.stuck_records(&node)?;
         out.refusals(node.network.refusals().all())
     }
@@ -176,6 +178,26 @@ impl Scrape<'_> {
             metric
                 .encode_family(&[("peer", node.to_string().as_str()), ("cause", cause.name())])?
                 .encode_gauge(&1_i64)?;
+        }
+        Ok(())
+    }
+
+    fn memory(&mut self, memory: &MemoryStatus) -> fmt::Result {
+        self.gauge("memory_budget_bytes", "The memory budget of the node.", memory.budget_bytes)?;
+        self.memory_parts("memory_part_bytes", "The size of each part of the budget.", memory, |part| part.bytes_max)?;
+        self.memory_parts("memory_used_bytes", "The use of each part of the budget.", memory, |part| part.used_bytes)
+    }
+
+    fn memory_parts(
+        &mut self,
+        name: &str,
+        help: &str,
+        memory: &MemoryStatus,
+        bytes: fn(MemoryPart) -> u64,
+    ) -> fmt::Result {
+        let mut metric = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (name, part) in memory.parts() {
+            metric.encode_family(&[("part", name)])?.encode_gauge(&i64::try_from(bytes(part)).unwrap_or(i64::MAX))?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::Answer;
 use super::backend::{Backend, Running, refused_on_client};
 use super::status::Status;
+use crate::cluster::Window;
 use crate::error::Result;
 use crate::eventual::stuck_records;
 use crate::read::StoredType;
@@ -28,6 +29,11 @@ impl Deref for Origin {
 impl Origin {
     pub(crate) fn backend(&self) -> &dyn Backend {
         &*self.0
+    }
+
+    /// Returns the window for a bulk call.
+    pub(super) fn window(&self) -> Window {
+        Window::new(self.memory().budget())
     }
 
     /// Fails on a client, which cannot do what `call` does.

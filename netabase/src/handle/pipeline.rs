@@ -45,8 +45,9 @@ pub(super) fn put_all<S: Schema, R: RecordOf<S>>(
                 encode_unmarked::<S, R>(&encoding, &record).map(|value| (record.key().to_bytes(), value.len(), record)),
             )
         });
+        let window = origin.window();
         let put = move |record| save::<S, R>(origin.clone(), record, IfExists::Merge);
-        return Answer::pending(run_all(sized, IN_FLIGHT_MAX, Window::new(), put));
+        return Answer::pending(run_all(sized, IN_FLIGHT_MAX, window, put));
     }
 
     let next: EncodeNext = Box::new(move |origin| {
@@ -62,8 +63,9 @@ type EncodeNext = Box<dyn FnMut(&Origin) -> Option<Result<(Vec<u8>, usize, Bytes
 fn put_encoded(origin: Origin, stored: StoredType, mut next: EncodeNext) -> Answer<Receipt> {
     let encoding = origin.clone();
     let writes = std::iter::from_fn(move || next(&encoding));
+    let window = origin.window();
     let put = move |value| submit(origin.clone(), stored.vtable, None, Write::Put { record: stored.id, value });
-    Answer::pending(run_all(writes, IN_FLIGHT_MAX, Window::new(), put))
+    Answer::pending(run_all(writes, IN_FLIGHT_MAX, window, put))
 }
 
 /// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.
@@ -227,7 +229,7 @@ mod tests {
     #[tokio::test]
     async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
         let receipt = |round, existed| Receipt::of(crate::command::Applied::new(round, existed));
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new());
+        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new(crate::memory::Budget::default()));
         pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
         pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });
         assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
@@ -235,7 +237,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new());
+        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new(crate::memory::Budget::default()));
         pipeline.push(0, Vec::new(), 1, async { panic!("a bug after the write was sent") });
         let error = pipeline.finish().await.unwrap_err();
         assert!(error.may_have_happened(), "{error}");
@@ -243,7 +245,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unknown_outcome_after_the_first_failure_is_reported() {
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new());
+        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new(crate::memory::Budget::default()));
         pipeline.push(0, vec![0], 1, async { Err(Error::NoQuorum) });
         pipeline.push(1, vec![1], 1, async { Err(Error::Timeout) });
         let error = pipeline.finish().await.unwrap_err();

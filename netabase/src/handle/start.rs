@@ -164,7 +164,28 @@ impl<S: Schema> Start<S> {
         self
     }
 
-    /// Sets timeouts, and how much memory and log the node keeps.
+    /// Sets the [memory budget](crate::docs::sizing#memory) of the node, in bytes. Its caches, buffers and queues divide it, and larger
+    /// work waits, goes on in steps, or uses the disk. [`Status::memory`](crate::Status::memory) shows their use.
+    ///
+    /// On Linux, the default is a third of the machine or of the limit of its cgroup, and at most 640 MiB. Elsewhere it is 192 MiB.
+    ///
+    /// ```
+    /// # use netabase::prelude::*;
+    /// # #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// let start = Netabase::<Account>::start().memory_bytes(192 << 20);
+    /// # drop(start);
+    /// ```
+    ///
+    /// # Errors
+    /// Awaiting the start returns [`Error::Configuration`](crate::Error::Configuration) below 64 MiB. With a higher
+    /// [`Limits::record_bytes_max`], the least budget is 48 MiB and 16 such records.
+    pub fn memory_bytes(mut self, bytes: usize) -> Self {
+        self.options.memory_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets timeouts, how much log and history the node keeps, and single parts of its memory.
     pub fn tuning(mut self, tuning: Tuning) -> Self {
         self.options.tuning = tuning;
         self

@@ -8,6 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 use crate::cluster::BackupStatus;
 use crate::cluster::{Role, Stall};
 use crate::eventual::SyncProgress;
+use crate::memory::Memory;
 use crate::network::{ClusterId, PeerConnection, Refused};
 #[cfg(feature = "paxos")]
 use crate::node::Recovery;
@@ -18,8 +19,11 @@ mod calls;
 pub(super) mod client;
 #[cfg(feature = "paxos")]
 pub(super) mod cluster;
+mod memory;
 #[cfg(feature = "native")]
 pub(super) mod private_network;
+
+pub use self::memory::{MemoryPart, MemoryStatus};
 
 /// The current state of a node and its cluster, from the view of this node. Returned by
 /// [`Netabase::status`](crate::Netabase::status).
@@ -85,6 +89,8 @@ pub struct Status {
     /// The nodes that run, but [do not take part in writes](crate::docs::monitoring#stalls), each with the cause. Includes those that
     /// the voters report to this node. Empty on a client.
     pub stalls: Vec<Stall>,
+    /// The memory budget and its use. On a client, it is that of the client.
+    pub memory: MemoryStatus,
     /// The [scheduled backups](crate::Start::backups) of this node. `None` without that option, and on a client.
     #[cfg(feature = "paxos")]
     pub backups: Option<BackupStatus>,
@@ -173,7 +179,7 @@ pub struct Status {
 
 impl Status {
     /// Returns a status with these values, and no others.
-    fn empty(peer_id: PeerId, cluster: ClusterId, role: Role, level: u8) -> Self {
+    fn empty(peer_id: PeerId, cluster: ClusterId, role: Role, level: u8, memory: &Memory) -> Self {
         Status {
             peer_id,
             cluster: cluster.to_string(),
@@ -181,6 +187,7 @@ impl Status {
             failure: None,
             damage: Vec::new(),
             stalls: Vec::new(),
+            memory: MemoryStatus::of(memory),
             #[cfg(feature = "paxos")]
             backups: None,
             leader: None,

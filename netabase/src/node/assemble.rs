@@ -17,6 +17,7 @@ use super::lost_votes::lost_vote_report;
 use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
+use super::replay::replay;
 use super::volume::Volume;
 use super::{first_sync, format_5, snapshot_files};
 use crate::cluster::{
@@ -29,10 +30,13 @@ use crate::consensus::{
     LogOwner, ReadQueue, Replica, Report, add_missing, incarnations_in, member_id, voters_of,
 };
 use crate::directory::{FULL_BYTES, JOURNAL, check_store};
-use crate::error::{Error, Result, damaged_directory, lost_log_advice};
+use crate::error::{Error, Result, damaged_directory};
 use crate::event::Hub;
 use crate::machine::{Machine, Roster, Step};
-use crate::network::{Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, Sockets};
+use crate::memory::Part;
+use crate::network::{
+    Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, NetworkLimitsInternal as _, Sockets,
+};
 use crate::rights::{FirstSync, Rules, Turns};
 use crate::schema::Catalog;
 use crate::storage::{Engine, Store, StoreError, StoreKind, Surroundings};
@@ -225,7 +229,8 @@ impl NodeParts {
             founding_roster(&metadata),
         );
         let me = self.identity.peer_id();
-        let submitter = Arc::new(Submitter::new(self.catalog.clone(), self.tuning.cluster.request_timeout).of_node());
+        let submitter = Submitter::new(self.catalog.clone(), self.tuning.cluster.request_timeout, self.volume.memory());
+        let submitter = Arc::new(submitter.of_node());
         let (reads, readers) = ReadQueue::new(self.tuning.cluster.request_timeout);
         let views = machine.views();
         let replica = Arc::new(Replica::new(
@@ -235,7 +240,7 @@ impl NodeParts {
             Arc::clone(&submitter),
             self.tuning.cluster.checkpoint_rounds,
         ));
-        replay(&replica, &log, &metadata)?;
+        replay(&replica, &log, &metadata, &*self.volume).await?;
         let roster = replica.roster();
         let log = if log.epoch().0 == roster.epoch {
             log
@@ -284,7 +289,7 @@ impl NodeParts {
             record_bytes_max,
             entry_bytes_max: owned_entry_bytes_max(record_bytes_max),
             vote_timeout: self.tuning.cluster.vote_timeout,
-            write_buffer_bytes: self.tuning.cluster.write_buffer_bytes,
+            memory: self.volume.memory().clone(),
         };
         let context = Arc::new(EpochContext::new(config, network.clone(), log, Arc::clone(&replica)));
         let hub = Hub::new(views.clone(), replica.follow());
@@ -292,6 +297,10 @@ impl NodeParts {
             let volume = Arc::clone(&self.volume);
             let hub = Arc::clone(&hub);
             Arc::new(move || Surroundings::now(volume.free_bytes(), hub.unread_round()))
+        };
+        let log_file_bytes = {
+            let volume = Arc::clone(&self.volume);
+            Arc::new(move || volume.log_file_bytes())
         };
         let watched = self.volume.watched_files();
         let parts = ConsensusTaskParts {
@@ -311,6 +320,7 @@ impl NodeParts {
             snapshot_files: Arc::new(snapshot_files),
             log_bytes_max: self.tuning.cluster.log_bytes_max,
             surroundings,
+            log_file_bytes,
             has_lost_store: Arc::new(move || watched.as_ref().is_some_and(|files| files.has_lost_store())),
             rebuilding,
             identity_store: Box::new(MetadataStore {
@@ -371,6 +381,7 @@ impl NodeParts {
     ) -> Result<(Network, mpsc::Receiver<NetworkEvent>)> {
         let source = std::mem::replace(&mut self.network_source, NetworkSource::dialling(Sockets::System));
         let limits = self.limits.raise(self.network_limits, &self.catalog);
+        let limits = limits.with_queue_bytes_max(self.volume.memory().budget().bytes_of(Part::Queues));
         let (network, events, driver) = source.start(&self.identity, peers, None, limits).await?;
         tasks::spawn_local(driver);
         Ok((network, events))
@@ -475,36 +486,4 @@ impl IdentityStore for MetadataStore {
     fn record_start(&self, start: u64) -> Result<()> {
         self.change(|metadata| metadata.with_start(start))
     }
-}
-
-/// How much is read from the log in one step.
-const REPLAY_BYTES: usize = 8 << 20;
-
-/// Applies the chosen rounds that the store does not hold yet.
-fn replay(replica: &Replica, log: &Log, metadata: &NodeMetadata) -> Result<()> {
-    let chosen: Round = log.durable(|log| log.chosen());
-    while replica.applied() < chosen {
-        let from = replica.applied() + 1;
-        let rows = log.read_chosen(from, REPLAY_BYTES).map_err(|error| match error {
-            Error::DataDirectory { reason } => {
-                Error::DataDirectory { reason: format!("{reason}. {}", lost_log_advice(metadata.cluster())) }
-            }
-            other => other,
-        })?;
-        if rows.is_empty() {
-            let end = from - 1;
-            return Err(damaged_directory(&format!(
-                "its records end at round {end}, but its consensus log begins later"
-            )));
-        }
-        for row in rows {
-            replica.replay(row.round, &row.entry).map_err(|failed| match &*failed.0 {
-                Error::SchemaMismatch { ours, theirs } => {
-                    Error::SchemaMismatch { ours: ours.clone(), theirs: theirs.clone() }
-                }
-                _ => Error::Storage { reason: format!("a chosen entry cannot be applied: {failed}"), source: None },
-            })?;
-        }
-    }
-    Ok(())
 }

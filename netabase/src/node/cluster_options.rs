@@ -21,9 +21,6 @@ use crate::rights::Rules;
 use crate::schema::Catalog;
 use crate::storage::StoreKind;
 
-/// A larger write buffer would make a start after a crash slower.
-const DEFAULT_BUFFER_BYTES_MAX: usize = 64 << 20;
-
 /// Longer than members take to recall a node that does not answer.
 pub(crate) const RECALL_WAIT: Duration = Duration::from_millis(1_500);
 /// The longest pause between two dials of a member. A recall follows such a dial, and must arrive within `RECALL_WAIT`.
@@ -53,7 +50,7 @@ pub(crate) struct ClusterTuning {
     pub(crate) request_timeout: Duration,
     pub(crate) vote_timeout: Duration,
     pub(crate) log_bytes_max: u64,
-    pub(crate) write_buffer_bytes: usize,
+    pub(crate) write_buffer_bytes: Option<usize>,
     /// Nodes compare checksums of their state every so many rounds; must be the same on all nodes.
     pub(crate) checkpoint_rounds: u64,
 }
@@ -65,7 +62,7 @@ impl Default for ClusterTuning {
             request_timeout: REQUEST_TIMEOUT,
             vote_timeout: Duration::from_secs(1),
             log_bytes_max: 256 << 20,
-            write_buffer_bytes: super::memory::default_cache_bytes().min(DEFAULT_BUFFER_BYTES_MAX),
+            write_buffer_bytes: None,
             checkpoint_rounds: CHECKPOINT_ROUNDS,
         }
     }
@@ -96,14 +93,14 @@ impl Tuning {
     }
 
     /// Sets how many bytes of writes a busy node gathers in memory before it moves them from its log to its store: from 1 MiB to
-    /// 1 GiB. The default is that of [`cache_bytes`](Self::cache_bytes), but at most 64 MiB. Writes are durable before that. A node
-    /// that replaces the same records again and again moves them after twice this size.
+    /// 1 GiB. The default is about an eighth of [`Start::memory_bytes`](crate::Start::memory_bytes), and at most 64 MiB. Writes are durable
+    /// before that. A node that replaces the same records again and again moves them after twice this size.
     ///
     /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory,
     /// and more for writes that are already in progress. Give all nodes a similar size.
     #[must_use]
     pub fn write_buffer_bytes(mut self, bytes: usize) -> Self {
-        self.cluster.write_buffer_bytes = bytes.clamp(1 << 20, 1 << 30);
+        self.cluster.write_buffer_bytes = Some(bytes.clamp(1 << 20, 1 << 30));
         self
     }
 

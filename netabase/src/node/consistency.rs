@@ -11,6 +11,7 @@ use crate::error::Result;
 #[cfg(feature = "paxos")]
 use crate::machine::stored_consistencies;
 use crate::machine::{has_records, other_consistency};
+use crate::memory::Memory;
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{RedbEngine, Store, StoreError};
 
@@ -28,7 +29,8 @@ pub(crate) fn check_private_node(directory: &Directory, catalog: &Catalog) -> Re
     if !path.exists() {
         return Ok(());
     }
-    let replicated = Store::open(Arc::new(RedbEngine::open_file(&path).map_err(StoreError::into_error)?))?;
+    let replicated =
+        Store::open(Arc::new(RedbEngine::open_file(&path, &Memory::default()).map_err(StoreError::into_error)?))?;
     check(directory, Some(&replicated), catalog.records().collect())
 }
 

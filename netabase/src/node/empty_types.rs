@@ -40,6 +40,7 @@ impl NodeParts {
         let open_store = || -> Result<Store> {
             let mut store = Store::open(Arc::clone(&engine))?;
             store.set_history_rule(self.tuning.history);
+            store.set_memory(self.volume.memory(), self.volume.scratch_folder());
             Ok(store)
         };
 

@@ -15,7 +15,6 @@ mod damage;
 mod empty_types;
 #[cfg(feature = "paxos")]
 mod eraser;
-mod memory;
 mod node_events;
 mod options;
 mod private_node;
@@ -66,6 +65,8 @@ mod ready;
 mod recall;
 #[cfg(feature = "paxos")]
 mod recover_alone;
+#[cfg(feature = "paxos")]
+mod replay;
 #[cfg(feature = "paxos")]
 mod restore;
 #[cfg(feature = "paxos")]

@@ -11,11 +11,13 @@ use super::cluster_options::{ClusterOptions, ClusterTuning};
 use super::scheduled_backups::{BackupOptions, BackupPlan};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
+use crate::memory::{Budget, Memory};
 #[cfg(feature = "discovery")]
 use crate::network::Discovery;
 #[cfg(feature = "discovery")]
 use crate::network::DiscoveryInternal as _;
 use crate::network::{Identity, NetworkKey, NetworkLimits, NetworkLimitsInternal as _, Sockets};
+use crate::schema::Catalog;
 use crate::storage::PruningRule;
 
 /// Size limits. Give all nodes of a cluster the same ones. They can be raised one node at a time.
@@ -60,7 +62,7 @@ impl Limits {
 /// Timeouts, and how much memory and log a node keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
-    pub(crate) cache_bytes: usize,
+    cache_bytes: Option<usize>,
     pub(crate) scrub_interval: Duration,
     pub(crate) upgrade_trial: bool,
     pub(crate) history: PruningRule,
@@ -71,7 +73,7 @@ pub struct Tuning {
 impl Default for Tuning {
     fn default() -> Self {
         Tuning {
-            cache_bytes: super::memory::default_cache_bytes(),
+            cache_bytes: None,
             scrub_interval: Duration::from_secs(3_600),
             upgrade_trial: false,
             history: PruningRule::HISTORY,
@@ -85,11 +87,12 @@ impl Tuning {
     /// Sets the size of the cache for records on disk, in bytes. Reads and writes of random records are fastest if the cache
     /// holds all of them.
     ///
-    /// On Linux, the default is a sixteenth of the memory or of the limit of its cgroup, from 4 to 256 MiB. Elsewhere it is 64 MiB.
-    /// The cache takes memory only as it fills.
+    /// By default, the cache is a part of [`Start::memory_bytes`](crate::Start::memory_bytes). This size replaces that part, so a
+    /// larger one exceeds the budget. Agreed and eventually consistent records then each have a cache of this size. A cache takes memory
+    /// only as it fills.
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
-        self.cache_bytes = bytes;
+        self.cache_bytes = Some(bytes);
         self
     }
 
@@ -131,6 +134,16 @@ impl Tuning {
         self.upgrade_trial = is_trial;
         self
     }
+
+    /// Returns the memory of a node with this option, and with the parts that this tuning replaces.
+    pub(crate) fn memory(&self, memory_bytes: Option<usize>, limits: Limits, catalog: &Catalog) -> Result<Memory> {
+        let has_types = |is_eventual| catalog.records().any(|(_, vtable)| vtable.eventual == is_eventual);
+        let budget = Budget::of_node(memory_bytes, limits.record_bytes())?;
+        let budget = budget.with_two_stores(has_types(true) && has_types(false)).with_cache_bytes(self.cache_bytes);
+        #[cfg(feature = "paxos")]
+        let budget = budget.with_write_buffer_bytes(self.cluster.write_buffer_bytes);
+        Ok(Memory::new(budget))
+    }
 }
 
 /// All options of `start()`.
@@ -143,6 +156,7 @@ pub(crate) struct Options {
     pub(crate) private_network: Option<NetworkKey>,
     pub(crate) identity: Option<Identity>,
     pub(crate) limits: Limits,
+    pub(crate) memory_bytes: Option<usize>,
     pub(crate) network_limits: NetworkLimits,
     pub(crate) tuning: Tuning,
     #[cfg(feature = "discovery")]
@@ -162,6 +176,10 @@ impl Options {
         self.cluster.check()?;
         self.limits.check()?;
         self.network_limits.check()
+    }
+
+    pub(crate) fn memory(&self, catalog: &Catalog) -> Result<Memory> {
+        self.tuning.memory(self.memory_bytes, self.limits, catalog)
     }
 
     /// Checks the option `backups`.

@@ -20,6 +20,7 @@ use crate::directory::Disk;
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::{EventualParts, EventualStore, MESSAGE_BYTES_MAX, Peers, StopOnDrop};
+use crate::memory::{Memory, Part};
 use crate::network::NetworkLimitsInternal as _;
 #[cfg(feature = "dht")]
 use crate::network::Publisher;
@@ -56,6 +57,7 @@ pub(crate) struct PrivateNode {
     pub(crate) publisher: Publisher,
     pub(crate) catalog: Catalog,
     pub(crate) record_bytes_max: usize,
+    pub(crate) memory: Memory,
     pub(crate) network: Network,
     /// Closed when the node's thread ends.
     pub(crate) event_bus: Arc<EventBus<Event>>,
@@ -130,6 +132,7 @@ async fn open(
         twin::check(identity.peer_id(), &key, &peers, listen).await?;
     }
     let network_limits = network_limits.with_payload_bytes_max(Channel::Sync, MESSAGE_BYTES_MAX);
+    let network_limits = network_limits.with_queue_bytes_max(disk.memory().budget().bytes_of(Part::Queues));
     let (network, events, driver) = network_source.start(&identity, peers, Some(key.clone()), network_limits).await?;
     let eventual = EventualStore::open(EventualParts {
         cluster: key.network_id(),
@@ -139,6 +142,7 @@ async fn open(
         engine: disk.open_eventual_store()?,
         history,
         history_room: crate::storage::SharedRoom::default(),
+        memory: disk.memory().clone(),
         disk: Arc::clone(&disk),
         network: network.clone(),
         peers: Peers::of_private_network(),
@@ -155,6 +159,7 @@ async fn open(
     scrub_eventual(&eventual.exchanged()?.records, scrub_interval, Arc::clone(&damage));
     watch_files(&*disk, scrub_interval, Arc::clone(&damage));
     let node = PrivateNode {
+        memory: disk.memory().clone(),
         damage,
         network_id: key.network_id(),
         #[cfg(feature = "dht")]

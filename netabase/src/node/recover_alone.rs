@@ -40,10 +40,6 @@ use crate::{entropy, tasks};
 
 /// Distinguishes this marker from that of a snapshot installation.
 pub(super) const MAGIC: &[u8; 8] = b"netalone";
-/// How much is copied in one step.
-const BATCH_BYTES: usize = 8 << 20;
-/// How much may wait in memory before a flush.
-const OVERLAY_BYTES: usize = 64 << 20;
 
 /// A recovery that must be completed.
 #[derive(Debug, Serialize, Deserialize)]
@@ -308,7 +304,8 @@ impl Survivor {
     fn apply_logs(&self, machine: &mut Machine) -> Result<Recovery> {
         let logs = OldLogs::read(&*self.volume, &self.metadata)?;
         let stored = machine.applied();
-        logs.apply(machine, OVERLAY_BYTES, |entry| entry.is_chosen)?;
+        let overlay_bytes_max = self.volume.memory().budget().write_buffer_bytes();
+        logs.apply(machine, overlay_bytes_max, |entry| entry.is_chosen)?;
         let agreed = machine.applied();
 
         let chosen = logs.current.mirror().map(|log| log.chosen());
@@ -330,7 +327,7 @@ impl Survivor {
         }
 
         // A majority had accepted each acknowledged write, and this may be the last copy.
-        logs.apply(machine, OVERLAY_BYTES, |_| true)?;
+        logs.apply(machine, overlay_bytes_max, |_| true)?;
         let kept = machine.applied();
         if let Some(reason) = logs.current.damage().filter(|_| self.kind == StoreKind::Memory && kept == 0) {
             return Err(Error::DataDirectory {
@@ -359,7 +356,7 @@ impl Survivor {
             let (key, value) = row.map_err(StoreError::into_error)?;
             bytes += key.len() + value.len();
             batch.push((key, Some(value)));
-            if bytes >= BATCH_BYTES {
+            if bytes >= new.step_bytes() {
                 new.write(&mut batch.drain(..), true).map_err(StoreError::into_error)?;
                 bytes = 0;
             }

@@ -25,10 +25,11 @@ use crate::directory::{Directory, LOCK};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::eventual::{EventualRecords, adopt_records};
 use crate::machine::{Machine, Roster, RoundSource, adopt_standalone};
+use crate::memory::{Budget, Memory};
 use crate::network::Identity;
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
-use crate::storage::{CACHE_BYTES, Store, StoreError, StoreKind, file_backend};
+use crate::storage::{Store, StoreError, StoreKind, file_backend};
 use crate::system::access::create_private_file;
 use crate::tasks;
 
@@ -74,7 +75,7 @@ async fn restore_or_clear(
     check_new(directory)?;
     // An operator may have given it an owner and a mode.
     let has_existed = directory.exists();
-    let volume: Arc<dyn Volume> = Arc::new(Directory::open(directory, CACHE_BYTES)?);
+    let volume: Arc<dyn Volume> = Arc::new(Directory::open(directory, Memory::new(Budget::of_app(None)?))?);
     // Again, now that no other restore and no node can use the directory.
     check_new(directory)?;
     clear(directory);

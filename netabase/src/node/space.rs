@@ -4,6 +4,8 @@
 //! enough ─▶ below 64 MiB: refuse puts, keep voting ─▶ below 16 MiB: reserve only for a start, keep voting
 //! ```
 //!
+//! Each check also gives back the memory of large work that has ended, which needs no wake-up of its own that way.
+//!
 //! Invariant: the reserve file is changed on another thread, since the node's thread applies and confirms writes.
 
 use std::sync::Arc;
@@ -25,6 +27,7 @@ pub(super) async fn watch(disk: Arc<dyn Disk>, refuses: impl Fn(u64) -> bool, ev
     let mut was_low = false;
     loop {
         tokio::time::sleep(interval).await;
+        disk.memory().release_if_idle();
         let free = disk.free_bytes();
         let until_full = Duration::from_secs(free.unwrap_or(0) / WRITTEN_BYTES_PER_SECOND);
         interval = until_full.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);

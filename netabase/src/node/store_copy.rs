@@ -37,7 +37,8 @@ mod copying {
 
     use super::StoreCopy;
     use crate::error::{Error, ErrorInternal as _, Result};
-    use crate::storage::{CACHE_BYTES, Engine, NamedFile, StoreError};
+    use crate::memory::Budget;
+    use crate::storage::{Engine, NamedFile, StoreError};
     use crate::system::access::create_private_directory;
 
     pub(super) fn open<E: Engine + 'static>(
@@ -52,7 +53,7 @@ mod copying {
         let path = directory.path().join("store");
         copy_directory(&store.path, &path).map_err(failed)?;
 
-        let engine = open_directory(&path, CACHE_BYTES).map_err(|error| store.open_error(error))?;
+        let engine = open_directory(&path, Budget::default().cache_bytes()).map_err(|error| store.open_error(error))?;
         Ok(StoreCopy { engine: Arc::new(engine), _directory: directory })
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Volume;
 use crate::cluster::Submitter;
 use crate::consensus::Replica;
-use crate::directory::{LOW_WATER_BYTES, write_refusal};
+use crate::directory::write_refusal;
 use crate::error::{Error, Result};
 use crate::storage::{ScrubbedEngine, StoreError, Urgency};
 use crate::tasks::{self, time};
@@ -17,11 +17,6 @@ const QUIET_BYTES_MAX: u64 = 256 << 10;
 /// After each step, the compaction pauses for as long as the step took, within these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Votes wait while the log is rewritten, so it must be short. On a nearly full disk, the space is worth a longer wait.
-const LOG_BYTES_MAX: u64 = 2 << 20;
-const URGENT_LOG_BYTES_MAX: u64 = 16 << 20;
-/// Without a rewrite, `log.redb` may take that size, and this multiple of its rows.
-const LOG_FACTOR: u64 = 3;
 
 pub(super) struct Upkeep {
     pub(super) replica: Weak<Replica>,
@@ -44,7 +39,7 @@ impl Upkeep {
 
     async fn give_back_space(&self, urgency: Urgency) -> Result<()> {
         let replica = self.replica.upgrade().ok_or(Error::ShutDown)?;
-        if self.is_log_rewrite_due(&replica, urgency) {
+        if urgency == Urgency::Quiet && replica.log().room(self.volume.log_file_bytes()).is_rewrite_cheap() {
             // If the log has failed, the member handles that.
             let _ = replica.log().rewrite().await;
         }
@@ -58,26 +53,22 @@ impl Upkeep {
         }
         compacted
     }
-
-    fn is_log_rewrite_due(&self, replica: &Replica, urgency: Urgency) -> bool {
-        let log_bytes = replica.log().bytes_above(0);
-        let pays = |bytes_max: u64| {
-            log_bytes <= bytes_max && self.volume.log_file_bytes() > bytes_max + LOG_FACTOR * log_bytes
-        };
-        // While a member is absent, the log never gets empty, and its file would keep the space that new records need.
-        let is_space_short = replica.free_bytes() < 2 * LOW_WATER_BYTES;
-        (urgency == Urgency::Quiet && pays(LOG_BYTES_MAX)) || (is_space_short && pays(URGENT_LOG_BYTES_MAX))
-    }
 }
 
 /// Returns the function for `space::watch`.
-pub(super) fn follow_space(replica: &Arc<Replica>, submitter: &Arc<Submitter>) -> impl Fn(u64) -> bool + use<> {
+pub(super) fn follow_space(
+    replica: &Arc<Replica>,
+    submitter: &Arc<Submitter>,
+    volume: &Arc<dyn Volume>,
+) -> impl Fn(u64) -> bool + use<> {
     let (replica, submitter) = (Arc::downgrade(replica), Arc::clone(submitter));
+    let volume = Arc::clone(volume);
     move |free| {
         let Some(replica) = replica.upgrade() else { return false };
         replica.set_free_bytes(free);
         let usage = replica.machine().store().usage().unwrap_or_default();
-        submitter.refuse_records(write_refusal(free, usage.reusable_bytes()));
+        let log_room = replica.log().room(volume.log_file_bytes());
+        submitter.refuse_records(write_refusal(free, usage.reusable_bytes() + log_room.unused_bytes()));
         submitter.space_error().is_some()
     }
 }

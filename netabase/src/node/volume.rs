@@ -303,7 +303,7 @@ impl Volume for Directory {
         let engine: Result<Arc<dyn Engine>, StoreError> = match kind {
             StoreKind::Redb => {
                 let path = replacing::new_redb_path(self).map_err(|error| unreplaced("the store", error))?;
-                RedbEngine::open_file(&path).map(|engine| Arc::new(engine) as _)
+                RedbEngine::open_file(&path, self.memory()).map(|engine| Arc::new(engine) as _)
             }
             StoreKind::Memory => return Ok(None),
             #[cfg(feature = "sled")]

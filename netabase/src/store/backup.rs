@@ -9,14 +9,14 @@ use crate::batch_size::batch_size;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::memory::{SMALL_CACHE_BYTES, STEP_BYTES};
 use crate::schema::Schema;
 use crate::storage::backup_file::{PartialBackup, failed};
 use crate::storage::{Engine, RedbEngine, Rows, View};
 use crate::sync::lock;
 
-/// The limits of the rows that are in memory at a time.
+/// The most rows that are in memory at a time.
 const PART_ROWS: usize = 65_536;
-const PART_BYTES: usize = 16 << 20;
 
 impl<S: Schema> Store<S> {
     /// Writes all records of one moment to a new file, while reads and writes continue.
@@ -47,7 +47,8 @@ impl<S: Schema> Store<S> {
 fn write_backup(view: &View, path: &Path) -> Result<()> {
     let unwritten = |error| failed(path, io::Error::other(error));
     let unfinished = PartialBackup::create(path)?;
-    let engine = RedbEngine::open_cached(unfinished.open(path)?, PART_BYTES).map_err(unwritten)?;
+    let engine =
+        RedbEngine::open_cached(unfinished.open(path)?, SMALL_CACHE_BYTES, view.memory()).map_err(unwritten)?;
 
     let mut part = Vec::new();
     let mut part_bytes = 0;
@@ -56,7 +57,7 @@ fn write_backup(view: &View, path: &Path) -> Result<()> {
         part_bytes += key.len() + value.len();
         part.push((key, Some(value)));
 
-        if part.len() >= batch_size(PART_ROWS) || part_bytes >= PART_BYTES {
+        if part.len() >= batch_size(PART_ROWS) || part_bytes >= STEP_BYTES {
             engine.write(&mut part.drain(..), false).map_err(unwritten)?;
             part_bytes = 0;
         }

@@ -7,9 +7,8 @@ use crate::error::{Error, Result};
 use crate::receipt::Receipt;
 use crate::schema::{Query, RecordId, RecordOf, Schema};
 
-/// Limits of one part.
+/// The most records in one part. The memory budget limits its size.
 const PART_RECORDS: usize = 16_384;
-const PART_BYTES: usize = 16 << 20;
 
 impl<S: Schema> Store<S> {
     /// Stores any number of records, with one disk sync for thousands of them.
@@ -66,10 +65,11 @@ impl Inner {
         records: &mut impl Iterator<Item = R>,
     ) -> PartResult {
         let round = writer.store.applied() + 1;
+        let bytes_max = writer.store.view().memory().budget().batch_bytes();
         let mut draft = writer.store.draft();
         let mut part = PartResult { done: 0, receipt: Receipt::nothing(), error: None, ended: false };
         let mut bytes = 0;
-        while part.done < batch_size(PART_RECORDS) as u64 && bytes < PART_BYTES {
+        while part.done < batch_size(PART_RECORDS) as u64 && bytes < bytes_max {
             let Some(record) = records.next() else {
                 part.ended = true;
                 break;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Store;
 use crate::error::Result;
+use crate::memory::Memory;
 use crate::migrations::Migrations;
 use crate::schema::{Catalog, Schema, assert_no_merged_fields};
 use crate::storage::opfs;
@@ -39,6 +40,8 @@ impl<S: Schema> Store<S> {
     pub async fn open_in_browser_with_migrations(name: &str, migrations: Migrations<S>) -> Result<Self> {
         const { assert_no_merged_fields::<S>() };
         let catalog = Catalog::of::<S>()?;
-        Store::from_engine(Arc::new(opfs::open(name).await?), catalog, &migrations.into_steps())
+        let memory = Memory::default();
+        let engine = Arc::new(opfs::open(name, &memory).await?);
+        Store::from_engine(engine, catalog, &migrations.into_steps(), &memory, None)
     }
 }

@@ -10,7 +10,7 @@ use crate::machine::{
     Migrator, Preparer, Stage, Versions, WriteRules, clean_up_standalone, migrate, next_standalone_clean_up, prepare,
 };
 use crate::migrations::Migrations;
-use crate::schema::{Catalog, Schema, assert_no_merged_fields};
+use crate::schema::{Catalog, Schema};
 use crate::storage::StoreKind;
 
 /// The rounds of an upgrade share a disk sync until they take this much memory. A crash only repeats their work.
@@ -22,8 +22,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// [`Error::MigrationFailed`](crate::Error::MigrationFailed) names a step that has failed. Otherwise as for [`open`](Self::open).
     pub fn open_with_migrations(path: impl AsRef<Path>, kind: StoreKind, migrations: Migrations<S>) -> Result<Self> {
-        const { assert_no_merged_fields::<S>() };
-        Store::open_path(path.as_ref(), kind, Catalog::of::<S>()?, &migrations.into_steps())
+        Store::options().migrations(migrations).open(path, kind)
     }
 }
 

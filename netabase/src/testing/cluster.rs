@@ -72,6 +72,7 @@ pub struct Cluster<S: Schema> {
     steps: Vec<crate::machine::Step>,
     pub(super) network: TestNetwork,
     tuning: Tuning,
+    memory_bytes: usize,
     store: StoreKind,
     client_rules: Option<Arc<Rules>>,
     pub(super) hosts: Vec<NodeHost>,
@@ -366,7 +367,8 @@ impl<S: Schema> Cluster<S> {
     /// Returns the arguments with which a node starts.
     async fn node_parts(&mut self, host: usize, rebuild: Option<u64>) -> Result<NodeParts> {
         self.hosts[host].machine.set_level(Level::of_program().number());
-        let volume = self.hosts[host].disks.mount();
+        let memory = self.tuning.memory(Some(self.memory_bytes), Limits::default(), &self.catalog)?;
+        let volume = self.hosts[host].disks.mount().with_memory(memory);
         self.hosts[host].older_disks = self.hosts[host].disks.duplicate();
         let has_run = std::mem::replace(&mut self.hosts[host].has_run, true);
         let identity = self.hosts[host].identity.clone();

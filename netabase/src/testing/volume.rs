@@ -17,6 +17,7 @@ use super::{ForgetfulDisk, Unsynced};
 use crate::consensus::{LogFiles, NewLog};
 use crate::directory::{Disk, EVENTUAL, EVENTUAL_JOURNAL, REDB as STORE, ReserveFile};
 use crate::error::{Error, Result};
+use crate::memory::Memory;
 use crate::node::{
     MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, Volume, intact_metadata, load_snapshot,
 };
@@ -190,6 +191,7 @@ pub(crate) struct MountedDisks {
     disks: Disks,
     cuts: u64,
     store: CurrentEngine,
+    memory: Memory,
     disk_full_policy: Arc<DiskFullPolicy>,
 }
 
@@ -201,11 +203,21 @@ impl Disks {
     }
 
     fn mount_after(&self, cuts: u64) -> MountedDisks {
-        MountedDisks { disks: self.clone(), cuts, store: CurrentEngine::default(), disk_full_policy: Arc::default() }
+        MountedDisks {
+            disks: self.clone(),
+            cuts,
+            store: CurrentEngine::default(),
+            memory: Memory::default(),
+            disk_full_policy: Arc::default(),
+        }
     }
 }
 
 impl MountedDisks {
+    pub(crate) fn with_memory(self, memory: Memory) -> Self {
+        MountedDisks { memory, ..self }
+    }
+
     fn powered(&self) -> Result<MutexGuard<'_, Files>, StoreError> {
         let files = self.disks.files();
         if files.cuts == self.cuts {
@@ -235,7 +247,8 @@ impl MountedDisks {
         let disk = self.open_or_create(file)?;
         let files = DiskSite { file, copy, disks: self.disks.clone(), cuts: self.cuts };
         let disk = OverflowFile::new(disk, Arc::clone(&self.disk_full_policy));
-        Ok(CompactingEngine::new(Arc::new(RedbEngine::open_backend(disk)?), Box::new(files), CompactLimits::default()))
+        let engine = RedbEngine::open_cached(disk, self.memory.budget().cache_bytes(), &self.memory)?;
+        Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), CompactLimits::default()))
     }
 
     pub(crate) fn open_redb(&self) -> Result<Arc<CompactingEngine>, StoreError> {
@@ -279,7 +292,8 @@ impl Volume for MountedDisks {
 
     fn log_file_bytes(&self) -> u64 {
         let log = self.powered().ok().and_then(|files| files.log.clone());
-        log.and_then(|log| redb::StorageBackend::len(&log).ok()).unwrap_or(0)
+        // As on a real disk, the parts that were never written take no space.
+        log.and_then(|log| Some(redb::StorageBackend::len(&log).ok()?.min(log.bytes_used()))).unwrap_or(0)
     }
 
     fn create_new_log(&self) -> Result<Box<dyn NewLog>> {
@@ -447,6 +461,10 @@ impl Disk for MountedDisks {
 
     fn free_bytes(&self) -> Option<u64> {
         self.disks.free_bytes()
+    }
+
+    fn memory(&self) -> &Memory {
+        &self.memory
     }
 
     fn reserve_file(&self) -> Option<ReserveFile> {

@@ -60,6 +60,7 @@ use crate::handle::backend::Backend;
 use crate::handle::{JsonRecords, Netabase, Origin};
 use crate::level::Level;
 pub use crate::machine::{RemovalRounds, UndoGroup, UndoOutcome, UndoReport};
+use crate::memory::Memory;
 use crate::network::Sockets;
 use crate::node::{LockedDirectory, StoppedNode};
 pub use crate::schema::ValueType;
@@ -349,6 +350,7 @@ async fn connect(invite: &Invite, catalog: Catalog, request_timeout: Duration) -
         target: ClientTarget::of(invite.cluster(), &[], &invite),
         network_source: NetworkSource::Sockets { listen: Vec::new(), sockets: Sockets::System },
         request_timeout,
+        memory: Memory::default(),
         token: String::new(),
         files: None,
         members_file,

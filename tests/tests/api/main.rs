@@ -21,6 +21,7 @@ mod key_files;
 mod lagging_transactions;
 mod linearizable;
 mod membership;
+mod memory;
 mod modifiers;
 mod monitoring;
 mod one_cluster;

@@ -64,6 +64,7 @@ impl World {
         }
 
         let setup = Cluster::start(nodes).store(if random.happens(250) { StoreKind::Redb } else { StoreKind::Memory });
+        let setup = if batch_size == 3 { setup.memory_bytes(64 << 20) } else { setup };
         let cluster = if has_rules { setup.client_rules(first::rules()) } else { setup }.await?;
         for node in 0..nodes {
             world.sites.push(Site::new(Place::Follower, None));

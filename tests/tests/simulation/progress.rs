@@ -7,6 +7,7 @@
 mod absence;
 mod cases;
 mod conditions;
+mod slow_stores;
 mod small_disks;
 
 use std::cell::Cell;

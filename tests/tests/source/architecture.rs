@@ -19,6 +19,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("entropy", &["simulated"]),
     ("error", &[]),
     ("level", &["simulated"]),
+    ("memory", &[]),
     ("new_uuid", &["clock", "entropy"]),
     ("simulated", &[]),
     ("sync", &[]),
@@ -188,7 +189,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that all others may use.
-const USED_BY_ALL: &[&str] = &["batch_size", "collections", "error", "level", "sync", "timing"];
+const USED_BY_ALL: &[&str] = &["batch_size", "collections", "error", "level", "memory", "sync", "timing"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[

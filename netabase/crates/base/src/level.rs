@@ -36,7 +36,9 @@ impl Level {
     pub const FOURTH: Level = Level(4);
     /// Nodes probe each other and compress the log, and a client waits for its commands without sending them again.
     pub const FIFTH: Level = Level(5);
-    const NEWEST: Level = Level::FIFTH;
+    /// Nodes report a store that holds writes back.
+    pub const SIXTH: Level = Level(6);
+    const NEWEST: Level = Level::SIXTH;
 
     /// Returns the level with this number. There is no level 0: that gives the first one.
     pub fn new(number: u8) -> Level {

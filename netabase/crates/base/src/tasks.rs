@@ -83,6 +83,13 @@ pub async fn wait_for_disk() {
     simulated::wait_for_disk().await;
 }
 
+/// Marks the start of a flush of the store, which a simulation can delay.
+#[cfg_attr(not(feature = "testing"), expect(clippy::unused_async, reason = "a real disk blocks by itself"))]
+pub async fn wait_for_flush() {
+    #[cfg(feature = "testing")]
+    simulated::wait_for_flush().await;
+}
+
 /// Waits for the answer to a request in this queue. Returns `None` if the task that reads the queue has ended.
 ///
 /// Without the queue, the wait might never end: a request that arrives while the receiver is being dropped stays in the queue

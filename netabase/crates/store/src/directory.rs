@@ -15,6 +15,7 @@ pub use self::spill_file::CHANGES;
 pub use self::store_directories::stores_in;
 pub use self::watched_files::WatchedFiles;
 use crate::error::{Error, ErrorInternal as _, Result};
+use crate::memory::Memory;
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, OpenFileGuard, StoreError,
     check_small_file, file_backend, prefer_newest_commit, read_file,
@@ -48,6 +49,12 @@ pub trait Disk: Debug + Send + Sync {
     fn free_bytes(&self) -> Option<u64>;
     /// Returns the reserve file. `None` if these disks need none.
     fn reserve_file(&self) -> Option<ReserveFile>;
+    /// Returns the budget of the node or the client, within which the files have their caches.
+    fn memory(&self) -> &Memory;
+    /// Returns the folder for temporary files. `None` for simulated disks.
+    fn scratch_folder(&self) -> Option<PathBuf> {
+        None
+    }
     /// Returns the files that must stay in place. `None` for simulated disks.
     fn watched_files(&self) -> Option<Arc<WatchedFiles>> {
         None
@@ -60,8 +67,7 @@ pub struct Directory {
     pub path: PathBuf,
     /// Tells this directory from another one that later gets its path.
     id: Option<system::FileId>,
-    /// The size of redb's cache.
-    pub cache_bytes: usize,
+    memory: Memory,
     pub disk_full_policy: Arc<DiskFullPolicy>,
     compact_limits: CompactLimits,
     /// The replicated records. Their compaction must end before another store replaces them.
@@ -85,7 +91,7 @@ pub const FJALL: &str = "store.fjall";
 
 impl Directory {
     /// Opens the directory, and creates it if necessary.
-    pub fn open(path: &Path, cache_bytes: usize) -> Result<Self> {
+    pub fn open(path: &Path, memory: Memory) -> Result<Self> {
         create_private_directories(path).map_err(|source| Error::DataDirectory {
             reason: format!(
                 "`{}` cannot be created: {source}; choose another directory with `data_dir`",
@@ -109,7 +115,7 @@ impl Directory {
         Ok(Directory {
             path: path.to_owned(),
             id: system::file_id(path).map_err(|error| StoreError::Io(error).into_error())?,
-            cache_bytes,
+            memory,
             _open: disk_full_policy.count_open_file(),
             disk_full_policy,
             compact_limits: CompactLimits::default(),
@@ -196,6 +202,14 @@ impl Disk for Directory {
 
     fn reserve_file(&self) -> Option<ReserveFile> {
         Some(ReserveFile::new(&self.path))
+    }
+
+    fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    fn scratch_folder(&self) -> Option<PathBuf> {
+        Some(self.path.clone())
     }
 
     fn watched_files(&self) -> Option<Arc<WatchedFiles>> {

@@ -11,7 +11,7 @@
 
 pub mod eventual;
 
-use netabase_base::{batch_size, clock, collections, entropy, error, level, sync, tasks, timing};
+use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sync, tasks, timing};
 use netabase_network::network;
 use netabase_schema::schema;
 #[cfg(feature = "native")]

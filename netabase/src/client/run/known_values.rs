@@ -10,9 +10,6 @@ use crate::collections::{HashMap, HashSet};
 use crate::command::RecordKey;
 use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion};
 
-/// Beyond this size, no further answer is kept.
-const BYTES_MAX: usize = 16 << 20;
-
 #[derive(Debug, Default)]
 pub(super) struct KnownValues {
     by_key: HashMap<RecordKey, Option<Bytes>>,
@@ -21,12 +18,18 @@ pub(super) struct KnownValues {
     /// Written under rules. Only the member can tell whether the client may still read them.
     maybe_hidden: HashSet<RecordKey>,
     bytes: usize,
+    /// Beyond this size, no further answer is kept.
+    bytes_max: usize,
 }
 
 impl KnownValues {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        KnownValues { bytes_max, ..KnownValues::default() }
+    }
+
     /// Keeps an answer that has seen all writes so far.
     pub(super) fn on_answer(&mut self, wanted: &Wanted, found: &Found) {
-        if self.bytes >= BYTES_MAX {
+        if self.bytes >= self.bytes_max {
             return;
         }
         match (wanted, found) {
@@ -52,7 +55,7 @@ impl KnownValues {
                 _ = self.by_key.insert((write.record(), key.clone()), Some(write.payload().clone()))
             }
             // A removal may cascade to any type.
-            _ => *self = KnownValues::default(),
+            _ => *self = KnownValues::new(self.bytes_max),
         }
     }
 

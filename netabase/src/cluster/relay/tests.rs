@@ -15,7 +15,7 @@ fn command(number: u64) -> (CommandKey, EncodedCommand) {
 }
 
 fn relay() -> Arc<Relay> {
-    Arc::new(Relay::new(Arc::default()))
+    Arc::new(Relay::new(Arc::default(), &Memory::default()))
 }
 
 fn submit(relay: &Arc<Relay>, number: u64) -> RelayedCommand {
@@ -111,7 +111,7 @@ fn the_relay_is_bounded_and_drops_canceled_commands() {
     assert_eq!(relay.submit(name, bytes).map(drop), Err(RelayFull { limit: COMMANDS_MAX }));
     drop(waiting);
     let state = lock(&relay.state);
-    assert_eq!((state.waiting.len(), state.named.len(), state.bytes), (0, 0, 0));
+    assert_eq!((state.waiting.len(), state.named.len(), state.share.used_bytes()), (0, 0, 0));
     assert!(state.queue.len() <= 16, "{}", state.queue.len());
     drop(state);
     relay.close();

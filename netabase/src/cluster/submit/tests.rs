@@ -27,7 +27,7 @@ struct TestSubmitter {
 impl TestSubmitter {
     fn new() -> Self {
         let catalog = Catalog::of::<Item>().unwrap();
-        TestSubmitter { submitter: Arc::new(Submitter::new(catalog, TIMEOUT)), now: Instant::now() }
+        TestSubmitter { submitter: Arc::new(Submitter::new(catalog, TIMEOUT, &Memory::default())), now: Instant::now() }
     }
 
     /// Returns a submitter with an open session.

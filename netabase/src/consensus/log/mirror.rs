@@ -83,6 +83,11 @@ impl Mirror {
         }
     }
 
+    /// The size of the entries that this node has accepted, and not applied.
+    pub(crate) fn accepted_bytes(&self) -> usize {
+        self.accepted.values().map(|(_, entry)| entry.body.len()).sum()
+    }
+
     /// The entries from `round` on that this node accepted and that may not be chosen.
     pub(crate) fn accepted_from(&self, round: Round) -> impl Iterator<Item = Accepted> + '_ {
         self.accepted.range_from(&round).map(|(&round, (ballot, entry))| Accepted {

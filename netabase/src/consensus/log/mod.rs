@@ -31,6 +31,7 @@ mod pause;
 mod queue;
 mod request;
 mod rewrite;
+mod room;
 mod salvage;
 mod size;
 #[cfg(all(test, unix))]
@@ -54,11 +55,13 @@ pub(crate) use self::mirror::Mirror;
 pub(crate) use self::open::LogOwner;
 use self::queue::Queue;
 use self::request::Op;
+use self::room::LogRoom;
 pub(crate) use self::salvage::{SalvagedEntry, SalvagedLog};
 use self::size::LogSize;
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
+use crate::memory::STEP_BYTES;
 use crate::storage::catch_panic;
 use crate::storage::journal::JournalMark;
 
@@ -206,13 +209,12 @@ impl Log {
     /// # Errors
     /// [`Error::Storage`] if the file cannot be read.
     pub(crate) fn check_health(&self) -> Result<()> {
-        const PAGE_BYTES: usize = 4 << 20;
         let mut older = LogSize::default();
         let journaled = self.durable(|log| log.journaled.first().map(|row| row.round));
         let stored = open::first_round(&*self.file.database()?)?;
         let Some(mut from) = stored.into_iter().chain(journaled).min() else { return Ok(()) };
         loop {
-            let rows = self.read_chosen(from, PAGE_BYTES)?;
+            let rows = self.read_chosen(from, STEP_BYTES)?;
             let Some(last) = rows.last() else { break };
             from = last.round + 1;
             rows.iter().for_each(|row| older.count_row(row.round, row.entry.body.len()));
@@ -224,6 +226,11 @@ impl Log {
     /// The approximate size of the chosen rows after `round`.
     pub(crate) fn bytes_above(&self, round: Round) -> u64 {
         self.size().bytes_above(round)
+    }
+
+    /// Compares the rows with the disk space of `log.redb`.
+    pub(crate) fn room(&self, file_bytes: u64) -> LogRoom {
+        self.size().room(file_bytes)
     }
 
     /// Returns the round up to which rows must be removed to fit `bytes_max`; 0 if they fit.

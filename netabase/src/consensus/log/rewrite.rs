@@ -12,6 +12,7 @@ use redb::{
 
 use super::layout::{BALLOTS, CHOSEN, ENTRIES, META, PEERS, SEEN};
 use super::writer::Writer;
+use crate::memory::SMALL_CACHE_BYTES;
 use crate::storage::{SharedFile, catch_panic};
 use crate::sync::lock;
 
@@ -27,13 +28,18 @@ impl Writer {
         let failed = |error: &dyn std::fmt::Display| redb::Error::Corrupted(error.to_string());
         let copy = catch_panic("copying `log.redb`", || Ok(self.database().and_then(|database| copy_of(&database))));
         let bytes = copy.map_err(|error| failed(&error))??;
-        Ok(self.file.replace(new, &bytes)?)
+        let is_replaced = self.file.replace(new, &bytes)?;
+        if is_replaced {
+            lock(&self.size).on_rewritten();
+        }
+        Ok(is_replaced)
     }
 }
 
 fn copy_of(database: &Database) -> Result<Vec<u8>, redb::Error> {
     let file = Arc::new(InMemoryBackend::new());
-    let mut copy = Database::builder().create_with_backend(SharedFile(file.clone()))?;
+    let mut copy =
+        Database::builder().set_cache_size(SMALL_CACHE_BYTES).create_with_backend(SharedFile(file.clone()))?;
     let (from, to) = (database.begin_read()?, copy.begin_write()?);
     copy_table(&from, &to, META)?;
     copy_table(&from, &to, BALLOTS)?;

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use super::request::Op;
+use super::room::LogRoom;
 use crate::consensus::id::Round;
 
 /// A segment ends at this size or number of rows.
@@ -29,6 +30,8 @@ pub(super) struct Segment {
 pub(super) struct LogSize {
     segments: VecDeque<Segment>,
     pruned: Round,
+    /// The largest size before a pruning, since the file was last rewritten.
+    peak_bytes: u64,
 }
 
 impl LogSize {
@@ -70,9 +73,19 @@ impl LogSize {
     /// Removes the segments whose rows were pruned, up to and including `round`.
     pub(super) fn drop_through(&mut self, round: Round) {
         self.pruned = self.pruned.max(round);
+        self.peak_bytes = self.peak_bytes.max(self.bytes_above(0));
         while self.segments.front().is_some_and(|segment| segment.through <= round) {
             self.segments.pop_front();
         }
+    }
+
+    pub(super) fn on_rewritten(&mut self) {
+        self.peak_bytes = 0;
+    }
+
+    pub(super) fn room(&self, file_bytes: u64) -> LogRoom {
+        let row_bytes = self.bytes_above(0);
+        LogRoom { file_bytes, row_bytes, row_bytes_peak: self.peak_bytes.max(row_bytes) }
     }
 
     /// The size of the rows after `round`. May include rows of the segment that contains `round`.

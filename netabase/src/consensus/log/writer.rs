@@ -60,7 +60,7 @@ pub(super) struct Writer {
     pub(super) journal: Journal,
     pub(super) file: LogFile,
     pub(super) mirror: Arc<Mutex<Mirror>>,
-    size: Arc<Mutex<LogSize>>,
+    pub(super) size: Arc<Mutex<LogSize>>,
     pub(super) epoch: u64,
     status: Arc<WriterStatus>,
 }

@@ -58,7 +58,8 @@ impl ConsensusTask {
 
         let delays =
             |stall: &Stall| matches!(stall.cause, StallCause::OpenRound { .. }) || stall.node == self.context.config.me;
-        let is_delayed = seen.is_transferring || self.status.borrow().stalls.iter().any(delays);
+        let is_delayed =
+            seen.is_transferring || seen.awaits_other_flush || self.status.borrow().stalls.iter().any(delays);
         if self.drop_detector.poll(now, oldest, seen.step, is_delayed) {
             self.submitter.resend_all();
         }
@@ -67,6 +68,21 @@ impl ConsensusTask {
     fn is_disk_hung(&self, node: PeerId) -> bool {
         let hung = Stall { node, cause: StallCause::HungDisk };
         self.probes.condition(node).is_some_and(|condition| condition.stalls.contains(&hung))
+    }
+
+    fn has_slow_store(&self, node: PeerId) -> bool {
+        self.probes.condition(node).is_some_and(Condition::has_slow_store)
+    }
+
+    /// Returns whether the leader has a slow store, or so many voters that each majority needs one of them.
+    fn awaits_other_flush(&self, leader: Option<PeerId>) -> bool {
+        let (slow, others): (Vec<_>, Vec<_>) =
+            self.context.other_voters().partition(|voter| self.has_slow_store(*voter));
+        let voters = &self.context.config.voters;
+        let own_votes = usize::from(voters.position(&self.context.config.me).is_some());
+        let answering = others.into_iter().filter(|voter| self.probes.condition(*voter).is_some()).count();
+        leader.is_some_and(|leader| slow.contains(&leader))
+            || (!slow.is_empty() && own_votes + answering < voters.majority())
     }
 
     fn moves_bytes(&self, peer: PeerId) -> bool {
@@ -97,7 +113,8 @@ impl ConsensusTask {
             let deliveries = context.deliveries();
             let is_late = deliveries.owed_for(now, voter) > MOMENT && !self.moves_bytes(*voter);
             let is_left_out = !deliveries.is_receiver(now, voter, context.decided());
-            self.paxos.leads() && self.probes.answers(now, context, *voter) && (is_late || is_left_out)
+            let is_explained = self.has_slow_store(*voter);
+            self.paxos.leads() && self.probes.answers(now, context, *voter) && (is_late || is_left_out) && !is_explained
         };
         Observation {
             step: pace.step,
@@ -110,6 +127,8 @@ impl ConsensusTask {
             is_behind: lacks_rounds && !is_catching_up,
             snapshot_stall: self.installer.stall_cause(),
             is_disk_hung: context.log.hangs(STALL_TIME) && !context.log.is_paused(),
+            awaits_own_flush: self.retention.holds_writes_back(context),
+            awaits_other_flush: self.awaits_other_flush(leader),
             absent_voters: context.other_voters().filter(is_absent).collect(),
         }
     }

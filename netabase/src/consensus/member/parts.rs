@@ -67,6 +67,8 @@ pub(crate) struct ConsensusTaskParts {
     /// Maximum size of the log rows that are kept for members that lag.
     pub(crate) log_bytes_max: u64,
     pub(crate) surroundings: MeasureSurroundings,
+    /// Measures the disk space of `log.redb`.
+    pub(crate) log_file_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     /// Returns whether the file of the store was deleted or replaced.
     pub(crate) has_lost_store: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Whether this node must replace all its records with a snapshot from a peer.

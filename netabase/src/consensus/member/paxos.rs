@@ -83,7 +83,7 @@ impl PaxosDriver {
             timing,
             pace: Pace::default(),
             leadership: Leadership::new(timing, me, voters, now, entropy::fraction),
-            proposer: Proposer::default(),
+            proposer: Proposer::new(&submitter.memory),
             entries: Arc::new(EntryFactory::new(ids)),
             instance: None,
             instance_number: 0,

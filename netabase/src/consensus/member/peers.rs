@@ -158,11 +158,10 @@ impl Peers {
     }
 
     pub(super) fn send_probes(&self, context: &Arc<EpochContext>, own: &Condition) {
-        let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Probe(own.clone())) else { return };
-        let understands =
-            |peer: &PeerId| self.has_greeted(peer) && context.network.level_with(*peer) >= Some(Level::FIFTH);
-        for peer in context.other_voters().filter(understands) {
-            let answer = self.ask(context, peer, payload.clone());
+        for peer in context.other_voters().filter(|peer| self.has_greeted(peer)) {
+            let Some(level) = context.network.level_with(peer).filter(|level| *level >= Level::FIFTH) else { continue };
+            let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Probe(own.known_at(level))) else { return };
+            let answer = self.ask(context, peer, payload);
             self.reporter.spawn(async move {
                 let HeartbeatAnswer::Probe(condition) = answer.await? else { return None };
                 Some(Report::Probed { peer, condition })

@@ -45,6 +45,9 @@ pub(super) struct Retention {
     snapshot_round: Round,
     log_rule: PruningRule,
     surroundings: MeasureSurroundings,
+    log_file_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// The disk space of `log.redb` without rows, as last measured.
+    unused_log_bytes: u64,
     has_lost_store: Arc<dyn Fn() -> bool + Send + Sync>,
     history_due: Instant,
     /// Whether pruned changes take disk space until the next flush.
@@ -52,6 +55,8 @@ pub(super) struct Retention {
     /// Every member's store is synced up to this round, according to the leader.
     synced_by_all_round: Round,
     pruned_round: Round,
+    /// The last applied round when the log was last pruned, or needed no pruning.
+    applied_at_pruning: Round,
     /// The flush or the spill of the store that is in progress.
     flushing: Option<tasks::Task<Option<Result<Written>>>>,
     flush_schedule: FlushSchedule,
@@ -75,11 +80,14 @@ impl Retention {
             snapshot_round: parts.snapshot_round,
             log_rule: PruningRule::of_log(parts.log_bytes_max),
             surroundings: Arc::clone(&parts.surroundings),
+            log_file_bytes: Arc::clone(&parts.log_file_bytes),
+            unused_log_bytes: 0,
             has_lost_store: Arc::clone(&parts.has_lost_store),
             history_due: now + HISTORY_INTERVAL,
             has_pruned_history: false,
             synced_by_all_round: 0,
             pruned_round: 0,
+            applied_at_pruning: 0,
             flushing: None,
             flush_schedule: FlushSchedule::new(now, entropy::fraction),
             handled_pauses: 0,
@@ -150,7 +158,7 @@ impl Retention {
             || context.replica.machine().store().has_replaced_file();
         let is_pending = context.replica.machine().store().needs_flush();
         if !is_pending || !self.flush_schedule.take_due(now, unflushed, write_buffer_bytes(context), is_needed) {
-            if is_spill_due(unflushed, context.config.write_buffer_bytes)
+            if is_spill_due(unflushed, context.config.memory.budget().write_buffer_bytes())
                 && context.replica.free_bytes() >= SPILL_FREE_BYTES_MIN
             {
                 self.spill(context);
@@ -166,6 +174,7 @@ impl Retention {
         self.flushing = Some(tasks::spawn_local(async move {
             let durable = retry_log_write(|| replica.log(), &stopping, Log::barrier).await;
             let _timer = replica.flushes.start();
+            tasks::wait_for_flush().await;
             let done = if durable { tasks::spawn_blocking(move || flush.run()).await.ok() } else { None };
             reporter.send(Report::Flushed).await;
             done.map(|done| done.map(Written::Flush))
@@ -177,11 +186,22 @@ impl Retention {
         // A fast writer can fill a small disk between two of the regular measurements.
         let mut surroundings = (self.surroundings)();
         context.replica.set_free_bytes(surroundings.free_bytes);
+        self.follow_log_room(context, surroundings.free_bytes);
         surroundings.free_bytes = context.replica.lasting_free_bytes();
 
         match context.replica.machine().prune_history(surroundings) {
             Ok(has_pruned) => self.has_pruned_history |= has_pruned,
             Err(error) => tracing::warn!(%error, "cannot shorten the history"),
+        }
+    }
+
+    /// Runs before each flush, so a faster writer gets the space back sooner.
+    fn follow_log_room(&mut self, context: &EpochContext, free_bytes: u64) {
+        let room = context.log.room((self.log_file_bytes)());
+        self.unused_log_bytes = room.unused_bytes();
+        if room.is_rewrite_urgent(free_bytes) {
+            // If the log has failed, the housekeeping handles that.
+            let _ = context.log.rewrite().queued();
         }
     }
 
@@ -215,9 +235,15 @@ impl Retention {
         Ok(true)
     }
 
+    /// Returns whether the log has grown by about half a step of its pruning. So no writer is faster than that.
+    pub(super) fn is_pruning_due(&self, context: &EpochContext) -> bool {
+        context.log.bytes_above(self.applied_at_pruning) >= 2 * PRUNE_STEP_BYTES
+    }
+
     /// Prunes the log up to the round that every member's store has synced, or further if the log exceeds its size
     /// limit. A peer that fetches a snapshot needs the rows after `retained_after`.
     pub(super) fn prune(&mut self, context: &EpochContext, retained_after: Option<Round>) {
+        self.applied_at_pruning = context.replica.applied();
         let over_limit_round = self.over_limit_round(context);
         let needed = self.durable_round(context).min(retained_after.unwrap_or(Round::MAX));
         let wanted = self.synced_by_all_round.max(over_limit_round).min(needed);
@@ -239,7 +265,13 @@ impl Retention {
     /// Returns the round up to which rows must go even if a member lacks them. Age keeps no row: only members read the log.
     fn over_limit_round(&self, context: &EpochContext) -> Round {
         let demand = Demand { recent_bytes: 0, needed_bytes: u64::MAX };
-        context.log.round_to_prune(self.log_rule.bytes_to_keep(demand, context.replica.lasting_free_bytes()))
+        let free_bytes = context.replica.lasting_free_bytes().saturating_add(self.unused_log_bytes);
+        context.log.round_to_prune(self.log_rule.bytes_to_keep(demand, free_bytes))
+    }
+
+    /// Returns whether writes wait for a flush that has room on the disk.
+    pub(super) fn holds_writes_back(&self, context: &EpochContext) -> bool {
+        self.is_flushing() && is_store_lagging(context) && !self.is_stalled(context)
     }
 
     pub(super) fn is_stalled(&self, context: &EpochContext) -> bool {
@@ -294,7 +326,12 @@ fn disk_share(context: &EpochContext) -> u64 {
 pub(super) fn write_buffer_bytes(context: &EpochContext) -> usize {
     let record_bytes = context.replica.machine().store().usage().unwrap_or_default().record_bytes;
     let factor = if record_bytes > context.replica.free_bytes() / 4 { PAGE_FACTOR } else { 1 };
-    context.config.write_buffer_bytes.min(usize::try_from(disk_share(context) / factor).unwrap_or(usize::MAX))
+    context
+        .config
+        .memory
+        .budget()
+        .write_buffer_bytes()
+        .min(usize::try_from(disk_share(context) / factor).unwrap_or(usize::MAX))
 }
 
 /// Measures the rows that the log contained before the start, on another thread.

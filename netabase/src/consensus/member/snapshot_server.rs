@@ -219,6 +219,7 @@ impl SnapshotServer {
         let context = Arc::clone(context);
         self.reporter.spawn(async move {
             let encoded = tasks::spawn_blocking(move || {
+                context.config.memory.on_allocated(2 * length);
                 let mut bytes = vec![0; length];
                 content.read_at(offset, &mut bytes).map_err(|error| error.to_string())?;
                 if *blake3::hash(&bytes).as_bytes() != hash {
@@ -300,6 +301,7 @@ fn serve_rows(context: Arc<EpochContext>, rounds: Range<Round>, bytes_max: u64, 
                 answer_with(&context, reply, SyncAnswer::Compacted { through });
             }
             Ok(rows) => {
+                context.config.memory.on_allocated(rows.iter().map(|row| row.entry.body.len()).sum());
                 let rows = rows.into_iter().take_while(|row| row.round < rounds.end).map(Into::into).collect();
                 answer_with(&context, reply, SyncAnswer::Rows { rows, through });
             }

@@ -7,7 +7,7 @@ use crate::command::{Batch, Command, EntryIds, SessionId, Write};
 use crate::schema::RecordId;
 
 fn leading() -> Proposer {
-    let mut proposer = Proposer::default();
+    let mut proposer = Proposer::new(&Memory::default());
     proposer.lead();
     proposer
 }
@@ -54,7 +54,7 @@ fn queued_commands_become_one_entry() {
     assert!(proposer.next(now, &entries).is_none());
     assert_eq!(proposer.open(), 1);
     assert!(proposer.on_appended(now, proposal.number, AppendOutcome::Chosen(1)));
-    assert_eq!((proposer.open(), proposer.queue_bytes), (0, 0));
+    assert_eq!((proposer.open(), proposer.queued.used_bytes()), (0, 0));
 }
 
 /// Each open round raises the number of commands that the next one needs. A large command is enough by itself. If no
@@ -211,11 +211,11 @@ fn the_queue_is_bounded_and_takes_all_commands_or_none() {
     assert_eq!(proposer.push(two[..1].iter().cloned()), Err(ProposerFull));
 
     let mut proposer = leading();
-    let large = command(0, QUEUE_BYTES / 2);
+    let large = command(0, proposer.queued.bytes_max() + 1);
     assert_eq!(proposer.push(std::iter::once(large.clone())), Ok(()));
     assert_eq!(proposer.push(std::iter::once(large)), Err(ProposerFull));
     proposer.step_down();
-    assert_eq!(proposer.queue_bytes, 0);
+    assert_eq!(proposer.queued.used_bytes(), 0);
 }
 
 #[test]

@@ -24,6 +24,7 @@ use crate::handle::json::KeptStamps;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::handle::{Origin, Status, status};
 use crate::machine::Recorded;
+use crate::memory::Memory;
 use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::Ticket;
@@ -95,6 +96,10 @@ impl Backend for ClientBackend {
 impl Running for ClientBackend {
     fn network(&self) -> Network {
         self.client.shared.network()
+    }
+
+    fn memory(&self) -> &Memory {
+        &self.client.shared.submitter.memory
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

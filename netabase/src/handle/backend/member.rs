@@ -22,6 +22,7 @@ use crate::handle::json::KeptStamps;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::handle::{Origin, Status, status};
 use crate::machine::{Recorded, recorded};
+use crate::memory::Memory;
 use crate::network::{ClusterId, Network};
 use crate::node::Node;
 use crate::rights::Access;
@@ -101,6 +102,10 @@ impl Backend for MemberBackend {
 impl Running for MemberBackend {
     fn network(&self) -> Network {
         self.node.network.clone()
+    }
+
+    fn memory(&self) -> &Memory {
+        &self.node.submitter.memory
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::event::EventBus;
 use crate::eventual::ExchangedRecords;
 use crate::handle::{Origin, Status, status};
+use crate::memory::Memory;
 use crate::network::Network;
 use crate::node::PrivateNode;
 use crate::schema::{RecordId, RecordVtable};
@@ -45,6 +46,10 @@ impl Backend for PrivateNode {
 impl Running for PrivateNode {
     fn network(&self) -> Network {
         self.network.clone()
+    }
+
+    fn memory(&self) -> &Memory {
+        &self.memory
     }
 
     fn event_bus(&self) -> &EventBus<Event> {

@@ -157,7 +157,8 @@ async fn a_backup_under_full_load_restores_to_the_state_of_its_round() {
     let expected = expected(&cluster.replica(0).log(), backup.round);
 
     Netabase::<Item>::restore(&path, &new).await.expect("the backup is valid");
-    let store = crate::storage::RedbEngine::open_file(&new.join("store.redb")).expect("the store opens");
+    let store = crate::storage::RedbEngine::open_file(&new.join("store.redb"), &crate::memory::Memory::default())
+        .expect("the store opens");
     let restored = machine(Arc::new(store));
     assert_eq!((restored.applied(), restored.state_hash().expect("the read succeeds")), (backup.round, expected));
     drop(restored);
@@ -183,7 +184,7 @@ async fn half_a_restored_directory_is_refused_until_it_is_restored() {
     // Some file systems create this directory. It must not prevent a restore.
     std::fs::create_dir_all(new.join("lost+found")).expect("the directory can be created");
     {
-        let volume = Directory::open(&new, crate::storage::CACHE_BYTES).expect("a temporary directory");
+        let volume = Directory::open(&new, crate::memory::Memory::default()).expect("a temporary directory");
         volume
             .write_metadata(&StoredMetadata::Restoring.encode().expect("the metadata can be encoded"))
             .expect("the disk works");
@@ -231,7 +232,7 @@ async fn a_restore_leaves_the_files_of_a_running_one_alone() {
     let db = Netabase::<Item>::start().data_dir(directory.path().join("old")).await.expect("the node starts");
     db.backup(&path).await.expect("the file is written");
     db.shutdown().await.expect("the node stops");
-    let running = Directory::open(&new, 1 << 20).expect("a new directory");
+    let running = Directory::open(&new, crate::memory::Memory::default()).expect("a new directory");
     running.write_metadata(&StoredMetadata::Restoring.encode().expect("it can be encoded")).expect("a new file");
     let refused = Netabase::<Item>::restore(&path, &new).await;
     assert!(matches!(refused, Err(Error::DataDirectory { .. })), "{refused:?}");

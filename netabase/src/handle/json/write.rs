@@ -26,7 +26,6 @@ pub use self::import::CheckedRecord;
 use super::{JsonQuery, JsonRecords, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;
-use crate::cluster::Window;
 use crate::command::{Applied, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
@@ -139,7 +138,7 @@ impl JsonRecords {
             let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
         };
-        run_all(writes.into_iter(), IN_FLIGHT_MAX, Window::new(), put).await
+        run_all(writes.into_iter(), IN_FLIGHT_MAX, self.origin()?.window(), put).await
     }
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:

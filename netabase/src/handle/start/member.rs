@@ -236,8 +236,9 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
     let (listen, announced) = (options.listen_addresses()?, options.announced()?);
     let backups = options.backup_plan()?;
     let in_directory = |error| in_directory(&options.data_dir, error);
+    let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
-    let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, options.tuning.cache_bytes)?);
+    let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, memory)?);
     if options.cluster.recover_alone.is_some() {
         read_used_metadata(&*volume).map_err(in_directory)?;
     }

@@ -90,8 +90,9 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
     let (listen, peers) = (options.listen_addresses()?, options.peers()?);
     #[cfg(feature = "paxos")]
     let backups = options.backup_plan()?;
+    let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
-    let disk = Directory::open(&options.data_dir, options.tuning.cache_bytes)?;
+    let disk = Directory::open(&options.data_dir, memory)?;
     #[cfg(feature = "paxos")]
     crate::node::check_restored(&disk)?;
     crate::node::check_private_node(&disk, &catalog)?;

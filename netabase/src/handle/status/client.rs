@@ -47,6 +47,6 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
                 stuck: None,
             })
             .collect(),
-        ..Status::empty(client.network().peer_id(), client.target().cluster, role, level)
+        ..Status::empty(client.network().peer_id(), client.target().cluster, role, level, &client.submitter.memory)
     })
 }

@@ -57,7 +57,14 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
         differs: local_status.differs,
         records: records(&node.catalog, &replica),
         migrations: migrations(&node.catalog, &replica),
-        ..of_node(&node.network, node.cluster, role, replica.versions().level(), eventual.as_ref())?
+        ..of_node(
+            &node.network,
+            node.cluster,
+            role,
+            replica.versions().level(),
+            eventual.as_ref(),
+            &node.submitter.memory,
+        )?
     })
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::Role;
 use crate::error::Result;
 use crate::eventual::ExchangedRecords;
 use crate::level::Level;
+use crate::memory::Memory;
 use crate::network::{ClusterId, Network};
 use crate::node::PrivateNode;
 
@@ -41,7 +42,7 @@ pub(in crate::handle) fn status(node: &PrivateNode) -> Result<Status> {
         applied_round: view.applied(),
         durable_round: records.durable_view().applied(),
         records: known(&node.catalog).map(record_status).collect(),
-        ..of_node(&node.network, node.network_id, Role::Learner, Level::of_program(), Some(&exchanged))?
+        ..of_node(&node.network, node.network_id, Role::Learner, Level::of_program(), Some(&exchanged), &node.memory)?
     })
 }
 
@@ -52,6 +53,7 @@ pub(super) fn of_node(
     role: Role,
     level: Level,
     eventual: Option<&ExchangedRecords>,
+    memory: &Memory,
 ) -> Result<Status> {
     Ok(Status {
         listen_addresses: network.listen_addresses(),
@@ -62,6 +64,6 @@ pub(super) fn of_node(
         peers: eventual.map(|exchanged| peers(exchanged, network)).transpose()?.unwrap_or_default(),
         sync_progress: eventual.and_then(ExchangedRecords::progress),
         unread_records: eventual.map_or(Ok(0), |exchanged| exchanged.records.unread())?,
-        ..Status::empty(network.peer_id(), cluster, role, level.number())
+        ..Status::empty(network.peer_id(), cluster, role, level.number(), memory)
     })
 }

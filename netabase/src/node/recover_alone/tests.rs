@@ -255,7 +255,7 @@ async fn in_a_directory(kind: StoreKind) {
     let survivor = Survivors::of(3, kind);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let volume: Arc<dyn Volume> =
-        Arc::new(Directory::open(directory.path(), crate::storage::CACHE_BYTES).expect("a directory"));
+        Arc::new(Directory::open(directory.path(), crate::memory::Memory::default()).expect("a directory"));
     survivor.fill(&*volume, &voted()).await;
     recover(&volume, &survivor.identity, catalog(), kind).await.expect("the disk works");
     let metadata = read_used_metadata(&*volume).expect("node metadata");

@@ -115,7 +115,7 @@ pub(super) async fn run(
     }
     tasks::spawn_local(space::watch(
         volume.clone(),
-        crate::node::upkeep::follow_space(replica, submitter),
+        crate::node::upkeep::follow_space(replica, submitter, volume),
         Arc::clone(event_bus),
     ));
     tasks::spawn_local(crate::node::upkeep::Upkeep { replica: Arc::downgrade(replica), volume: volume.clone() }.run());
@@ -133,6 +133,7 @@ pub(super) async fn run(
             engine,
             history,
             history_room,
+            memory: volume.memory().clone(),
             disk: volume.clone(),
             network: network.clone(),
             peers: Peers::of_cluster(Arc::new(members), rules.is_none()),

@@ -8,6 +8,7 @@ use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
 use crate::cluster::Role;
 use crate::error::{Error, Result};
 use crate::handle::Netabase;
+use crate::memory::Memory;
 use crate::network::Identity;
 use crate::schema::{Catalog, Schema};
 
@@ -61,7 +62,7 @@ impl<S: Schema> Cluster<S> {
     /// # Errors
     /// As [`Connect::data_dir`](crate::Connect::data_dir).
     pub async fn client_with_copy(&self, data_dir: &Path) -> Result<Netabase<S>> {
-        let files = CopyFiles::open(data_dir).await?;
+        let files = CopyFiles::open(data_dir, &Memory::default()).await?;
         let identity = files.identity.clone();
         self.connect_as(identity, Role::Client, "", Some(files)).await
     }
@@ -155,6 +156,7 @@ impl<S: Schema> Cluster<S> {
             },
             network_source,
             request_timeout: self.tuning.cluster.request_timeout,
+            memory: Memory::default(),
             token: token.to_owned(),
             files,
             members_file: None,

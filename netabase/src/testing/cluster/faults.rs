@@ -127,6 +127,12 @@ impl<S: Schema> Cluster<S> {
         self.hosts[host].machine.delay_disk(delay);
     }
 
+    /// Lets each flush of a node's store take this much longer, while its log stays fast. Has an effect only in a
+    /// [`Simulation`](crate::testing::Simulation).
+    pub fn delay_flushes(&self, host: usize, delay: Option<Duration>) {
+        self.hosts[host].machine.delay_flushes(delay);
+    }
+
     /// Gives the disk of a node a size, until it loses its directory. The node then acts on its free space: it keeps less, or
     /// refuses puts. The disk itself still takes each write, unlike with [`limit_bytes`](crate::testing::ForgetfulDisk::limit_bytes).
     pub fn set_disk_size(&self, host: usize, bytes: u64) {

@@ -11,6 +11,7 @@ use crate::cluster::Genesis;
 use crate::error::{Error, Result};
 use crate::handle::ClientRules;
 use crate::machine::Step;
+use crate::memory::NODE_DEFAULT_BYTES_MAX;
 use crate::migrations::{Migrations, with_steps};
 use crate::network::Links;
 use crate::node::{StoredMetadata, Tuning};
@@ -47,6 +48,7 @@ pub struct Setup<S: Schema> {
     over_sockets: bool,
     seed: Option<u64>,
     tuning: Tuning,
+    memory_bytes: usize,
     store: StoreKind,
     client_rules: Option<Arc<Rules>>,
     steps: Vec<Step>,
@@ -60,6 +62,7 @@ impl<S: Schema> Setup<S> {
             over_sockets: false,
             seed: None,
             tuning: Tuning::default(),
+            memory_bytes: NODE_DEFAULT_BYTES_MAX,
             store: StoreKind::Redb,
             client_rules: None,
             steps: Vec::new(),
@@ -88,6 +91,13 @@ impl<S: Schema> Setup<S> {
         self
     }
 
+    /// Sets the memory budget of each node, as [`Start::memory_bytes`](crate::Start::memory_bytes) does. The default is 512 MiB on
+    /// every machine. The disks of the nodes are in memory, too, and do not count.
+    pub fn memory_bytes(mut self, bytes: usize) -> Self {
+        self.memory_bytes = bytes;
+        self
+    }
+
     /// Sets the storage engine of the nodes. The default is [`StoreKind::Redb`].
     pub fn store(mut self, store: StoreKind) -> Self {
         self.store = store;
@@ -107,7 +117,7 @@ impl<S: Schema> Setup<S> {
     }
 
     async fn run(self) -> Result<Cluster<S>> {
-        let Setup { voters, over_sockets, seed, tuning, store, client_rules, steps, schema } = self;
+        let Setup { voters, over_sockets, seed, tuning, memory_bytes, store, client_rules, steps, schema } = self;
         let is_simulated = World::current().is_some();
         if over_sockets && is_simulated {
             let reason =
@@ -126,6 +136,7 @@ impl<S: Schema> Setup<S> {
             steps,
             network,
             tuning,
+            memory_bytes,
             store,
             client_rules,
             hosts,

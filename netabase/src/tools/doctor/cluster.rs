@@ -81,6 +81,10 @@ fn of_stall(Stall { node, cause }: Stall) -> Finding {
         StallCause::NoRoom { .. } => {
             "Free space or enlarge its disk, and do not delete the node's own files. It then continues by itself. Keep the other voters running."
         }
+        StallCause::SlowStore => {
+            "Wait, and do not restart it: it continues when the flush ends. If that happens often, give it a disk with more IOPS, use \
+             ascending keys, or lower `Tuning::write_buffer_bytes` for shorter flushes."
+        }
         StallCause::NotCatchingUp | StallCause::NoVotes => {
             "Keep the other voters running. If its lag in `netabase members` does not shrink, check its log, its disk and its link."
         }

@@ -29,7 +29,7 @@ impl Site {
     }
 
     pub(super) fn of_store() -> Result<Site> {
-        let interfaces = vec![Interface::Store(Store::open("", StoreKind::Memory)?)];
+        let interfaces = vec![Interface::Store(Store::options().memory_bytes(64 << 20).open("", StoreKind::Memory)?)];
         Ok(Site { interfaces, ..Site::new(Place::Store, None) })
     }
 

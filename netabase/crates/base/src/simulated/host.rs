@@ -26,6 +26,7 @@ struct Faults {
     skew_s: i64,
     /// Only in a simulation, like the next fields.
     disk_delay: Option<Range<Duration>>,
+    flush_delay: Option<Duration>,
     frozen_until: Option<Instant>,
     /// The protocol level with which the node has started.
     level: Option<u8>,
@@ -65,6 +66,14 @@ impl Host {
 
     pub fn delay_disk(&self, delay: Option<Range<Duration>>) {
         self.faults().disk_delay = delay;
+    }
+
+    pub(crate) fn flush_delay(&self) -> Option<Duration> {
+        self.faults().flush_delay
+    }
+
+    pub fn delay_flushes(&self, delay: Option<Duration>) {
+        self.faults().flush_delay = delay;
     }
 
     /// Returns until when no task of this host may run.

@@ -13,6 +13,7 @@ use super::Task;
 #[cfg(feature = "testing")]
 use super::simulated;
 use crate::error::{Error, ErrorInternal as _, Result};
+use crate::memory::prepare_thread;
 #[cfg(feature = "testing")]
 use crate::simulated::{Host, World};
 
@@ -62,7 +63,8 @@ pub fn spawn_thread<F: Future<Output = ()> + 'static>(
         return Ok(Thread::Simulated(simulated::Thread::spawn(&world, Box::pin(async { task().await }))));
     }
     let failed = |source| Error::storage(format!("the thread `{name}` cannot be started"), source);
-    let runtime = runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    let runtime =
+        runtime::Builder::new_current_thread().enable_all().on_thread_unpark(prepare_thread).build().map_err(failed)?;
     #[cfg(feature = "testing")]
     let host = Host::current();
     let run = move || {
@@ -105,7 +107,10 @@ fn start_blocking(work: Box<dyn FnOnce() + Send>) {
     if let Some(world) = World::current() {
         return simulated::spawn_blocking(&world, work);
     }
-    drop(fallback::runtime().spawn_blocking(work));
+    drop(fallback::runtime().spawn_blocking(|| {
+        prepare_thread();
+        work();
+    }));
 }
 
 /// The same for long work, such as copying the whole state. It gets a thread with low priority: a thread cannot raise its
@@ -133,6 +138,7 @@ fn start_in_background(work: Box<dyn FnOnce() + Send>) -> Result<()> {
         return Ok(());
     }
     let thread = thread::Builder::new().name("netabase-copy".to_owned()).spawn(|| {
+        prepare_thread();
         crate::system::lower_priority();
         work();
     });

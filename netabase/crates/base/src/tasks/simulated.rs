@@ -4,7 +4,7 @@ use futures::future::{AbortHandle, FutureExt as _, LocalBoxFuture, abortable};
 use tokio::sync::oneshot;
 
 use super::time;
-use crate::simulated::{ThreadId, World};
+use crate::simulated::{Host, ThreadId, World};
 
 #[derive(Debug)]
 pub struct Task<T> {
@@ -61,6 +61,14 @@ pub(super) async fn wait_for_disk() {
     if let Some(delay) = World::current().map(|world| world.disk_delay()) {
         // Even without a delay, other tasks can run first.
         futures::join!(time::sleep(delay), yield_now());
+    }
+}
+
+pub(super) async fn wait_for_flush() {
+    if World::current().is_some()
+        && let Some(delay) = Host::current().flush_delay()
+    {
+        time::sleep(delay).await;
     }
 }
 

@@ -118,7 +118,7 @@ impl PaxosBehaviour {
             }
             return Err(ConnectionDenied::new(DenyReason::Connections(peer)));
         }
-        let (mut outbound, queues) = OutboundQueues::open();
+        let (mut outbound, queues) = OutboundQueues::open(&self.directory.limits);
         outbound.transfer = Arc::clone(&transfer);
         let level = outbound.level.clone();
         self.opening.insert(connection, outbound);
@@ -276,7 +276,7 @@ mod tests {
         for (peer, is_accepted) in [(node, true), (client, false)] {
             for id in &ids {
                 behaviour.established.insert(*id, peer);
-                directory.add_connection(peer, *id, OutboundQueues::open().0);
+                directory.add_connection(peer, *id, OutboundQueues::open(&limits).0);
             }
             assert!(behaviour.handler(peer, next, None).is_err(), "the limit of open connections");
             ids.iter().for_each(|id| directory.remove_connection(peer, *id));

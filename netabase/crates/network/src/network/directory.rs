@@ -26,7 +26,7 @@ use super::{
     handshakes::OpenHandshakes,
     in_flight::{InFlightLimit, InFlightPermit},
     inbound::{NetworkEvent, Routes},
-    limits::{NetworkLimits, OUTBOUND_QUEUE_BYTES_MAX, OUTBOUND_QUEUE_MAX},
+    limits::{NetworkLimits, OUTBOUND_QUEUE_MAX},
     peer_level::PeerLevel,
     peer_limits::{Access, PeerLimits},
     protocol::Channel,
@@ -65,12 +65,12 @@ pub(super) struct OutboundQueues {
 }
 
 impl OutboundQueues {
-    pub(super) fn open() -> (OutboundQueues, OutboundReceivers) {
+    pub(super) fn open(limits: &NetworkLimits) -> (OutboundQueues, OutboundReceivers) {
         let mut receivers = array::from_fn(|_| None);
         let queues = array::from_fn(|channel| {
             let (sender, receiver) = mpsc::channel(OUTBOUND_QUEUE_MAX);
             receivers[channel] = Some(receiver);
-            (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, OUTBOUND_QUEUE_BYTES_MAX))
+            (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, limits.outbound_bytes_max()))
         });
         let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
         let level = PeerLevel::new(Level::of_program());
@@ -437,9 +437,9 @@ mod tests {
         let send = |to| directory.send(to, Channel::Paxos, Bytes::new(), Instant::now()).map(drop);
         let ids = [1, 2].map(ConnectionId::new_unchecked);
         let mut queues = ids.map(|id| {
-            let (outbound, queues) = OutboundQueues::open();
+            let (outbound, queues) = OutboundQueues::open(&directory.limits);
             directory.add_connection(peer, id, outbound);
-            directory.add_connection(stranger, id, OutboundQueues::open().0);
+            directory.add_connection(stranger, id, OutboundQueues::open(&directory.limits).0);
             queues
         });
         assert_eq!((send(peer), send(stranger)), (Ok(()), Err(RequestError::NotConnected)));
@@ -459,7 +459,7 @@ mod tests {
         let peer = PeerId::random();
         let directory = Directory::new(NetworkLimits::default(), false, [peer]);
         let network = Network::new(PeerId::random(), directory.clone());
-        let (outbound, mut queues) = OutboundQueues::open();
+        let (outbound, mut queues) = OutboundQueues::open(&directory.limits);
         directory.add_connection(peer, ConnectionId::new_unchecked(1), outbound);
         directory.record_answer(&peer, false);
         for (result, is_silent) in [(Err(RequestError::ConnectionLost), true), (Ok(Bytes::new()), false)] {

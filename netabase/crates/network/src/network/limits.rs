@@ -14,13 +14,9 @@ pub(crate) const ROUTE_QUEUE_MAX: usize = 1024;
 pub(crate) const OUTBOUND_QUEUE_MAX: usize = 4096;
 /// Requests that were sent and have no answer yet, per connection and channel.
 pub(crate) const IN_FLIGHT_MAX: usize = 8192;
-/// Payload bytes of the requests that wait, per connection and channel. One request always fits.
-pub(crate) const OUTBOUND_QUEUE_BYTES_MAX: usize = 128 << 20;
 /// Unanswered requests of one peer per channel. Beyond it the peer is not read.
 pub(crate) const UNANSWERED_MAX: usize = 512;
-/// Payload bytes of these requests and of the answers that wait to be written. One request always fits.
-pub(crate) const UNANSWERED_BYTES_MAX: usize = 64 << 20;
-/// How far the receive windows of one connection may grow in total, beyond the 256 KiB of each stream. With a round trip of
+/// How far the receive windows of one connection may grow at most, beyond the 256 KiB of each stream. With a round trip of
 /// 100 ms, this allows 160 MiB per second.
 pub(crate) const WINDOW_GROWTH_BYTES_MAX: usize = 16 << 20;
 /// Bytes read from a substream at a time: the first number until a read has filled the buffer. Most clients send little.
@@ -88,6 +84,8 @@ pub struct NetworkLimits {
     pub(crate) streams_max: u32,
     /// Bytes of the unanswered requests of one client, and of the answers that it has not read.
     pub(crate) bytes_in_flight_max: usize,
+    /// The same for each channel of a node. The memory budget sets it. One request always fits.
+    pub(crate) queue_bytes_max: usize,
     /// Requests of one peer that is not a node.
     pub(crate) requests_per_second_max: u32,
     /// Strangers from one address. Beyond it, connections from there are refused without a handshake.
@@ -120,6 +118,7 @@ impl Default for NetworkLimits {
             connections_max: 2048,
             streams_max: 64,
             bytes_in_flight_max: 16 << 20,
+            queue_bytes_max: 64 << 20,
             requests_per_second_max: 100_000,
             strangers_per_second_max: 32,
             slow_reader_timeout: Duration::from_secs(10),
@@ -159,7 +158,7 @@ impl NetworkLimits {
 
     /// Sets how many streams a connection may carry, in both directions together: from 32 to 1,024. The default is 64.
     /// A peer that opens more, or that keeps opening new ones, loses the connection. A peer can send 256 KiB per stream
-    /// and another 16 MiB per connection before the node reads them.
+    /// and up to 16 MiB more per connection before the node reads them.
     ///
     /// With the cargo feature `nat`, a node relays half as many connections, and a quarter as many for one node.
     #[must_use]
@@ -202,6 +201,18 @@ impl NetworkLimits {
     }
 }
 
+impl NetworkLimits {
+    /// Returns the payload bytes of the requests that may wait, per connection and channel. One request always fits.
+    pub(crate) fn outbound_bytes_max(&self) -> usize {
+        // A full queue fails a request, so the proposals of all open rounds must fit. They are a quarter of a promise.
+        (2 * self.queue_bytes_max).max(self.paxos_bytes_max / 3)
+    }
+
+    pub(crate) fn window_growth_bytes(&self) -> usize {
+        (self.queue_bytes_max / 2).min(WINDOW_GROWTH_BYTES_MAX)
+    }
+}
+
 /// The methods of [`NetworkLimits`] for the other crates of Netabase. Users cannot name this trait.
 #[doc(hidden)]
 pub trait NetworkLimitsInternal: Sized {
@@ -215,6 +226,9 @@ pub trait NetworkLimitsInternal: Sized {
     fn payload_bytes_max(&self, channel: Channel) -> usize;
 
     fn with_payload_bytes_max(self, channel: Channel, bytes: usize) -> Self;
+
+    /// Sets the bytes that may wait in each queue from and to a node.
+    fn with_queue_bytes_max(self, bytes: usize) -> Self;
 
     /// Sets the longest pause between two attempts to connect.
     fn with_redial_max(self, redial_max: Duration) -> Self;
@@ -268,6 +282,10 @@ impl NetworkLimitsInternal for NetworkLimits {
             Channel::Client => self.client_bytes_max = bytes,
         }
         self
+    }
+
+    fn with_queue_bytes_max(self, queue_bytes_max: usize) -> Self {
+        NetworkLimits { queue_bytes_max, ..self }
     }
 
     fn with_redial_max(self, redial_max: Duration) -> Self {

@@ -19,10 +19,7 @@ use libp2p::core::{
 };
 use yamux::{Config, Connection, ConnectionError, DEFAULT_CREDIT, Mode, Stream};
 
-use super::{
-    limits::{CLOSE_TIME_MAX, WINDOW_GROWTH_BYTES_MAX},
-    protocol::YAMUX_PROTOCOL,
-};
+use super::{limits::CLOSE_TIME_MAX, protocol::YAMUX_PROTOCOL};
 use crate::tasks::time::{Sleep, sleep};
 
 /// The upgrade that turns an encrypted connection into a [`Muxer`].
@@ -30,8 +27,8 @@ use crate::tasks::time::{Sleep, sleep};
 pub(super) struct Yamux(Config);
 
 impl Yamux {
-    pub(super) fn new(streams_max: usize) -> Self {
-        let windows_bytes_max = streams_max * DEFAULT_CREDIT as usize + WINDOW_GROWTH_BYTES_MAX;
+    pub(super) fn new(streams_max: usize, window_growth_bytes: usize) -> Self {
+        let windows_bytes_max = streams_max * DEFAULT_CREDIT as usize + window_growth_bytes;
         let mut config = Config::default();
         // In this order: each setter panics unless every stream can have its first window.
         config.set_max_num_streams(streams_max).set_max_connection_receive_window(Some(windows_bytes_max));
@@ -132,6 +129,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::network::limits::WINDOW_GROWTH_BYTES_MAX;
 
     /// Regression: a peer that answered a ping late could make a node store up to 1 GiB per connection.
     #[tokio::test]
@@ -142,7 +140,7 @@ mod tests {
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let dialled = memory.dial(address, opts).unwrap().await.unwrap();
         let accepted = memory.select_next_some().await.into_incoming().unwrap().0.await.unwrap();
-        let mut node = Yamux::new(64).upgrade_inbound(accepted, YAMUX_PROTOCOL).await.unwrap();
+        let mut node = Yamux::new(64, WINDOW_GROWTH_BYTES_MAX).upgrade_inbound(accepted, YAMUX_PROTOCOL).await.unwrap();
         let mut peer = libp2p::yamux::Config::default().upgrade_outbound(dialled, YAMUX_PROTOCOL).await.unwrap();
 
         // The node sends its ping, and the peer does not run yet.

@@ -22,7 +22,7 @@ use super::bucket::TokenBucket;
 use super::in_flight::InFlightLimit;
 use super::limits::{
     BAD_MESSAGES_BURST, BAD_MESSAGES_PER_SECOND, NEW_CONNECTIONS_PER_SECOND, NEW_STREAMS_PER_SECOND, NetworkLimits,
-    UNANSWERED_BYTES_MAX, UNANSWERED_MAX,
+    UNANSWERED_MAX,
 };
 use super::protocol::{Channel, PerChannel};
 
@@ -57,7 +57,7 @@ impl PeerLimits {
         let rate = limits.requests_per_second_max;
         let bytes_max = |channel| match channel {
             Channel::Client => limits.bytes_in_flight_max,
-            _ => UNANSWERED_BYTES_MAX,
+            _ => limits.queue_bytes_max,
         };
         Arc::new(PeerLimits {
             access: Mutex::new(access),

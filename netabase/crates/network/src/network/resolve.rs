@@ -176,7 +176,7 @@ mod tests {
 
     fn transport(keypair: &Keypair) -> Boxed<Output> {
         let noise = noise::Config::new(keypair).unwrap();
-        Tcp::default().upgrade(Version::V1).authenticate(noise).multiplex(Yamux::new(1)).boxed()
+        Tcp::default().upgrade(Version::V1).authenticate(noise).multiplex(Yamux::new(1, 0)).boxed()
     }
 
     #[test]

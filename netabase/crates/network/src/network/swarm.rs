@@ -85,7 +85,7 @@ pub(super) fn build(
         None => noise,
     };
     let noise = MeteredNoise { noise, transfers: Arc::clone(&directory.new_transfers) };
-    let muxer = Yamux::new(limits.streams_max as usize);
+    let muxer = Yamux::new(limits.streams_max as usize, limits.window_growth_bytes());
     #[cfg_attr(not(feature = "nat"), expect(unused_mut, reason = "only hole punching adds a behaviour"))]
     let mut behaviour = Behaviour::new(directory.clone(), events);
     let transport = match sockets {

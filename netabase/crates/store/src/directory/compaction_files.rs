@@ -7,6 +7,7 @@ use redb::backends::FileBackend;
 
 use super::space::room_for_copy;
 use super::{CHANGES, Directory, WatchedFiles};
+use crate::memory::{Memory, SMALL_CACHE_BYTES};
 use crate::storage::{
     CompactLimits, CompactingEngine, CompactionFiles, DiskFullPolicy, Engine, OverflowFile, RedbEngine, StoreError,
     file_backend, open_or_make,
@@ -16,9 +17,6 @@ use crate::system::file_id;
 use crate::system::replace::{FileInUse, OldFile, Target};
 use crate::system::space::{allocated_bytes, free_bytes};
 
-/// Spilled changes are mostly read once, when they are pruned.
-const SPILL_CACHE_BYTES: usize = 2 << 20;
-
 /// A redb file in a directory that only this process has open.
 #[derive(Clone, Debug)]
 pub(super) struct DirectoryCompactionFiles {
@@ -26,6 +24,7 @@ pub(super) struct DirectoryCompactionFiles {
     pub(super) target: Target,
     watched: Arc<WatchedFiles>,
     disk_full_policy: Arc<DiskFullPolicy>,
+    memory: Memory,
     cache_bytes: usize,
     limits: CompactLimits,
 }
@@ -45,13 +44,16 @@ impl DirectoryCompactionFiles {
             target: Target::closed(directory.file(file), directory.file(copy)),
             watched: Arc::clone(&directory.watched),
             disk_full_policy: Arc::clone(&directory.disk_full_policy),
-            cache_bytes: if file == CHANGES { SPILL_CACHE_BYTES } else { directory.cache_bytes },
+            memory: directory.memory.clone(),
+            // Spilled changes are mostly read once, when they are pruned.
+            cache_bytes: if file == CHANGES { SMALL_CACHE_BYTES } else { directory.memory.budget().cache_bytes() },
             limits: directory.compact_limits,
         }
     }
 
     pub(super) fn open(self) -> Result<Arc<CompactingEngine>, StoreError> {
-        let engine = self.engine_in(open_or_make(&self.target.path)?, Arc::new(AtomicBool::new(true)))?;
+        let engine =
+            self.engine_in(open_or_make(&self.target.path)?, Arc::new(AtomicBool::new(true)), self.cache_bytes)?;
         // A start does not need the spilled changes.
         if self.name != CHANGES {
             self.watched.watch(&self.name);
@@ -63,10 +65,15 @@ impl DirectoryCompactionFiles {
         Ok(CompactingEngine::new(engine, Box::new(OpenFiles { files: self, file, in_use: Mutex::default() }), limits))
     }
 
-    fn engine_in(&self, file: FileBackend, in_use: Arc<AtomicBool>) -> Result<Arc<dyn Engine>, StoreError> {
+    fn engine_in(
+        &self,
+        file: FileBackend,
+        in_use: Arc<AtomicBool>,
+        cache_bytes: usize,
+    ) -> Result<Arc<dyn Engine>, StoreError> {
         let file = OverflowFile::with_in_use_flag(file, Arc::clone(&self.disk_full_policy), in_use);
         let file = if self.name == CHANGES { file.paced() } else { file };
-        Ok(Arc::new(RedbEngine::open_cached(file, self.cache_bytes)?))
+        Ok(Arc::new(RedbEngine::open_cached(file, cache_bytes, &self.memory)?))
     }
 }
 
@@ -85,7 +92,14 @@ impl CompactionFiles for OpenFiles {
         let file = lock(&self.file).create_copy()?;
         let in_use = Arc::new(AtomicBool::new(false));
         *lock(&self.in_use) = Arc::clone(&in_use);
-        self.files.engine_in(file_backend(file)?, in_use)
+        self.files.engine_in(file_backend(file)?, in_use, SMALL_CACHE_BYTES.min(self.files.cache_bytes))
+    }
+
+    fn reopen_copy(&self, copy: Arc<dyn Engine>) -> Result<Arc<dyn Engine>, StoreError> {
+        drop(copy);
+        let file = file_backend(lock(&self.file).open_copy()?)?;
+        let in_use = Arc::clone(&lock(&self.in_use));
+        self.files.engine_in(file, in_use, self.files.cache_bytes)
     }
 
     fn install_copy(&self) -> Result<(), StoreError> {

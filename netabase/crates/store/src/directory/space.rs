@@ -5,7 +5,8 @@ pub use crate::storage::LOW_WATER_BYTES;
 /// Below this, the reserve file shrinks to what a start needs.
 pub const FULL_BYTES: u64 = 16 << 20;
 
-/// Returns why records are refused with this much free space, and this much that removed records have left in their file.
+/// Returns why records are refused with this much free space, and this much that removed records and pruned rounds have left in their
+/// files.
 pub fn write_refusal(free_bytes: u64, reusable_bytes: u64) -> Option<String> {
     (free_bytes.saturating_add(reusable_bytes) < LOW_WATER_BYTES || free_bytes < FULL_BYTES).then(|| {
         format!(

@@ -45,14 +45,14 @@ impl Directory {
 
     #[cfg(feature = "sled")]
     pub fn open_sled(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
-        let mut engine = crate::storage::SledEngine::open_directory(path, self.cache_bytes)?;
+        let mut engine = crate::storage::SledEngine::open_directory(path, self.memory.budget().cache_bytes())?;
         engine.disk_full_policy = Arc::clone(&self.disk_full_policy);
         Ok(Arc::new(engine))
     }
 
     #[cfg(feature = "fjall")]
     pub fn open_fjall(&self, path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
-        let mut engine = crate::storage::FjallEngine::open_directory(path, self.cache_bytes)?;
+        let mut engine = crate::storage::FjallEngine::open_directory(path, self.memory.budget().cache_bytes())?;
         engine.disk_full_policy = Arc::clone(&self.disk_full_policy);
         Ok(Arc::new(engine))
     }

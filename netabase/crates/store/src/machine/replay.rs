@@ -14,7 +14,6 @@ use super::sessions::SessionLimits;
 use super::{CommandAnswer, Machine, StateHash};
 use crate::command::{Action, Command, Digest, Entry, RangeRead, Read, RequestId, SessionId, Transaction, Write};
 #[cfg(any(feature = "fjall", feature = "sled"))]
-use crate::storage::CACHE_BYTES;
 #[cfg(feature = "fjall")]
 use crate::storage::FjallEngine;
 #[cfg(feature = "sled")]
@@ -194,19 +193,19 @@ proptest! {
         let rows = Replica::new(move || Arc::clone(&engine)).run(&in_memory, &log, &expected);
         let directory = TempDir::new().expect("a temporary directory");
         let path = directory.path().join("store.redb");
-        let redb = Replica::new(move || Arc::new(RedbEngine::open_file(&path).expect("the file opens")));
+        let redb = Replica::new(move || Arc::new(RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("the file opens")));
         prop_assert_eq!(&rows, &redb.run(&on_redb, &log, &expected));
         #[cfg(feature = "sled")]
         {
             let path = directory.path().join("store.sled");
-            let open = move || SledEngine::open_directory(&path, CACHE_BYTES).expect("the directory opens");
+            let open = move || SledEngine::open_directory(&path, crate::memory::Budget::default().cache_bytes()).expect("the directory opens");
             let sled = Replica::new(move || Arc::new(open()));
             prop_assert_eq!(&rows, &sled.run(&on_sled, &log, &expected));
         }
         #[cfg(feature = "fjall")]
         {
             let path = directory.path().join("store.fjall");
-            let open = move || FjallEngine::open_directory(&path, CACHE_BYTES).expect("the directory opens");
+            let open = move || FjallEngine::open_directory(&path, crate::memory::Budget::default().cache_bytes()).expect("the directory opens");
             let fjall = Replica::new(move || Arc::new(open()));
             prop_assert_eq!(&rows, &fjall.run(&on_fjall, &log, &expected));
         }

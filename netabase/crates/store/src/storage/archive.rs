@@ -46,9 +46,8 @@ const HASH_BYTES: usize = 32;
 const CHECKSUM_MISMATCH: &str = "its rows differ from those that were written: check the disk of the node that made it";
 /// The maximum length of a row: a record, or a change, which holds the record before and after a write.
 const ROW_BYTES_MAX: usize = 128 << 20;
-/// Rows are written to an engine in batches of this size, and a sync follows after this many batches.
-const BATCH_BYTES: usize = 8 << 20;
-const SYNC_BATCHES: usize = 8;
+/// While rows are written to an engine, a sync follows after this many bytes.
+const SYNC_BYTES: usize = 64 << 20;
 
 /// Identifies a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -252,6 +251,7 @@ impl<'f> ArchiveReader<'f> {
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Header, ArchiveError> {
         let (mut batch, mut bytes, mut batches) = (Vec::new(), 0, 0);
+        let step_bytes = engine.step_bytes();
         let mut left = Sum::default();
         while let Some((key, value)) = self.next_row()? {
             if key.first().is_some_and(|space| self.skipped_spaces.contains(space)) {
@@ -262,12 +262,12 @@ impl<'f> ArchiveReader<'f> {
             }
             bytes += key.len() + value.len();
             batch.push((key, Some(value)));
-            if bytes >= BATCH_BYTES {
+            if bytes >= step_bytes {
                 if !should_continue() {
                     return Err(ArchiveError::Stopped);
                 }
                 batches += 1;
-                engine.write(&mut batch.drain(..), batches % SYNC_BATCHES == 0)?;
+                engine.write(&mut batch.drain(..), batches % (SYNC_BYTES / step_bytes) == 0)?;
                 bytes = 0;
             }
         }

@@ -31,6 +31,7 @@ use super::cursor::BoxedCursor;
 use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency, Usage};
 use super::redb::row_bytes;
 use super::view::EngineKeepAlive;
+use crate::memory::STEP_BYTES;
 use crate::sync::lock;
 
 const LOG_TARGET: &str = "netabase::storage::compact";
@@ -48,6 +49,10 @@ pub trait CompactionFiles: fmt::Debug + Send + Sync {
     fn has_free_bytes(&self, bytes: u64) -> bool;
     /// Creates an empty engine for the copy, next to the file in use. Replaces an earlier copy.
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError>;
+    /// Prepares the complete copy for its use. It gets its whole cache only now, since the file in use needs its own until then.
+    fn reopen_copy(&self, copy: Arc<dyn Engine>) -> Result<Arc<dyn Engine>, StoreError> {
+        Ok(copy)
+    }
     /// Renames the copy, which is synced, over the file in use. After an error, both have their old names.
     fn install_copy(&self) -> Result<(), StoreError>;
     /// Makes that rename durable.
@@ -71,7 +76,12 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Limits { busy_saving_min: 256 << 20, quiet_saving_min: 2 << 20, chunk_bytes: 4 << 20, sync_bytes: 32 << 20 }
+        Limits {
+            busy_saving_min: 256 << 20,
+            quiet_saving_min: 2 << 20,
+            chunk_bytes: STEP_BYTES as u64,
+            sync_bytes: 32 << 20,
+        }
     }
 }
 
@@ -185,7 +195,7 @@ impl CompactingEngine {
         if has_more {
             state.copy = Some(copy);
         } else {
-            self.finish(state, copy.engine)?;
+            self.finish(state, self.files.reopen_copy(copy.engine)?)?;
         }
         Ok(has_more)
     }

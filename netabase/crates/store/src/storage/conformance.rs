@@ -322,14 +322,14 @@ proptest! {
         let directory = TempDir::new().expect("a temporary directory");
         let path = directory.path().join("store.redb");
         let mut redb = Subject::new(move || {
-            let engine = RedbEngine::open_file(&path).expect("the file opens");
+            let engine = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("the file opens");
             Store::open(Arc::new(engine)).expect("it opens")
         });
         #[cfg(feature = "sled")]
         let mut sled = {
             let path = directory.path().join("store.sled");
             Subject::new(move || {
-                let engine = super::SledEngine::open_directory(&path, super::CACHE_BYTES).expect("the directory opens");
+                let engine = super::SledEngine::open_directory(&path, crate::memory::Budget::default().cache_bytes()).expect("the directory opens");
                 Store::open(Arc::new(engine)).expect("it opens")
             })
         };
@@ -337,7 +337,7 @@ proptest! {
         let mut fjall = {
             let path = directory.path().join("store.fjall");
             Subject::new(move || {
-                let engine = super::FjallEngine::open_directory(&path, super::CACHE_BYTES).expect("the directory opens");
+                let engine = super::FjallEngine::open_directory(&path, crate::memory::Budget::default().cache_bytes()).expect("the directory opens");
                 Store::open(Arc::new(engine)).expect("it opens")
             })
         };

@@ -9,9 +9,6 @@ use super::sum::Sum;
 use super::view::{Rows, View};
 use crate::Error;
 
-/// The size of the rows that are in memory at a time.
-const BATCH_BYTES: usize = 8 << 20;
-
 impl View {
     /// Fills an empty engine with the rows that `is_kept` selects by their key and value. Of the meta rows, it gets only the format
     /// and the schema. This view must have no history. The copy counts as one round, which is returned.
@@ -36,7 +33,7 @@ impl View {
                 batch_bytes += key.len() + value.len();
                 batch.push((key, Some(value)));
             }
-            if batch_bytes >= BATCH_BYTES {
+            if batch_bytes >= engine.step_bytes() {
                 engine.write(&mut batch.drain(..), true).map_err(StoreError::into_error)?;
                 batch_bytes = 0;
             }

@@ -1,7 +1,7 @@
 //! How an index differs from its stored rows, while records are stored in another version than a query's.
 //!
 //! ```text
-//! first query ─▶ convert each old record ─▶ keys equal to the stored ones? ─ no ─▶ keep its right rows in memory
+//! first query ─▶ convert each old record ─▶ keys equal to the stored ones? ─ no ─▶ keep its right rows
 //! later query ─▶ the same, but only for the records that were written in between
 //! ```
 //! Most conversions leave most indexes alone. Then the corrections are empty, and queries read the stored rows.
@@ -16,22 +16,26 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use imbl::OrdMap;
 
 use super::as_written::as_written;
-use super::draft::ROW_OVERHEAD_BYTES;
+use super::engine::StoreError;
 use super::layout;
+use super::scratch::ScratchMap;
 use super::select::{RowsExt, as_slice, damaged};
+use super::store_memory::StoreMemory;
 use super::view::{Pending, Rows, View};
 use crate::batch_size::batch_size;
 use crate::error::Result;
-use crate::schema::{IndexKeys, LazyKeys, Lookup, RecordId, RecordVtable, ValueVersion};
+use crate::schema::{IndexKeys, LazyKeys, Lookup, RecordId, RecordVtable, ValueVersion, codec};
 use crate::sync::lock;
 
 /// After more writes between two queries, the second one examines all records again.
 const WRITTEN_KEYS_MAX: usize = 65_536;
-/// The most memory for the corrections of one index. That is enough for more than a million records.
-const CORRECTIONS_BYTES_MAX: usize = 512 << 20;
+/// Begins the key of the row that lists the right rows of a record. No index row begins like that.
+const SPACE_CORRECTED: &[u8] = &[layout::SPACE_RECORD];
+
+/// The index keys of a record whose stored rows do not count, or why it has none.
+type RightKeys = Result<Vec<Bytes>, String>;
 
 /// An index whose keys may differ from the stored ones.
 pub(super) struct Comparison<'v> {
@@ -47,6 +51,10 @@ pub(super) struct Comparison<'v> {
 }
 
 impl Comparison<'_> {
+    fn row_key(&self, index_key: &[u8], key: &[u8]) -> Bytes {
+        [self.prefix, index_key, key].concat().into()
+    }
+
     /// Returns the right keys of a record, if it is stored with other ones. `written` differs from `value` only in a copy.
     fn other_keys(&self, value: &[u8], written: &[u8]) -> Result<Option<IndexKeys>, String> {
         let Some(stored) = ValueVersion::of(value).number().and_then(|version| self.stored.get(&version)) else {
@@ -61,29 +69,27 @@ impl Comparison<'_> {
 /// The corrections of one index as of one view. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Corrections {
-    /// By the key of each record whose stored rows do not count: the keys of its right rows, or why it has none.
-    records: OrdMap<Bytes, Result<Vec<Bytes>, String>>,
-    rows: OrdMap<Bytes, Bytes>,
-    bytes: usize,
+    /// The right index rows, and the [`RightKeys`] of their records.
+    rows: ScratchMap,
+    moved_records: usize,
     failed_records: usize,
 }
 
 impl Corrections {
-    /// Returns `None` if the corrections need too much memory.
-    pub(super) fn of<R: Rows + ?Sized>(rows: &R, comparison: &Comparison<'_>) -> Result<Option<Corrections>> {
+    pub(super) fn of<R: Rows + ?Sized>(rows: &R, comparison: &Comparison<'_>) -> Result<Corrections> {
         let Some(view) = rows.view_below() else { return Corrections::of_all(rows, comparison) };
-        let Some(corrections) = view.corrections.as_of(view, comparison)? else { return Ok(None) };
+        let corrections = view.corrections.as_of(view, comparison)?;
         let own_writes = rows.pending().into_iter().flat_map(|pending| written_keys(pending, comparison.record));
-        corrections.updated(rows, comparison, own_writes)
+        corrections.updated(rows, comparison, own_writes, None)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.records.is_empty()
+        !self.has_moved_records() && !self.has_failed_records()
     }
 
     /// Whether some record is known to have other keys.
     pub(super) fn has_moved_records(&self) -> bool {
-        self.bytes > 0
+        self.moved_records > 0
     }
 
     /// Whether some record cannot be converted.
@@ -91,19 +97,25 @@ impl Corrections {
         self.failed_records > 0
     }
 
-    /// Returns whether the stored rows of a record are wrong. Fails if it cannot be converted.
-    pub(super) fn has_moved(&self, key: &[u8]) -> Result<bool, &str> {
-        self.records.get(key).map_or(Ok(false), |rows| rows.as_ref().map(|_| true).map_err(String::as_str))
+    /// Returns `None` if the stored rows of this record are right.
+    pub(super) fn right_keys(&self, key: &[u8]) -> Result<Option<RightKeys>> {
+        if self.is_empty() {
+            return Ok(None);
+        }
+        let row = self.rows.get(&[SPACE_CORRECTED, key].concat()).map_err(StoreError::into_error)?;
+        row.map(|row| codec::decode(&row).map_err(|_| damaged("a temporary row cannot be read"))).transpose()
     }
 
-    /// Returns the first right row of a moved record in a range, or the last one.
-    pub(super) fn first_row(&self, range: (Bound<&[u8]>, Bound<&[u8]>), reverse: bool) -> Option<(Bytes, Bytes)> {
-        let mut rows = self.rows.range::<_, [u8]>(range);
-        let row = if reverse { rows.next_back() } else { rows.next() };
-        row.map(|(key, value)| (key.clone(), value.clone()))
+    /// Returns the first right row of a moved record in a range of the index, or the last one.
+    pub(super) fn first_row(
+        &self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+        reverse: bool,
+    ) -> Result<Option<(Bytes, Bytes)>> {
+        self.rows.first(range, reverse).map_err(StoreError::into_error)
     }
 
-    fn of_all<R: Rows + ?Sized>(rows: &R, comparison: &Comparison<'_>) -> Result<Option<Corrections>> {
+    fn of_all<R: Rows + ?Sized>(rows: &R, comparison: &Comparison<'_>) -> Result<Corrections> {
         let mut corrections = Corrections::default();
         for row in rows.scan_prefix(&layout::record_prefix(comparison.record))? {
             let (row_key, row_value) = row?;
@@ -111,33 +123,44 @@ impl Corrections {
             let record = layout::split_record_key(&row_key).zip(layout::split_record_value(&row_value));
             let (key, (_, value)) = record.ok_or_else(|| damaged("a record row is too short"))?;
             corrections.examine(rows, comparison, &key, value)?;
-            if corrections.bytes > CORRECTIONS_BYTES_MAX {
-                return Ok(None);
+            if let Some(view) = rows.view_below() {
+                corrections.rows.fit_into(&view.memory);
             }
         }
-        Ok(Some(corrections))
+        Ok(corrections)
     }
 
+    /// Only the newest corrections of the cache get `memory`, and so may move rows to their file.
     fn updated<R: Rows + ?Sized>(
         mut self,
         rows: &R,
         comparison: &Comparison<'_>,
         written: impl IntoIterator<Item = Bytes>,
-    ) -> Result<Option<Corrections>> {
+        memory: Option<&StoreMemory>,
+    ) -> Result<Corrections> {
         for key in written {
-            match self.records.remove(&key) {
-                Some(Ok(row_keys)) => {
-                    self.bytes -= memory(&key, &row_keys);
-                    row_keys.iter().for_each(|row_key| drop(self.rows.remove(row_key)));
-                }
-                Some(Err(_)) => self.failed_records -= 1,
-                None => {}
-            }
+            self.forget(comparison, &key)?;
             if let Some((_, value)) = rows.stored(comparison.record, &key)? {
                 self.examine(rows, comparison, &key, value)?;
             }
+            if let Some(memory) = memory {
+                self.rows.fit_into(memory);
+            }
         }
-        Ok((self.bytes <= CORRECTIONS_BYTES_MAX).then_some(self))
+        Ok(self)
+    }
+
+    fn forget(&mut self, comparison: &Comparison<'_>, key: &[u8]) -> Result<()> {
+        match self.right_keys(key)? {
+            Some(Ok(index_keys)) => {
+                self.moved_records -= 1;
+                index_keys.iter().for_each(|index_key| self.rows.set(comparison.row_key(index_key, key), None));
+            }
+            Some(Err(_)) => self.failed_records -= 1,
+            None => return Ok(()),
+        }
+        self.rows.set([SPACE_CORRECTED, key].concat().into(), None);
+        Ok(())
     }
 
     fn examine<R: Rows + ?Sized>(
@@ -149,24 +172,17 @@ impl Corrections {
     ) -> Result<()> {
         let written = as_written(rows, comparison.record, comparison.newest, key, value.clone())?;
         let Some(index_keys) = comparison.other_keys(&value, &written).transpose() else { return Ok(()) };
-        let row_keys = index_keys.map(|index_keys| {
-            let mut row_keys = Vec::with_capacity(index_keys.len());
-            for index_key in index_keys {
-                let row_key = Bytes::from([comparison.prefix, &index_key, key].concat());
-                self.rows.insert(row_key.clone(), layout::index_value(&index_key));
-                row_keys.push(row_key);
-            }
-            self.bytes += memory(key, &row_keys);
-            row_keys
-        });
-        self.failed_records += usize::from(row_keys.is_err());
-        self.records.insert(Bytes::copy_from_slice(key), row_keys);
+        let right_keys: RightKeys = index_keys.map(|keys| keys.into_iter().map(Bytes::from).collect());
+        for index_key in right_keys.iter().flatten() {
+            self.rows.set(comparison.row_key(index_key, key), Some(layout::index_value(index_key)));
+        }
+
+        let row = codec::encode(&right_keys).map_err(|_| damaged("a temporary row cannot be written"))?;
+        self.rows.set([SPACE_CORRECTED, key].concat().into(), Some(row.into()));
+        self.moved_records += usize::from(right_keys.is_ok());
+        self.failed_records += usize::from(right_keys.is_err());
         Ok(())
     }
-}
-
-fn memory(key: &[u8], row_keys: &[Bytes]) -> usize {
-    row_keys.iter().map(Bytes::len).chain([key.len()]).map(|bytes| bytes + ROW_OVERHEAD_BYTES).sum()
 }
 
 pub(super) fn written_keys(pending: &Pending, record: RecordId) -> impl Iterator<Item = Bytes> {
@@ -199,12 +215,11 @@ struct FollowedType {
     indexes: BTreeMap<Lookup, Arc<Mutex<Cached>>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 enum Cached {
     #[default]
     Nothing,
     AsOf(u64, Corrections),
-    TooLarge,
 }
 
 impl CorrectionCache {
@@ -224,21 +239,26 @@ impl CorrectionCache {
         });
     }
 
-    fn as_of(&self, view: &View, comparison: &Comparison<'_>) -> Result<Option<Corrections>> {
+    fn as_of(&self, view: &View, comparison: &Comparison<'_>) -> Result<Corrections> {
         let entry = self.follow(comparison);
         let mut cached = lock(&entry);
-        let corrections = match &*cached {
-            Cached::TooLarge => None,
+        // The view of a transaction may be older than that of the last query.
+        let is_newest = !matches!(*cached, Cached::AsOf(round, _) if round >= view.applied);
+        // After an error, the file of the newest corrections may have rows that they lack. So they leave the cache meanwhile.
+        let known = if is_newest { std::mem::take(&mut *cached) } else { cached.clone() };
+
+        let corrections = match known {
             Cached::Nothing => Corrections::of_all(view, comparison)?,
-            Cached::AsOf(round, known) => match self.written_between(comparison.record, *round, view.applied) {
-                Some(written) => known.clone().updated(view, comparison, written)?,
-                None => Corrections::of_all(view, comparison)?,
+            Cached::AsOf(round, known) => match self.written_between(comparison.record, round, view.applied) {
+                Some(written) => known.updated(view, comparison, written, is_newest.then_some(&view.memory))?,
+                None => {
+                    drop(known);
+                    Corrections::of_all(view, comparison)?
+                }
             },
         };
-
-        // The view of a transaction may be older than that of the last query.
-        if !matches!(*cached, Cached::AsOf(round, _) if round >= view.applied) {
-            *cached = corrections.clone().map_or(Cached::TooLarge, |newest| Cached::AsOf(view.applied, newest));
+        if is_newest {
+            *cached = Cached::AsOf(view.applied, corrections.clone());
         }
         Ok(corrections)
     }

@@ -238,6 +238,7 @@ impl<'s> Draft<'s> {
             Arc::make_mut(&mut newest.counts).changes.join(&counts);
         }
         let mut samples = Vec::new();
+        let written_before = unflushed.written;
         for (key, value) in pending {
             if value.is_some() {
                 newest.layers.split_gap(&key);
@@ -246,11 +247,15 @@ impl<'s> Draft<'s> {
             }
             unflushed.insert(&mut newest.layers.active, key, value);
         }
+        let memory = Arc::clone(&newest.memory);
+        let searched = (!samples.is_empty()).then(|| newest.layers.clone());
+        drop(newest);
+
+        memory.unflushed.set_used_bytes(unflushed.memory);
+        memory.memory.on_allocated(unflushed.written - written_before);
 
         // The search may read the disk, so readers do not wait for it. A failed one only leaves scans slower.
-        if !samples.is_empty() {
-            let mut layers = newest.layers.clone();
-            drop(newest);
+        if let Some(mut layers) = searched {
             let _ = samples.iter().try_for_each(|removed| layers.find_gap(removed));
             views.write().layers.gaps = layers.gaps;
         }

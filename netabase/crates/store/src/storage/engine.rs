@@ -15,6 +15,7 @@ use super::cursor::{BoxedCursor, cursor_of};
 use super::disk_full::FailedSync;
 use super::layout::SPACE_SESSION;
 use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, damaged_directory, store_advice};
+use crate::memory::STEP_BYTES;
 
 /// One ordered map of rows, on disk or in memory.
 pub trait Engine: Send + Sync + Debug {
@@ -35,6 +36,11 @@ pub trait Engine: Send + Sync + Debug {
     /// Writes all rows or none; `None` removes a row. With `sync`, these rows and those of all earlier writes are durable
     /// when this returns. Fastest when the rows are sorted by key. Keys have at least one byte.
     fn write(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>, sync: bool) -> Result<(), StoreError>;
+
+    /// Returns the size of the rows that a copy writes to this engine at a time.
+    fn step_bytes(&self) -> usize {
+        STEP_BYTES
+    }
 
     /// Whether [`spill`](Self::spill) is worth a call.
     fn can_spill(&self) -> bool {

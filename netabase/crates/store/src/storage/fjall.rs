@@ -152,6 +152,10 @@ impl FjallEngine {
 }
 
 impl Engine for FjallEngine {
+    fn step_bytes(&self) -> usize {
+        INGESTED_BYTES_MIN
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         // When a thread of fjall has written a table, it makes all earlier sequence numbers visible, also that of a batch that
         // is only partly inserted.

@@ -56,6 +56,7 @@ mod pruning;
 mod read_only;
 mod redb;
 mod scan;
+mod scratch;
 mod scrub;
 mod select;
 #[cfg(feature = "sled")]
@@ -64,6 +65,7 @@ mod spill;
 mod store;
 #[cfg(any(feature = "fjall", feature = "sled"))]
 mod store_directory;
+mod store_memory;
 mod sum;
 mod transaction_view;
 mod type_floors;
@@ -101,9 +103,7 @@ pub use self::pruning::{Demand, LOW_WATER_BYTES, PruningRule, SharedRoom};
 pub use self::read_only::ReadOnlyFile;
 #[cfg(feature = "native")]
 pub use self::read_only::{check_small_file, read_file};
-pub use self::redb::{
-    CACHE_BYTES, RedbEngine, SharedFile, UncheckedDatabase, file_backend, open_database, prefer_newest_commit,
-};
+pub use self::redb::{RedbEngine, SharedFile, UncheckedDatabase, file_backend, open_database, prefer_newest_commit};
 pub use self::scan::Scan;
 pub use self::scrub::{Scrubbed, ScrubbedEngine};
 pub use self::select::{

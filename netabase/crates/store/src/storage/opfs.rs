@@ -28,6 +28,7 @@ use web_sys::{
 pub use self::engine::BrowserEngine;
 use super::{RedbEngine, StoreError};
 use crate::error::{Error, Result};
+use crate::memory::Memory;
 
 /// How often a locked file is tried again. The browser may close the files of a killed worker a moment after its end.
 const UNLOCK_CHECKS_MAX: u32 = 50;
@@ -36,7 +37,7 @@ const UNLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const MAGIC: [u8; 4] = *b"redb";
 
 /// Opens the file with this name, or creates it.
-pub async fn open(name: &str) -> Result<BrowserEngine> {
+pub async fn open(name: &str, memory: &Memory) -> Result<BrowserEngine> {
     let directory = private_directory().await?;
     let file = lock(&directory, name).await?;
     let marker = format!("{name}.unfinished");
@@ -47,7 +48,8 @@ pub async fn open(name: &str) -> Result<BrowserEngine> {
         file_handle(&directory, &marker, true).await.map_err(|error| unusable(&error))?;
         file.set_len(0).map_err(failed)?;
     }
-    let engine = RedbEngine::open_backend(file).map_err(StoreError::into_error)?;
+    let engine =
+        RedbEngine::open_cached(file, memory.budget().cache_bytes(), memory).map_err(StoreError::into_error)?;
     if is_unfinished || is_marked {
         remove(&marker).await?;
     }

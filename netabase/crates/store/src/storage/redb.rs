@@ -19,6 +19,7 @@ use bytes::Bytes;
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, Durability, ReadableDatabase, StorageBackend, StorageError};
 
+use self::metered_file::MeteredFile;
 pub use self::newest_commit::prefer_newest_commit;
 pub use self::shared_file::SharedFile;
 use self::snapshot::RedbSnapshot;
@@ -28,18 +29,13 @@ use super::catch_panic::{catch_page_panic, catch_panic};
 use super::disk_full::OverflowFile;
 use super::engine::{Engine, NewRow, Snapshot, StoreError, Usage};
 use super::file_lock::{lock_file, lock_until_closed};
+use crate::memory::{LOG_CACHE_BYTES, Memory, SMALL_CACHE_BYTES};
 use crate::sync::lock;
 use crate::system::lock::STD_HAS_LOCKS;
 use crate::system::replace::follow_links;
 use crate::system::sync_entry;
 
 type Slice = &'static [u8];
-
-/// How much memory redb's cache may take: the default for the rows, and less for the log, which is rarely read. redb's
-/// own default is 1 GiB per database. The process may need up to twice as much, because several threads allocate and
-/// free pages.
-pub const CACHE_BYTES: usize = 64 << 20;
-const LOG_CACHE_BYTES: usize = 4 << 20;
 
 /// After a smaller write, freeing the replaced pages is not worth two more syncs.
 const ROWS_UNTIL_FREED: usize = 256;
@@ -85,21 +81,22 @@ pub fn open_database(backend: impl StorageBackend) -> Result<Database, StoreErro
 }
 
 impl RedbEngine {
-    /// Opens the database at `path`, or creates it.
-    pub fn open_file(path: &Path) -> Result<Self, StoreError> {
-        Self::open_backend(open_or_make(path)?)
+    /// Opens the database at `path`, or creates it, to fill it or to read a few rows.
+    pub fn open_file(path: &Path, memory: &Memory) -> Result<Self, StoreError> {
+        Self::open_cached(open_or_make(path)?, SMALL_CACHE_BYTES, memory)
     }
 
-    /// Opens the database in `backend`, or creates it if the backend is empty.
+    /// Opens the database in `backend`, or creates it if the backend is empty. It has a budget of its own.
     pub fn open_backend(backend: impl StorageBackend) -> Result<Self, StoreError> {
-        Self::open_cached(backend, CACHE_BYTES)
+        let memory = Memory::default();
+        Self::open_cached(backend, memory.budget().cache_bytes(), &memory)
     }
 
-    /// Like `open_backend`, with this cache size.
-    pub fn open_cached(backend: impl StorageBackend, cache_bytes: usize) -> Result<Self, StoreError> {
+    /// Like `open_backend`, with a cache of this size within a budget.
+    pub fn open_cached(backend: impl StorageBackend, cache_bytes: usize, memory: &Memory) -> Result<Self, StoreError> {
         catch_page_panic(|| {
             let file: Arc<dyn StorageBackend> = Arc::new(backend);
-            let shared = SharedFile(Arc::clone(&file));
+            let shared = MeteredFile::new(SharedFile(Arc::clone(&file)), cache_bytes, memory);
             let database =
                 Builder::new().set_cache_size(cache_bytes).create_with_backend(shared).map_err(from_database)?;
             let usage = tables::read_usage(&database.begin_read().map_err(from_redb)?)?;
@@ -282,6 +279,7 @@ mod block_writer;
 mod damage;
 #[cfg(all(test, unix))]
 mod growth;
+mod metered_file;
 mod newest_commit;
 mod recent_blocks;
 mod shared_file;

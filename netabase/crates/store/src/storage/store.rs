@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::ops::Bound;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -21,10 +22,12 @@ use super::inline_key::InlineKey;
 use super::layout::{ROUND_MAX, applied_row};
 use super::pruning::{PruningRule, SharedRoom};
 use super::scrub::ScrubbedEngine;
+use super::store_memory::StoreMemory;
 use super::sum::Sum;
 use super::view::{EngineKeepAlive, Layers, Overlay, Pending, Rows, View, Views};
 use super::{PatchedEngine, layout};
 use crate::Error;
+use crate::memory::Memory;
 
 /// Rows in an engine, with the applied rounds on top.
 pub struct Store {
@@ -84,7 +87,7 @@ impl Store {
             counts: Arc::clone(&durable_counts),
             has_removal,
             corrections: Arc::default(),
-            readings: Arc::default(),
+            memory: Arc::new(StoreMemory::new(&Memory::default(), None)),
             taken_at_ms: None,
             pace: None,
         });
@@ -114,11 +117,12 @@ impl Store {
         let layers = Layers { active: Overlay::new(), flushing: None, gaps: Gaps::default(), base, keep_alive };
         let has_removal = !matches!(layers.get(layout::REMOVAL_KEY), Ok(None));
         let corrections = Arc::clone(&self.views.read().corrections);
+        let memory = Arc::clone(&self.views.read().memory);
         View {
             layers,
             has_removal,
             corrections,
-            readings: Arc::default(),
+            memory,
             applied: self.durable,
             sum: self.durable_sum,
             counts: Arc::clone(&self.durable_counts),
@@ -172,6 +176,16 @@ impl Store {
     /// Also counts the changes that were dropped.
     pub fn history_bytes_ever(&self) -> u64 {
         self.changes.written
+    }
+
+    /// Moves the store into a budget, before it is used. Queries may put temporary files into the folder.
+    pub fn set_memory(&mut self, memory: &Memory, scratch_folder: Option<PathBuf>) {
+        self.views.write().memory = Arc::new(StoreMemory::new(memory, scratch_folder));
+    }
+
+    fn report_memory(&self, newest: &View) {
+        newest.memory.unflushed.set_used_bytes(self.unflushed.memory);
+        newest.memory.flushing.set_used_bytes(self.flushing_bytes);
     }
 
     pub fn set_history_rule(&mut self, rule: PruningRule) {
@@ -246,6 +260,7 @@ impl Store {
         let rows = std::mem::take(&mut newest.layers.active);
         newest.layers.flushing = Some(rows.clone());
         self.flushing_bytes = std::mem::take(&mut self.unflushed).memory;
+        self.report_memory(&newest);
         Some(Flush::new(self.engine.clone(), rows, &newest))
     }
 
@@ -264,6 +279,7 @@ impl Store {
         self.usage = usage;
         (self.durable, self.durable_sum) = (round, sum);
         self.durable_counts = counts;
+        self.report_memory(&newest);
         Ok(RetiredRows { _rows: flushed, _base: before })
     }
 
@@ -323,7 +339,8 @@ impl Store {
     pub fn replace_with(&mut self, mut next: Store) -> View {
         debug_assert!(next.applied() >= self.applied(), "readers never return to an earlier round");
         let views = self.views.clone();
-        let newest = next.views.read().clone();
+        let newest = View { memory: Arc::clone(&views.read().memory), ..next.views.read().clone() };
+        next.report_memory(&newest);
         let before = std::mem::replace(&mut *views.write(), newest);
         // Views of the old store stay readable, and the last of them closes its files.
         let _ = before.layers.keep_alive.set(self.engine.clone());

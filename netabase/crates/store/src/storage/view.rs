@@ -18,8 +18,9 @@ use super::gaps::Gaps;
 use super::inline_key::InlineKey;
 use super::layout;
 use super::scan::Scan;
-use super::select::Readings;
+use super::store_memory::StoreMemory;
 use super::sum::Sum;
+use crate::memory::Memory;
 use crate::{Error, clock};
 
 /// Rows that are not in the engine yet. `None` is a removed row.
@@ -115,7 +116,7 @@ pub struct View {
     pub(super) counts: Arc<RecordCounts>,
     pub(super) has_removal: bool,
     pub(super) corrections: Arc<CorrectionCache>,
-    pub(super) readings: Arc<Readings>,
+    pub(super) memory: Arc<StoreMemory>,
     /// When a reader took the view.
     pub(super) taken_at_ms: Option<u64>,
     pub(super) pace: Option<Pace>,
@@ -128,6 +129,11 @@ impl View {
     /// Ends the queries of this view with [`Error::Timeout`] once the function returns `false`.
     pub fn set_pace(&mut self, may_continue: impl Fn(usize) -> bool + Send + Sync + 'static) {
         self.pace = Some(Arc::new(may_continue));
+    }
+
+    /// Returns the budget of its store.
+    pub fn memory(&self) -> &Memory {
+        &self.memory.memory
     }
 
     /// The last round whose writes are in this view.

@@ -29,6 +29,7 @@ use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::machine::ArchiveSource;
+use crate::memory::Memory;
 use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
 use crate::schema::merge::EditedFields;
@@ -49,6 +50,7 @@ pub struct EventualRecords {
     catalog: Catalog,
     upgrades: Upgrades,
     views: Views,
+    memory: Memory,
     pub scrubbed: std::sync::Weak<crate::storage::ScrubbedEngine>,
     /// Whether a write was damaged when it was read for another node.
     pub has_read_damage: watch::Sender<bool>,
@@ -106,6 +108,10 @@ impl EventualRecords {
 
     pub fn hub(&self) -> &Arc<Hub> {
         &self.hub
+    }
+
+    pub fn memory(&self) -> &Memory {
+        &self.memory
     }
 
     pub fn catalog(&self) -> &Catalog {
@@ -450,6 +456,7 @@ impl Committer {
             }
             hub_to_close.close(failure.as_ref());
         })?;
+        let memory = views.view().memory().clone();
         let records = EventualRecords {
             copy: id,
             catalog,
@@ -462,7 +469,8 @@ impl Committer {
             durable,
             durable_rounds,
             waiters,
-            served: Arc::default(),
+            served: Arc::new(Served::new(&memory)),
+            memory,
             other_nodes: None,
             pauses: Arc::default(),
             writes: Arc::default(),

@@ -184,7 +184,7 @@ impl ExchangeParts {
     ) {
         let mut sessions: HashMap<PeerId, Session> = HashMap::default();
         let mut pushes = FuturesUnordered::new();
-        let mut pushed = Pushed::default();
+        let mut pushed = Pushed::new(self.records.memory());
         let mut interval = time::interval(SESSION_TIMEOUT);
         loop {
             let request = tokio::select! {

@@ -83,6 +83,7 @@ mod waiting;
 mod writes;
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -133,6 +134,7 @@ use super::row::WriterId;
 use super::scopes::ScopeId;
 use crate::error::Result;
 use crate::machine::{RoundSource, Versions, bind_schema};
+use crate::memory::Memory;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
 use crate::storage::{Engine, Flush, FlushDone, PatchedEngine, Store, StoreError, View, Views, layout as store_layout};
@@ -140,8 +142,6 @@ use crate::{clock, entropy};
 
 /// The maximum number of batches in a flush.
 const FLUSH_BATCHES_MAX: u64 = 16;
-/// The maximum size of these batches. The last one may exceed it.
-const FLUSH_BYTES_MAX: usize = 8 << 20;
 
 /// The name of the meta row with the id of the copy.
 const META_ID: &str = "copy";
@@ -151,6 +151,8 @@ const META_FATES: &str = "fates";
 pub(super) struct LocalCopy {
     id: ClusterId,
     store: Store,
+    /// The size of the batches in a flush. The last one may exceed it.
+    flush_bytes_max: usize,
     program: Program,
     rounds: Rounds,
     writes: Writes,
@@ -192,6 +194,7 @@ impl LocalCopy {
 
         let mut copy = LocalCopy {
             id,
+            flush_bytes_max: view.memory().budget().batch_bytes(),
             program: Program::new(catalog, record_bytes_max),
             rounds: Rounds::after(store.applied()),
             writes: Writes::load(&store, writer)?,
@@ -285,6 +288,15 @@ impl LocalCopy {
         self
     }
 
+    /// Moves the copy into the budget of its node or client.
+    pub(super) fn with_memory(mut self, memory: &Memory, scratch_folder: Option<PathBuf>) -> Self {
+        self.store.set_memory(memory, scratch_folder);
+        self.flush_bytes_max = memory.budget().batch_bytes();
+        self.merges.set_memory(memory);
+        self.writes.scopes_mut().waiting_mut().set_memory(memory);
+        self
+    }
+
     /// Sets the record types whose readers depend on the values of a record.
     pub(super) fn with_read_rules(self, records: BTreeSet<RecordId>) -> Self {
         LocalCopy { program: self.program.with_read_rules(records), ..self }
@@ -364,7 +376,7 @@ impl LocalCopy {
 
     /// Returns whether a flush must start before the next batch is installed.
     pub(super) fn must_flush(&self) -> bool {
-        self.rounds.unflushed() >= FLUSH_BATCHES_MAX || self.store.overlay_bytes() >= FLUSH_BYTES_MAX
+        self.rounds.unflushed() >= FLUSH_BATCHES_MAX || self.store.overlay_bytes() >= self.flush_bytes_max
     }
 
     /// Starts to make all installed batches durable. Batches can be installed while the flush runs.

@@ -12,10 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::layout;
 use super::row::{Content, Row, WritePosition};
+use crate::memory::{Memory, Part, Share};
 use crate::storage::{Base, Patch, Rows};
 
-/// The maximum size of the contributions that are kept. Above it, all are dropped.
-const KEPT_BYTES_MAX: usize = 16 << 20;
 /// A smaller contribution is sent whole.
 const PATCHED_BYTES_MIN: usize = 64;
 /// The maximum size of the restored contributions of a message: a full one, and then the largest contribution.
@@ -39,7 +38,8 @@ pub(super) struct RecentContributions {
     /// The newest version comes first.
     versions: BTreeMap<Bytes, VecDeque<Version>>,
     versions_max: usize,
-    bytes: usize,
+    /// Above it, all are dropped.
+    share: Share,
 }
 
 #[derive(Debug)]
@@ -50,16 +50,15 @@ struct Version {
     changes: Bytes,
 }
 
-impl Default for RecentContributions {
-    fn default() -> Self {
-        RecentContributions::with_versions(1)
-    }
-}
-
 impl RecentContributions {
     /// Keeps this many versions of each contribution, for receivers that have different ones.
-    pub(super) fn with_versions(versions_max: usize) -> Self {
-        RecentContributions { versions: BTreeMap::new(), versions_max, bytes: 0 }
+    pub(super) fn new(versions_max: usize, memory: &Memory) -> Self {
+        RecentContributions { versions: BTreeMap::new(), versions_max, share: memory.share(Part::Sync) }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.versions.clear();
+        self.share.set_used_bytes(0);
     }
 
     /// Shortens the rows of a message, for a receiver that `has` some writes.
@@ -111,8 +110,8 @@ impl RecentContributions {
 
         let row_key = row_key(row);
         let key_bytes = row_key.len();
-        if self.bytes + key_bytes + contribution.changes.len() > KEPT_BYTES_MAX {
-            *self = RecentContributions::with_versions(self.versions_max);
+        if !self.share.has_room_for(key_bytes + contribution.changes.len()) {
+            self.clear();
         }
 
         let versions = self.versions.entry(row_key).or_default();
@@ -120,10 +119,10 @@ impl RecentContributions {
             return;
         }
         if versions.len() == self.versions_max {
-            self.bytes -= versions.pop_back().map_or(0, |oldest| key_bytes + oldest.changes.len());
+            self.share.subtract(versions.pop_back().map_or(0, |oldest| key_bytes + oldest.changes.len()));
         }
         let changes = contribution.changes.clone();
-        self.bytes += key_bytes + changes.len();
+        self.share.add(key_bytes + changes.len());
         versions.push_front(Version { position: row.position(), sequence: row.author().1, changes });
     }
 }

@@ -3,14 +3,19 @@
 use super::message::Request;
 use super::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatch};
 use super::row::Row;
+use crate::memory::Memory;
 use crate::storage::Rows;
 
 /// The last contributions that were pushed, or the last ones that were received. A receiver needs them because the previous push
 /// may not be stored yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Pushed(RecentContributions);
 
 impl Pushed {
+    pub(super) fn new(memory: &Memory) -> Self {
+        Pushed(RecentContributions::new(1, memory))
+    }
+
     /// Returns the push of these rows with patches. `None` if no patch makes it shorter.
     pub(super) fn shorten(&mut self, rows: &[Row]) -> Option<Request> {
         let shorten = |row: &Row| {

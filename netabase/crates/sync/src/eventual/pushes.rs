@@ -24,7 +24,6 @@ use crate::tasks::time::{self, Instant};
 
 /// The size of a message, and of the smallest window. The last row may exceed it.
 const PUSH_BYTES: usize = 32 << 10;
-const WINDOW_BYTES_MAX: usize = 16 << 20;
 /// A window grows while its answers take less time. If a message waits for longer, all waiting ones are dropped.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of messages that wait for one peer.
@@ -37,13 +36,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 impl ExchangeParts {
     pub(super) async fn push(&self, mut own_rows: mpsc::Receiver<Vec<Row>>) {
         let mut windows: HashMap<PeerId, Window> = HashMap::default();
-        let (mut unanswered, mut pushed) = (FuturesUnordered::new(), Pushed::default());
+        let (mut unanswered, mut pushed) = (FuturesUnordered::new(), Pushed::new(self.records.memory()));
+        let new_window = || Window::new(self.records.memory().budget().in_flight_bytes());
         let mut sweep = time::interval(SWEEP_INTERVAL);
         loop {
             let changed = tokio::select! {
                 biased;
                 Some((peer, bytes, took)) = unanswered.next(), if !unanswered.is_empty() => {
-                    windows.entry(peer).or_default().on_answer(bytes, took);
+                    windows.entry(peer).or_insert_with(new_window).on_answer(bytes, took);
                     vec![peer]
                 }
                 _ = sweep.tick() => {
@@ -65,7 +65,7 @@ impl ExchangeParts {
                         } else {
                             first_level.get_or_init(|| self.encode_first_level_pushes(&messages))
                         };
-                        windows.entry(*peer).or_default().queue(payloads, now);
+                        windows.entry(*peer).or_insert_with(new_window).queue(payloads, now);
                     }
                     receivers
                 }
@@ -119,8 +119,10 @@ impl ExchangeParts {
 }
 
 /// The pushes to one peer.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Window {
+    /// The largest window. Twice as much may wait.
+    bytes_max: usize,
     /// By how many bytes the window is larger than the smallest one.
     grown_bytes: usize,
     unanswered_bytes: usize,
@@ -128,10 +130,20 @@ struct Window {
 }
 
 impl Window {
+    fn new(bytes_max: usize) -> Self {
+        Window { bytes_max, grown_bytes: 0, unanswered_bytes: 0, waiting: VecDeque::new() }
+    }
+
     fn queue(&mut self, payloads: &[Bytes], now: Instant) {
         self.drop_late(now);
-        let free_places = WAITING_MAX - self.waiting.len();
-        self.waiting.extend(payloads.iter().take(free_places).map(|payload| (now, payload.clone())));
+        let mut bytes: usize = self.waiting.iter().map(|(_, payload)| payload.len()).sum();
+        for payload in payloads {
+            if self.waiting.len() == WAITING_MAX || bytes >= 2 * self.bytes_max {
+                return;
+            }
+            bytes += payload.len();
+            self.waiting.push_back((now, payload.clone()));
+        }
     }
 
     /// Returns the next message if it may be sent. One always fits.
@@ -151,7 +163,7 @@ impl Window {
         if took.is_none_or(|took| took >= DELAY_MAX) {
             self.grown_bytes = 0;
         } else if !self.waiting.is_empty() {
-            self.grown_bytes = (self.grown_bytes + 3 * bytes).min(WINDOW_BYTES_MAX);
+            self.grown_bytes = (self.grown_bytes + 3 * bytes).min(self.bytes_max);
         }
     }
 
@@ -186,7 +198,7 @@ mod tests {
     #[test]
     fn a_burst_reaches_a_fast_peer_and_not_a_slow_one() {
         for (took, expected) in [(Duration::from_millis(10), vec![1, 4, 16, 9]), (8 * DELAY_MAX, vec![1])] {
-            let (mut window, mut now, mut rounds) = (Window::default(), Instant::now(), Vec::new());
+            let (mut window, mut now, mut rounds) = (Window::new(1 << 20), Instant::now(), Vec::new());
             window.queue(&vec![Bytes::from(vec![0; PUSH_BYTES]); 30], now);
             while let sent @ 1.. = std::iter::from_fn(|| window.take_next(now)).count() {
                 (0..sent).for_each(|_| window.on_answer(PUSH_BYTES, Some(took)));

@@ -26,6 +26,7 @@ use crate::directory::{Disk, wait_until_closed, write_refusal};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::eventual::SyncEvents;
+use crate::memory::Memory;
 use crate::network::{ClusterId, Network};
 use crate::schema::{Catalog, RecordId, RecordVtable};
 #[cfg(feature = "native")]
@@ -49,6 +50,7 @@ pub struct EventualParts {
     pub engine: Arc<dyn Engine>,
     pub history: PruningRule,
     pub history_room: SharedRoom,
+    pub memory: Memory,
     /// The disk that has the engine's file.
     #[cfg(feature = "native")]
     pub disk: Arc<dyn Disk>,
@@ -213,12 +215,17 @@ impl EventualStore {
         #[cfg(not(feature = "native"))]
         let free_bytes = Box::new(|| None);
         #[cfg(feature = "native")]
+        let scratch_folder = parts.disk.scratch_folder();
+        #[cfg(not(feature = "native"))]
+        let scratch_folder = None;
+        #[cfg(feature = "native")]
         let refusal = Box::new(move |reusable| write_refusal(parts.disk.free_bytes()?, reusable));
         #[cfg(not(feature = "native"))]
         let refusal = Box::new(|_| None);
         // The next request waits until the running audit ends.
         let (audits, audit_requests) = mpsc::channel(1);
-        let mut copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_role(role).with_read_rules(read_rules);
+        let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_memory(&parts.memory, scratch_folder);
+        let mut copy = copy.with_role(role).with_read_rules(read_rules);
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
         let (committer, own_rows) = Committer::open(copy, refusal, free_bytes, catalog)?;

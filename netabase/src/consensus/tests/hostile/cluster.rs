@@ -15,7 +15,6 @@ use crate::consensus::tests::founders::Founders;
 use crate::directory::Directory;
 use crate::network::{self, Channel, NetworkConfig, NetworkLimits, NetworkLimitsInternal as _, Sockets};
 use crate::node::{BootstrapOptions, Node, NodeParts, Tuning, Volume};
-use crate::storage::CACHE_BYTES;
 use crate::testing::fixture::Item;
 use crate::testing::isolated::{panics, resident_bytes};
 use crate::testing::waiting::{DEADLINE, Pending, until_some};
@@ -57,8 +56,9 @@ impl AttackedCluster {
     /// The same with sockets on loopback, and with real directories.
     pub(super) async fn over_sockets() -> AttackedCluster {
         let directories = [(); 2].map(|()| TempDir::new().unwrap());
-        let open =
-            |directory: &TempDir| Arc::new(Directory::open(directory.path(), CACHE_BYTES).unwrap()) as Arc<dyn Volume>;
+        let open = |directory: &TempDir| {
+            Arc::new(Directory::open(directory.path(), crate::memory::Memory::default()).unwrap()) as Arc<dyn Volume>
+        };
         let founders = Founders::new(3, |position| directories.get(position).map(open));
         let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/tcp/0/ws", "/ip4/127.0.0.1/udp/0/quic-v1"]
             .map(|address| address.parse().unwrap());

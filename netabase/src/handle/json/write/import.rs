@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::second_level::with_meanings;
-use crate::cluster::Window;
 use crate::command::{Action, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
@@ -137,7 +136,7 @@ impl JsonRecords {
                 Ok(Receipt::nothing())
             }
         };
-        run_all(writes, IN_FLIGHT_MAX, Window::new(), put).await?;
+        run_all(writes, IN_FLIGHT_MAX, self.origin()?.window(), put).await?;
         let mut outcomes = std::mem::take(&mut *lock(&outcomes));
         outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())

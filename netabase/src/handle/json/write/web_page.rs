@@ -32,7 +32,8 @@ impl JsonRecords {
                 applied.map(Receipt::local).ok_or(Error::ConnectionLost)
             }
         };
-        run_all(writes, EventualRecords::BATCH_WRITES_MAX, Window::for_local_writes(), put).await
+        run_all(writes, EventualRecords::BATCH_WRITES_MAX, Window::for_local_writes(origin.memory().budget()), put)
+            .await
     }
 }
 

@@ -6,7 +6,7 @@ use crate::node::{LockedDirectory, StoppedNode};
 /// Returns the round of a backup with the record types, and the reason if it is refused.
 async fn backup_of(survivor: &Survivors, accepted: &[(u64, Entry)], is_set_aside: bool) -> (u64, Option<String>) {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let volume = Directory::open(directory.path(), crate::storage::CACHE_BYTES).expect("a directory");
+    let volume = Directory::open(directory.path(), crate::memory::Memory::default()).expect("a directory");
     survivor.fill(&volume, accepted).await;
     if is_set_aside {
         volume.rename_unusable_log().expect("the disk works");

@@ -28,10 +28,16 @@ impl FileInUse {
     /// Creates an empty copy, in place of an earlier one.
     pub fn create_copy(&mut self) -> io::Result<File> {
         self.stage = Stage::Idle;
-        let replacement = self.target.begin()?;
-        let file = replacement.file().try_clone()?;
-        self.stage = Stage::Copying(replacement);
-        Ok(file)
+        self.stage = Stage::Copying(self.target.begin()?);
+        self.open_copy()
+    }
+
+    /// Returns another handle of the copy.
+    pub fn open_copy(&self) -> io::Result<File> {
+        match &self.stage {
+            Stage::Copying(replacement) => replacement.file().try_clone(),
+            Stage::Idle | Stage::Renamed(_) => Err(io::Error::other("the copy was discarded")),
+        }
     }
 
     /// Syncs the copy and makes it the file in use. Returns its id.

@@ -38,7 +38,7 @@ async fn only_nodes_can_reserve_a_place() {
             noise: noise::Config::new(&peer).unwrap(),
             transfers: Default::default(),
         };
-        let transport = nat::transport(Tcp::default(), relayed, noise, muxer::Yamux::new(64));
+        let transport = nat::transport(Tcp::default(), relayed, noise, muxer::Yamux::new(64, 1 << 20));
         let mut swarm = Swarm::new(transport, behaviour, peer_id, config());
         // The relay client dials from the listening port.
         swarm.listen_on(TCP.parse().unwrap()).unwrap();

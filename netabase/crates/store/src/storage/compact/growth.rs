@@ -33,7 +33,7 @@ struct Bench {
 impl Bench {
     fn new(limits: Limits) -> Self {
         let directory = TempDir::new().expect("a directory");
-        let volume = Directory::open(directory.path(), crate::storage::CACHE_BYTES)
+        let volume = Directory::open(directory.path(), crate::memory::Memory::default())
             .expect("a directory")
             .with_compact_limits(limits);
         let engine = volume.open_redb().expect("a store");

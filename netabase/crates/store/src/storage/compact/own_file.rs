@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use super::{CompactingEngine, CompactionFiles, Limits};
-use crate::storage::redb::exclusive_backend;
+use crate::memory::{Memory, SMALL_CACHE_BYTES};
+use crate::storage::redb::{exclusive_backend, open_or_make};
 use crate::storage::{Engine, RedbEngine, StoreError};
 use crate::sync::lock;
 use crate::system::file_id;
@@ -16,14 +17,15 @@ use crate::system::replace::{FileInUse, Manager, OldFile, Target, recover};
 struct OwnFile {
     path: PathBuf,
     file: Mutex<FileInUse>,
+    memory: Memory,
 }
 
 /// Opens or creates a redb file that can be compacted.
-pub fn open_own_file(path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
+pub fn open_own_file(path: &Path, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
     recover(path)?;
     let inode = || file_id(path).ok().flatten();
     let before = inode();
-    let engine = Arc::new(RedbEngine::open_file(path)?);
+    let engine = Arc::new(RedbEngine::open_cached(open_or_make(path)?, memory.budget().cache_bytes(), memory)?);
     let opened = inode();
     // Another process may have replaced the file just before this one got the lock.
     if before.is_some() && before != opened {
@@ -36,7 +38,7 @@ pub fn open_own_file(path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
     let target =
         Target { path: path.clone(), temporary: copy.into(), old: OldFile::Open(opened), manager: Manager::User };
     let file = Mutex::new(FileInUse::new(target));
-    Ok(CompactingEngine::new(engine, Box::new(OwnFile { path, file }), Limits::default()))
+    Ok(CompactingEngine::new(engine, Box::new(OwnFile { path, file, memory: memory.clone() }), Limits::default()))
 }
 
 impl CompactionFiles for OwnFile {
@@ -61,7 +63,13 @@ impl CompactionFiles for OwnFile {
 
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError> {
         let file = lock(&self.file).create_copy()?;
-        Ok(Arc::new(RedbEngine::open_backend(exclusive_backend(file)?)?))
+        Ok(Arc::new(RedbEngine::open_cached(exclusive_backend(file)?, SMALL_CACHE_BYTES, &self.memory)?))
+    }
+
+    fn reopen_copy(&self, copy: Arc<dyn Engine>) -> Result<Arc<dyn Engine>, StoreError> {
+        drop(copy);
+        let file = exclusive_backend(lock(&self.file).open_copy()?)?;
+        Ok(Arc::new(RedbEngine::open_cached(file, self.memory.budget().cache_bytes(), &self.memory)?))
     }
 
     fn install_copy(&self) -> Result<(), StoreError> {

@@ -303,7 +303,7 @@ fn closing_the_store_ends_the_compaction() {
     let directory = tempfile::TempDir::new().expect("a temporary directory");
     for _ in 0..5 {
         let limits = BY_HAND;
-        let volume = Directory::open(directory.path(), crate::storage::CACHE_BYTES)
+        let volume = Directory::open(directory.path(), crate::memory::Memory::default())
             .expect("a directory")
             .with_compact_limits(limits);
         let engine = volume.open_redb().expect("a store");

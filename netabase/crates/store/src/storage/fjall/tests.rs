@@ -9,10 +9,10 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::storage::conformance::fixture::{Row, Scratch, files, key, mixed, write};
-use crate::storage::{CACHE_BYTES, Scrubbed, Store};
+use crate::storage::{Scrubbed, Store};
 
 pub(in crate::storage) fn scratch() -> Scratch<FjallEngine> {
-    Scratch::new(|path| FjallEngine::open_directory(path, CACHE_BYTES))
+    Scratch::new(|path| FjallEngine::open_directory(path, crate::memory::Budget::default().cache_bytes()))
 }
 
 /// An engine that begins a new memtable after each write. So its rows are in many tables, which its threads merge.
@@ -37,7 +37,7 @@ impl Engine for Tables {
 }
 
 fn open(path: &Path) -> Result<FjallEngine, StoreError> {
-    FjallEngine::open_directory(path, CACHE_BYTES)
+    FjallEngine::open_directory(path, crate::memory::Budget::default().cache_bytes())
 }
 
 fn read_all(engine: &dyn Engine) -> Result<Vec<Row>, StoreError> {

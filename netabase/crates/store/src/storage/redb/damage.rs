@@ -25,8 +25,8 @@ fn fill(engine: &RedbEngine) {
 #[test]
 fn a_store_that_is_open_elsewhere_is_reported_as_locked() {
     let (_directory, path) = scratch();
-    let _open = RedbEngine::open_file(&path).expect("a new file");
-    let error = RedbEngine::open_file(&path).expect_err("the file is locked");
+    let _open = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("a new file");
+    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect_err("the file is locked");
     assert!(matches!(error, StoreError::Locked), "{error:?}");
     let Error::DataDirectory { reason } = error.into_error() else { panic!("not about the directory") };
     assert!(reason.contains("another process") && reason.contains("has this directory open"), "{reason}");
@@ -38,9 +38,9 @@ fn a_store_that_is_open_elsewhere_is_reported_as_locked() {
 fn an_unfinished_database_is_created_again() {
     let (_directory, path) = scratch();
     fs::write(unfinished_path(&path), vec![0; 10_000]).expect("a file");
-    fill(&RedbEngine::open_file(&path).expect("a new file"));
+    fill(&RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("a new file"));
     assert!(!unfinished_path(&path).exists());
-    let engine = RedbEngine::open_file(&path).expect("the same file");
+    let engine = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("the same file");
     let row = engine.snapshot().expect("a snapshot").get(&7_u32.to_be_bytes()).expect("a get");
     assert_eq!(row, Some(Bytes::from(vec![7; 64])));
 }
@@ -51,14 +51,14 @@ fn a_store_being_created_elsewhere_is_locked() {
     let (_directory, path) = scratch();
     let making = File::create(unfinished_path(&path)).expect("a file");
     making.lock().expect("no other process has the file open");
-    assert!(matches!(RedbEngine::open_file(&path), Err(StoreError::Locked)));
+    assert!(matches!(RedbEngine::open_file(&path, &crate::memory::Memory::default()), Err(StoreError::Locked)));
 }
 
 #[test]
 fn a_foreign_file_is_refused_and_not_changed() {
     let (_directory, path) = scratch();
     fs::write(&path, "not a database, but longer than a magic number").expect("a file");
-    let error = RedbEngine::open_file(&path).expect_err("the file is foreign");
+    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect_err("the file is foreign");
     assert!(matches!(error, StoreError::Foreign(_)), "{error:?}");
     assert!(matches!(error.into_error(), Error::DataDirectory { .. }));
     assert_eq!(fs::read(&path).expect("still there").len(), 46, "a foreign file must not be touched");
@@ -72,7 +72,7 @@ fn a_redb_file_of_another_program_is_refused() {
     writing.open_table(redb::TableDefinition::<u64, u64>::new("theirs")).expect("a table");
     writing.commit().expect("a commit");
     drop(database);
-    let error = RedbEngine::open_file(&path).expect_err("the file is foreign");
+    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect_err("the file is foreign");
     assert!(matches!(error, StoreError::Foreign(_)), "{error:?}");
 }
 
@@ -81,7 +81,7 @@ fn a_redb_file_of_another_program_is_refused() {
 #[test]
 fn a_damaged_file_never_panics() {
     let (_directory, path) = scratch();
-    fill(&RedbEngine::open_file(&path).expect("a new file"));
+    fill(&RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("a new file"));
     let whole = fs::read(&path).expect("the file");
     let flips = (0..512).chain((512..whole.len()).step_by(1_543));
     let cuts = (0..whole.len()).step_by(whole.len() / 40);

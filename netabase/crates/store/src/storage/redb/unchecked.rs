@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use redb::{Builder, Database, StorageBackend};
 
-use super::{LOG_CACHE_BYTES, from_database};
+use super::from_database;
+use crate::memory::SMALL_CACHE_BYTES;
 use crate::storage::catch_panic::{catch_page_panic, catch_panic};
 use crate::storage::engine::StoreError;
 use crate::storage::read_only::ReadOnlyFile;
@@ -17,7 +18,7 @@ pub struct UncheckedDatabase(Option<Database>);
 impl UncheckedDatabase {
     pub fn open(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
         let file = ReadOnlyFile::new(file)?;
-        let open = || Builder::new().set_cache_size(LOG_CACHE_BYTES).create_with_backend(file).map_err(from_database);
+        let open = || Builder::new().set_cache_size(SMALL_CACHE_BYTES).create_with_backend(file).map_err(from_database);
         Ok(UncheckedDatabase(Some(catch_page_panic(open)?)))
     }
 }

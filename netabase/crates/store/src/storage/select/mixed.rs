@@ -15,7 +15,6 @@ use super::{RowBounds, RowsExt, as_slice, damaged, layout, not_ready};
 use crate::error::{Error, Result};
 use crate::schema::{IndexId, KeyChange, Lookup, Plan, RecordId, RecordVtable, ValueVersion, invisible_in};
 use crate::storage::corrections::{Comparison, Corrections};
-use crate::storage::engine::is_empty_range;
 use crate::storage::{Rows, Scan};
 
 /// An index whose rows are not simply those under its name.
@@ -96,11 +95,10 @@ impl MixedIndex {
             let prefix = &layout::index_prefix(record, id);
             let index = Lookup::new(asked, id);
             let comparison = Comparison { record, newest, version: asked.version, index, prefix, stored: &uncertain };
-            let found = Corrections::of(rows, &comparison)?;
-            if found.as_ref().is_none_or(Corrections::has_failed_records) {
+            corrections = Corrections::of(rows, &comparison)?;
+            if corrections.has_failed_records() {
                 MixedIndex::check_built(rows, plan, newest)?;
             }
-            corrections = found.ok_or_else(|| not_ready(newest, id))?;
         }
         if let Some(reason) = lost_source.filter(|_| corrections.has_failed_records()) {
             return Err(Error::Codec { record: newest.name.to_owned(), reason });
@@ -181,7 +179,7 @@ impl MixedIndex {
         }
         let mut merged =
             MergedRows { source, index: self, stored, corrected: None, corrected_rest: bounds, reverse, row: None };
-        merged.take_corrected();
+        merged.take_corrected()?;
         Ok(PlanRows::Merged(Box::new(merged)))
     }
 }
@@ -237,7 +235,7 @@ impl<R: Rows + ?Sized> MergedRows<'_, R> {
             let heads = self.stored.iter().map(|rows| &rows.head).chain([&self.corrected]).enumerate();
             let heads = heads.filter_map(|(at, head)| Some((head.as_ref()?.0.get(layout::INDEX_PREFIX_BYTES..), at)));
             let Some((_, first)) = (if self.reverse { heads.max() } else { heads.min() }) else { return Ok(None) };
-            let Some(rows) = self.stored.get_mut(first) else { return Ok(self.take_corrected()) };
+            let Some(rows) = self.stored.get_mut(first) else { return self.take_corrected() };
 
             let id = rows.id;
             if let Some(row) = std::mem::replace(&mut rows.head, rows.rest.next().transpose()?)
@@ -260,23 +258,22 @@ impl<R: Rows + ?Sized> MergedRows<'_, R> {
             }
         }
 
-        let has_moved = self.index.corrections.has_moved(&key).map_err(|reason| Error::Codec {
+        let right_keys = self.index.corrections.right_keys(&key)?.transpose().map_err(|reason| Error::Codec {
             record: self.index.record_name.to_owned(),
             reason: format!(
                 "the query reaches a record that cannot be converted ({reason}): store it again or remove it"
             ),
         })?;
-        Ok(!has_moved)
+        Ok(right_keys.is_none())
     }
 
-    fn take_corrected(&mut self) -> Option<(Bytes, Bytes)> {
+    fn take_corrected(&mut self) -> Result<Option<(Bytes, Bytes)>> {
         let (lower, upper) = &mut self.corrected_rest;
-        let range = Some((as_slice(lower), as_slice(upper))).filter(|(lower, upper)| !is_empty_range(*lower, *upper));
-        let next = range.and_then(|range| self.index.corrections.first_row(range, self.reverse));
+        let next = self.index.corrections.first_row((as_slice(lower), as_slice(upper)), self.reverse)?;
         if let Some((row_key, _)) = &next {
             *(if self.reverse { upper } else { lower }) = Bound::Excluded(row_key.clone());
         }
-        std::mem::replace(&mut self.corrected, next)
+        Ok(std::mem::replace(&mut self.corrected, next))
     }
 
     fn end(&mut self) {

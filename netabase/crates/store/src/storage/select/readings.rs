@@ -11,17 +11,20 @@ use super::judge::Judge;
 use super::sort_buffer::{SortedRecord, SortedRecords};
 use super::{ROWS_PER_SEEK, Row, Step};
 use crate::error::Result;
+use crate::memory::Share;
 use crate::schema::{After, RecordId};
 use crate::storage::{Rows, Sum};
 use crate::sync::lock;
 
-/// Above these limits, the oldest values are dropped, and then the oldest readings. Such a reading sorts again if it continues.
+/// Above this number or their share of the memory, the oldest values are dropped, and then the oldest readings. Such a reading sorts
+/// again if it continues.
 const READINGS_MAX: usize = 64;
-const READINGS_BYTES_MAX: usize = 32 << 20;
 
 /// All views of one store share this.
-#[derive(Default)]
-pub(in crate::storage) struct Readings(Mutex<VecDeque<Reading>>);
+pub(in crate::storage) struct Readings {
+    all: Mutex<VecDeque<Reading>>,
+    share: Share,
+}
 
 #[derive(Clone)]
 struct Reading {
@@ -52,24 +55,37 @@ impl Origin {
 }
 
 impl Readings {
+    pub(in crate::storage) fn new(share: Share) -> Self {
+        Readings { all: Mutex::default(), share }
+    }
+
     pub(super) fn keep<R: Rows + ?Sized>(&self, id: u64, judge: &Judge<'_, R>, records: SortedRecords) {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.all);
         all.retain(|reading| reading.id != id);
         all.push_back(Reading { id, records, origin: Origin::of(judge) });
 
+        let bytes_max = self.share.bytes_max();
         for oldest in 0..all.len() {
-            if memory_bytes(&all) > READINGS_BYTES_MAX {
+            if memory_bytes(&all) > bytes_max {
                 all[oldest].records.drop_values();
             }
         }
-        while all.len() > READINGS_MAX || memory_bytes(&all) > READINGS_BYTES_MAX {
+        // The sort of the newest one has needed more memory, and each page would repeat it.
+        while all.len() > READINGS_MAX || (all.len() > 1 && memory_bytes(&all) > bytes_max) {
             all.pop_front();
         }
+        self.share.set_used_bytes(memory_bytes(&all));
+    }
+
+    fn forget(&self, id: u64) {
+        let mut all = lock(&self.all);
+        all.retain(|reading| reading.id != id);
+        self.share.set_used_bytes(memory_bytes(&all));
     }
 
     /// Returns the positions after `start`, if that is one of them.
     pub(super) fn resume(&self, id: u64, start: &After, reverse: bool) -> Option<Resumed<'_>> {
-        let reading = lock(&self.0).iter().find(|reading| reading.id == id)?.clone();
+        let reading = lock(&self.all).iter().find(|reading| reading.id == id)?.clone();
         Some(Resumed { next: reading.records.find(start.keys(), reverse)? + 1, all: self, reading })
     }
 }
@@ -103,7 +119,7 @@ impl Resumed<'_> {
                 return Ok(Step::Selected(Row { key, index_key, round, value }));
             }
         }
-        lock(&self.all.0).retain(|reading| reading.id != self.reading.id);
+        self.all.forget(self.reading.id);
         Ok(Step::End)
     }
 }

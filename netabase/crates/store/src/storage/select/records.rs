@@ -92,7 +92,7 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
         // The read set of a transaction needs the rows of a planner.
         let reading = plan.reading.filter(|_| source.pending().is_none());
         let resumed =
-            reading.and_then(|id| source.view_below()?.readings.resume(id, plan.after.as_ref()?, plan.reverse));
+            reading.and_then(|id| source.view_below()?.memory.readings.resume(id, plan.after.as_ref()?, plan.reverse));
 
         // A tool that reads a directory cannot compute the positions of records.
         let has_choice = plan.order.is_some() || selector.has_conditions() || (!needs_order && selector.has_repeats());
@@ -357,7 +357,14 @@ impl<'a, R: Rows + ?Sized> Select<'a, R> {
             let records = self.left.saturating_add(self.offset);
             // Otherwise the planner has made sure that they are few enough.
             let records_in_all = if planner.must_sort { self.limit.saturating_add(self.offset) } else { 0 };
-            let needed = Needed { start, reverse: self.reverse, records, records_in_all, reading: self.reading };
+            let needed = Needed {
+                start,
+                reverse: self.reverse,
+                records,
+                offset: self.offset,
+                records_in_all,
+                reading: self.reading,
+            };
             Feed::Sorted(Sorted::new(&self.judge, cover, needed)?)
         } else {
             self.judge.copies_keys |= sorting_index.is_none();

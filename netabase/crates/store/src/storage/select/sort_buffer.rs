@@ -15,10 +15,9 @@ use bytes::Bytes;
 use super::judge::LentRecord;
 use crate::storage::layout;
 
-/// Beyond these sizes, a value is read again when its turn comes.
+/// A larger value is read again when its turn comes.
 const VALUE_BYTES_MAX: usize = 1_024;
-const ALL_VALUES_BYTES_MAX: usize = 24 << 20;
-/// A full buffer takes half as many records again, and this many, before it drops the last ones.
+/// A full buffer takes a quarter as many records again, and this many, before it drops the last ones.
 const SPARE_RECORDS_MIN: usize = 32;
 /// The bytes of sorted records are scattered, so a reader loads this many at once.
 const PREFETCHED_RECORDS: usize = 32;
@@ -61,6 +60,7 @@ pub(super) struct SortBuffer {
     entries: Vec<Entry>,
     positions: Vec<u8>,
     values: Vec<u8>,
+    values_bytes_max: usize,
     reverse: bool,
     records_max: usize,
     /// The number of entries at which it sorts next.
@@ -70,11 +70,13 @@ pub(super) struct SortBuffer {
 }
 
 impl SortBuffer {
-    pub(super) fn new(reverse: bool, records_max: usize) -> SortBuffer {
+    /// Further values than `values_bytes_max` are read again when their turn comes.
+    pub(super) fn new(reverse: bool, records_max: usize, values_bytes_max: usize) -> SortBuffer {
         SortBuffer {
             entries: Vec::new(),
             positions: Vec::new(),
             values: Vec::new(),
+            values_bytes_max,
             reverse,
             records_max,
             entries_max: records_max,
@@ -87,13 +89,21 @@ impl SortBuffer {
         self.is_full
     }
 
+    pub(super) fn positions_bytes(&self) -> usize {
+        size_of_val(&*self.entries) + self.positions.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.positions_bytes() + self.values.len()
+    }
+
     pub(super) fn push(&mut self, sort_key: &[u8], LentRecord { key, round, value }: LentRecord<'_>) {
         if self.is_full && !self.is_before_last((sort_key, key)) {
             return;
         }
 
         let value_start = self.values.len();
-        if value.len() <= VALUE_BYTES_MAX && value_start < ALL_VALUES_BYTES_MAX {
+        if value.len() <= VALUE_BYTES_MAX && value_start < self.values_bytes_max {
             self.values.extend_from_slice(&round.to_be_bytes());
             self.values.extend_from_slice(value);
         }
@@ -136,20 +146,29 @@ impl SortBuffer {
     /// Drops all but the first records, now and later, and frees their bytes.
     pub(super) fn keep_at_most(&mut self, records: usize) {
         self.records_max = self.records_max.min(records);
-        self.entries_max = self.records_max.saturating_add(self.records_max / 2 + SPARE_RECORDS_MIN);
+        self.entries_max = self.records_max.saturating_add(self.records_max / 4 + SPARE_RECORDS_MIN);
         let entries_before = self.entries.len();
         self.sort();
         self.is_full = self.entries.len() == self.records_max;
-        if self.entries.len() == entries_before {
-            return;
+        if self.entries.len() < entries_before {
+            self.free_dropped_bytes();
         }
+    }
 
+    fn free_dropped_bytes(&mut self) {
         let positions = std::mem::take(&mut self.positions);
         let values = std::mem::take(&mut self.values);
-        for entry in std::mem::take(&mut self.entries) {
+        self.positions.reserve(positions.len());
+        self.values.reserve(values.len());
+        for entry in &mut self.entries {
+            let (sort_key, key) = entry.position(&positions);
+            entry.start = self.positions.len();
+            self.positions.extend_from_slice(sort_key);
+            self.positions.extend_from_slice(key);
+
             let value_start = self.values.len();
             self.values.extend_from_slice(entry.value(&values));
-            self.add_entry(entry.position(&positions), value_start);
+            entry.value = value_start as u32..self.values.len() as u32;
         }
     }
 
@@ -164,20 +183,29 @@ impl SortBuffer {
         self.entries.truncate(self.records_max);
     }
 
-    pub(super) fn finish(mut self) -> SortedRecords {
+    /// Leaves out the first records. Returns how many that were, and the others.
+    pub(super) fn finish(mut self, offset: usize) -> (usize, SortedRecords) {
         self.sort();
-        SortedRecords {
-            entries: self.entries.into(),
+        let left_out = self.entries.drain(..offset.min(self.entries.len())).len();
+        if left_out > self.entries.len() {
+            self.free_dropped_bytes();
+        }
+
+        self.entries.shrink_to_fit();
+        let records = SortedRecords {
+            entries: Arc::new(self.entries),
             positions: self.positions.into_boxed_slice().into(),
             values: self.values.into_boxed_slice().into(),
-        }
+        };
+        (left_out, records)
     }
 }
 
 /// Records in the direction of a plan. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct SortedRecords {
-    entries: Arc<[Entry]>,
+    /// A slice would need a copy of all entries.
+    entries: Arc<Vec<Entry>>,
     positions: Bytes,
     values: Bytes,
 }
@@ -195,7 +223,7 @@ impl SortedRecords {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&*self.entries) + self.positions.len() + self.values.len()
+        size_of_val(&**self.entries) + self.positions.len() + self.values.len()
     }
 
     pub(super) fn drop_values(&mut self) {
@@ -252,11 +280,11 @@ mod tests {
         ) {
             let sort_keys = ["", "\0.", "a.", "longer than the head, a.", "longer than the head, b.", "z."];
             let value_of = |key: u8| vec![key; 5 * usize::from(key)];
-            let mut buffer = SortBuffer::new(reverse, records_max);
+            let mut buffer = SortBuffer::new(reverse, records_max, usize::MAX);
             for &(rank, key) in &records {
                 buffer.push(sort_keys[rank].as_bytes(), LentRecord { key: &[key], round: key.into(), value: &value_of(key) });
             }
-            let sorted = buffer.finish();
+            let (_, sorted) = buffer.finish(0);
 
             let mut expected = Vec::from_iter(BTreeSet::from_iter(records));
             if reverse {

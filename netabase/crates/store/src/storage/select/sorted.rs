@@ -6,11 +6,16 @@ use super::sort_buffer::{SortBuffer, SortedRecord, SortedRecords, order};
 use super::unsorted::visit_records;
 use super::{ROWS_PER_SEEK, Row, Step};
 use crate::error::{Error, Result};
+use crate::memory::Part;
 use crate::schema::After;
 use crate::storage::Rows;
+use crate::storage::store_memory::StoreMemory;
 
 /// The most records that a query may sort in memory.
 pub(super) const SORTED_MAX: usize = 100_000;
+
+/// A sort whose positions take more waits for the other large ones.
+const SMALL_SORT_BYTES_MAX: usize = 256 << 10;
 
 /// Which records of the result are needed.
 #[derive(Clone, Copy)]
@@ -19,21 +24,19 @@ pub(super) struct Needed<'p> {
     pub(super) reverse: bool,
     /// How many this read returns or leaves out.
     pub(super) records: usize,
-    /// How many the whole query does, if this read is one of its pages.
+    /// How many of them it leaves out.
+    pub(super) offset: usize,
+    /// How many the whole query returns or leaves out, if this read is one of its pages.
     pub(super) records_in_all: usize,
     /// See `Plan::reading`.
     pub(super) reading: Option<u64>,
 }
 
 pub(super) struct Sorted {
+    /// The records of the offset that are still to come. They are only counted.
+    left_out: usize,
     records: SortedRecords,
     next: usize,
-}
-
-impl From<SortedRecords> for Sorted {
-    fn from(records: SortedRecords) -> Sorted {
-        Sorted { records, next: 0 }
-    }
 }
 
 impl Sorted {
@@ -42,7 +45,16 @@ impl Sorted {
         let must_find_all = needed.records_in_all > SORTED_MAX;
         let mut finds_all = reading.is_some() || must_find_all;
         // One record too many shows that the positions are incomplete.
-        let mut buffer = SortBuffer::new(needed.reverse, if finds_all { SORTED_MAX + 1 } else { needed.records });
+        let records_max = if finds_all { SORTED_MAX + 1 } else { needed.records };
+
+        let memory = judge.source.view_below().map(|view| &*view.memory);
+        let share = memory.map(|memory| memory.memory.share(Part::Queries));
+        // The values exist twice while the buffer drops records, and the positions need room, too.
+        let values_bytes_max = share.as_ref().map_or(0, |share| share.bytes_max() / 4);
+        let mut buffer = SortBuffer::new(needed.reverse, records_max, values_bytes_max);
+        // Only readers wait: a round that is applied must not depend on them.
+        let may_wait = judge.source.read_at_ms().is_some();
+        let mut place = None;
 
         let mut sort_key = Vec::new();
         let mut add = |record: LentRecord<'_>| {
@@ -58,6 +70,14 @@ impl Sorted {
             }
             buffer.push(&sort_key, record);
 
+            if let Some(share) = &share {
+                share.memory().on_allocated(buffer.memory_bytes().saturating_sub(share.used_bytes()));
+                share.set_used_bytes(buffer.memory_bytes());
+            }
+            if may_wait && place.is_none() && buffer.positions_bytes() >= SMALL_SORT_BYTES_MAX {
+                place = memory.map(StoreMemory::wait_for_large_sort);
+            }
+
             if finds_all && buffer.is_full() {
                 if must_find_all {
                     return Err(too_many());
@@ -72,21 +92,28 @@ impl Sorted {
             visit_records(judge, &range, needed.reverse, &mut add)?;
         }
 
-        let records = buffer.finish();
-        let has_all = finds_all && records.len() <= SORTED_MAX;
+        let (left_out, records) = buffer.finish(needed.offset);
+        let found = left_out + records.len();
+        let has_all = finds_all && found <= SORTED_MAX;
         if must_find_all && !has_all {
             return Err(too_many());
         }
         if let Some((id, view)) = reading
             && has_all
-            && records.len() > needed.records
+            && found > needed.records
         {
-            view.readings.keep(id, judge, records.clone());
+            drop(share);
+            view.memory.readings.keep(id, judge, records.clone());
         }
-        Ok(records.into())
+        Ok(Sorted { left_out, records, next: 0 })
     }
 
     pub(super) fn step<R: Rows + ?Sized>(&mut self, judge: &Judge<'_, R>) -> Result<Step> {
+        if self.left_out > 0 {
+            self.left_out -= 1;
+            return Ok(Step::Selected(Row::default()));
+        }
+
         let Some(SortedRecord { sort_key, key, kept }) = self.records.get(self.next) else { return Ok(Step::End) };
         self.next += 1;
         let (round, value) = kept.map_or_else(|| judge.look_up(&key), Ok)?;

@@ -3,16 +3,15 @@
 use tempfile::TempDir;
 
 use super::*;
-use crate::storage::CACHE_BYTES;
 use crate::storage::conformance::fixture::{Row, Scratch, files, key, mixed, rows, write};
 use crate::storage::layout::ROWS_TABLE;
 
 pub(in crate::storage) fn scratch() -> Scratch<SledEngine> {
-    Scratch::new(|path| SledEngine::open_directory(path, CACHE_BYTES))
+    Scratch::new(|path| SledEngine::open_directory(path, crate::memory::Budget::default().cache_bytes()))
 }
 
 fn open(directory: &TempDir) -> Result<SledEngine, StoreError> {
-    SledEngine::open_directory(&directory.path().join("store.sled"), CACHE_BYTES)
+    SledEngine::open_directory(&directory.path().join("store.sled"), crate::memory::Budget::default().cache_bytes())
 }
 
 /// The undo rows of a write are freed with the last snapshot from before the write.

@@ -5,17 +5,21 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::Error;
+use crate::storage::Engine;
 use crate::storage::conformance::fixture::{key, mixed, rows, write};
-use crate::storage::{CACHE_BYTES, Engine};
 
 type Open = fn(&Path) -> Result<Box<dyn Engine>, StoreError>;
 
 /// The name of each engine's own files, and a function that opens a store.
 const OPENERS: &[(&str, Open)] = &[
     #[cfg(feature = "sled")]
-    (SLED, |path| Ok(Box::new(crate::storage::SledEngine::open_directory(path, CACHE_BYTES)?))),
+    (SLED, |path| {
+        Ok(Box::new(crate::storage::SledEngine::open_directory(path, crate::memory::Budget::default().cache_bytes())?))
+    }),
     #[cfg(feature = "fjall")]
-    (FJALL, |path| Ok(Box::new(crate::storage::FjallEngine::open_directory(path, CACHE_BYTES)?))),
+    (FJALL, |path| {
+        Ok(Box::new(crate::storage::FjallEngine::open_directory(path, crate::memory::Budget::default().cache_bytes())?))
+    }),
 ];
 
 #[test]

@@ -33,6 +33,7 @@ use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Contribution, Generation, Row};
+use crate::memory::Memory;
 use crate::schema::merge::{NewMergedFields, Stamp};
 use crate::schema::{RecordId, merge};
 use crate::storage::{Rows, WriteSet};
@@ -60,6 +61,10 @@ pub(super) struct Merges {
 impl Merges {
     pub(super) fn load(rows: &dyn Rows) -> Result<Self> {
         Ok(Merges { last_erased: LastErased::load(rows)?, ..Merges::default() })
+    }
+
+    pub(super) fn set_memory(&mut self, memory: &Memory) {
+        self.recent_joins.set_memory(memory);
     }
 
     /// Returns the join of a record for a change.

@@ -11,10 +11,8 @@ use bytes::Bytes;
 use super::join::{Fold, Join};
 use crate::collections::HashMap;
 use crate::eventual::row::Generation;
+use crate::memory::{Memory, Share};
 use crate::schema::RecordId;
-
-/// The maximum size of all joins. The last one may exceed it.
-const JOINS_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Default)]
 pub(super) struct RecentJoins {
@@ -25,10 +23,15 @@ pub(super) struct RecentJoins {
     to_fold: BTreeSet<u64>,
     /// The uses of the outdated joins.
     outdated: BTreeSet<u64>,
-    bytes: usize,
+    /// The last join may exceed it.
+    share: Share,
 }
 
 impl RecentJoins {
+    pub(super) fn set_memory(&mut self, memory: &Memory) {
+        self.share.move_to(memory);
+    }
+
     /// Removes the join of a record if it is up to date and has this generation. Otherwise it becomes outdated.
     pub(super) fn take(&mut self, record: RecordId, key: &Bytes, generation: Option<Generation>) -> Option<Join> {
         let (used, join) = self.joins.get(&(record, key.clone()))?;
@@ -50,20 +53,20 @@ impl RecentJoins {
         self.by_use.remove(&used);
         self.to_fold.remove(&used);
         self.outdated.remove(&used);
-        self.bytes -= join.bytes();
+        self.share.subtract(join.bytes());
         Some(join)
     }
 
     /// Adds the join of a record that has none.
     pub(super) fn put(&mut self, record: RecordId, key: &[u8], join: Join) {
-        while self.bytes + join.bytes() > JOINS_BYTES_MAX
+        while !self.share.has_room_for(join.bytes())
             && let Some((_, (record, key))) = self.by_use.pop_first()
         {
             self.remove(record, &key);
         }
         // The key may share the memory of a whole page.
         let (key, used) = (Bytes::copy_from_slice(key), self.by_use.keys().next_back().map_or(0, |last| last + 1));
-        self.bytes += join.bytes();
+        self.share.add(join.bytes());
         self.by_use.insert(used, (record, key.clone()));
         self.to_fold.extend((join.writers_to_fold() >= WRITERS_MIN).then_some(used));
         self.joins.insert((record, key), (used, join));

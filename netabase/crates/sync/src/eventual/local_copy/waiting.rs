@@ -7,20 +7,21 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::merged::CONTRIBUTION_BYTES_MAX;
 use super::rights::User;
 use crate::eventual::row::{Content, Row, WriterId};
+use crate::memory::{Memory, Share};
 use crate::schema::RecordId;
 
 /// For how long a contribution waits. The rights of its user are that old at most.
 const WAITING_MS: u64 = 10_000;
-/// The limits for all waiting contributions, and for those to one record. Further ones are not kept.
-const BYTES_MAX: usize = 16 << 20;
+/// The limit for the contributions to one record. Further ones are not kept, and neither are those beyond the share of the memory.
 const AUTHORS_MAX: usize = 64;
 
 #[derive(Default)]
 pub(super) struct WaitingRows {
     records: BTreeMap<(RecordId, Bytes), BTreeMap<WriterId, Waiting>>,
-    bytes: usize,
+    share: Share,
     swept_ms: u64,
 }
 
@@ -32,6 +33,10 @@ pub(super) struct Waiting {
 }
 
 impl WaitingRows {
+    pub(super) fn set_memory(&mut self, memory: &Memory) {
+        self.share.move_to(memory);
+    }
+
     /// Keeps the contributions among these rows, whose writers the user has proved.
     pub(super) fn add(&mut self, now_ms: u64, user: &User, rows: &[Row]) {
         if self.swept_ms.abs_diff(now_ms) >= WAITING_MS {
@@ -39,13 +44,14 @@ impl WaitingRows {
         }
 
         for row in rows.iter().filter(|row| matches!(row.content, Content::Contribution(_))) {
-            if self.bytes + row.bytes() > BYTES_MAX {
+            // Two of any size must fit, since they may wait for each other.
+            if self.share.used_bytes() > CONTRIBUTION_BYTES_MAX && !self.share.has_room_for(row.bytes()) {
                 return;
             }
             let authors = self.records.entry((row.record, row.key.clone())).or_default();
-            self.bytes -= authors.remove(&row.timestamp.writer).map_or(0, |earlier| earlier.row.bytes());
+            self.share.subtract(authors.remove(&row.timestamp.writer).map_or(0, |earlier| earlier.row.bytes()));
             if authors.len() < AUTHORS_MAX {
-                self.bytes += row.bytes();
+                self.share.add(row.bytes());
                 authors
                     .insert(row.timestamp.writer, Waiting { row: row.clone(), user: user.clone(), since_ms: now_ms });
             }
@@ -60,7 +66,8 @@ impl WaitingRows {
     fn sweep(&mut self, now_ms: u64) {
         self.records.values_mut().for_each(|authors| authors.retain(|_, waiting| waiting.is_recent(now_ms)));
         self.records.retain(|_, authors| !authors.is_empty());
-        self.bytes = self.records.values().flat_map(BTreeMap::values).map(|waiting| waiting.row.bytes()).sum();
+        let bytes = self.records.values().flat_map(BTreeMap::values).map(|waiting| waiting.row.bytes()).sum();
+        self.share.set_used_bytes(bytes);
         self.swept_ms = now_ms;
     }
 }

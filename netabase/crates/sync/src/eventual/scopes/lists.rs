@@ -10,13 +10,12 @@ use super::ScopeId;
 use super::device::{SCOPE_BYTES_MAX, SCOPES_MAX};
 use super::message::{Known, ListChanges, Standing};
 use crate::collections::HashMap;
+use crate::memory::{Memory, Part, Share};
 use crate::schema::codec;
 use crate::tasks::time::Instant;
 
 /// For how long a member keeps a list after its last use, at least. A connected device uses it more often.
 const KEPT_TIME: Duration = Duration::from_secs(30);
-/// The maximum size of all lists of a member. Further devices send theirs whole.
-const KEPT_BYTES_MAX: usize = 64 << 20;
 /// The approximate memory of an entry, without its scope.
 const ENTRY_BYTES: usize = 128;
 
@@ -59,10 +58,11 @@ fn hash(list: &List) -> [u8; 8] {
 }
 
 /// The last list of each device, on a member.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct KeptLists {
     lists: HashMap<PeerId, Kept>,
-    bytes: usize,
+    /// Beyond it, further devices send their lists whole.
+    share: Share,
     swept_at: Option<Instant>,
 }
 
@@ -74,23 +74,27 @@ struct Kept {
 }
 
 impl KeptLists {
+    pub(super) fn new(memory: &Memory) -> Self {
+        KeptLists { lists: HashMap::default(), share: memory.share(Part::Sync), swept_at: None }
+    }
+
     /// Returns the next list of a device. `None` if this member lacks the last one.
     pub(super) fn change(&mut self, now: Instant, device: PeerId, changes: ListChanges) -> Option<Vec<Known>> {
         if self.swept_at.is_none_or(|swept_at| now - swept_at >= KEPT_TIME) {
             self.lists.retain(|_, kept| now - kept.used_at < KEPT_TIME);
-            self.bytes = self.lists.values().map(|kept| kept.bytes).sum();
+            self.share.set_used_bytes(self.lists.values().map(|kept| kept.bytes).sum());
             self.swept_at = Some(now);
         }
 
-        let last = self.lists.remove(&device).inspect(|kept| self.bytes -= kept.bytes);
+        let last = self.lists.remove(&device).inspect(|kept| self.share.subtract(kept.bytes));
         let list = changes.apply(last.map(|kept| kept.list).unwrap_or_default())?;
         let scopes: Vec<Known> = list.values().cloned().collect();
 
         let reason_bytes =
             |known: &Known| if let Standing::Blocked(reason) = &known.standing { reason.len() } else { 0 };
         let bytes = scopes.iter().map(|known| ENTRY_BYTES + known.scope.len() + reason_bytes(known)).sum::<usize>();
-        if self.bytes + bytes <= KEPT_BYTES_MAX {
-            self.bytes += bytes;
+        if self.share.has_room_for(bytes) {
+            self.share.add(bytes);
             self.lists.insert(device, Kept { list, bytes, used_at: now });
         }
         Some(scopes)
@@ -109,7 +113,7 @@ mod tests {
 
     #[test]
     fn changes_count_only_for_the_list_from_which_they_were_made() {
-        let (mut kept, now, device) = (KeptLists::default(), Instant::now(), PeerId::random());
+        let (mut kept, now, device) = (KeptLists::new(&Memory::default()), Instant::now(), PeerId::random());
         let [first, second, third] = [list(&["a", "b"]), list(&["b", "c"]), list(&["b", "c", "d"])];
         let mut send = |at, before, after| kept.change(at, device, ListChanges::between(before, after));
 

@@ -21,6 +21,7 @@ use crate::eventual::local_copy::{Rights, UploadRules, scope_names, scope_page, 
 use crate::eventual::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatches};
 use crate::eventual::row::{Row, Vector};
 use crate::eventual::session::PAGE_BYTES_MAX;
+use crate::memory::Memory;
 use crate::schema::{RecordId, codec};
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
@@ -86,12 +87,12 @@ pub(in crate::eventual) struct Served {
     sent: Mutex<RecentContributions>,
 }
 
-impl Default for Served {
-    fn default() -> Self {
+impl Served {
+    pub(in crate::eventual) fn new(memory: &Memory) -> Self {
         Served {
-            lists: Mutex::default(),
-            vectors: Mutex::default(),
-            sent: Mutex::new(RecentContributions::with_versions(SENT_VERSIONS_MAX)),
+            lists: Mutex::new(KeptLists::new(memory)),
+            vectors: Mutex::new(KeptVectors::new(memory)),
+            sent: Mutex::new(RecentContributions::new(SENT_VERSIONS_MAX, memory)),
         }
     }
 }

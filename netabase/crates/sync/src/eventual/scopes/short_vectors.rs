@@ -14,11 +14,12 @@ use super::ScopeId;
 use super::message::{Answer, Answered, Request};
 use crate::batch_size::batch_size;
 use crate::eventual::row::Vector;
+use crate::memory::{Memory, Part, Share};
 
 /// Shorter vectors cost less than their hashes and changes.
 const WRITERS_MIN: usize = 4;
-/// With more writers and scopes, a member forgets all vectors. That is about 30 MB.
-const KEPT_MAX: usize = 1 << 20;
+/// The approximate memory for a writer in a vector.
+const WRITER_BYTES: usize = 32;
 /// A vector itself counts as this many writers.
 const VECTOR_WEIGHT: usize = 8;
 
@@ -70,32 +71,37 @@ impl SentVectors {
 }
 
 /// The last vector of each device and scope, on a member.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct KeptVectors {
     vectors: BTreeMap<(PeerId, ScopeId), Vector>,
-    weight: usize,
+    /// Above it, a member forgets all vectors.
+    share: Share,
 }
 
 impl KeptVectors {
+    pub(super) fn new(memory: &Memory) -> Self {
+        KeptVectors { vectors: BTreeMap::new(), share: memory.share(Part::Sync) }
+    }
+
     /// Gives a request its whole vectors, and returns them. `None` if this member lacks a base.
     pub(super) fn restore(&mut self, device: PeerId, request: &mut Request, bases: &[Base]) -> Option<Vec<Vector>> {
-        let weight = |vector: &Vector| VECTOR_WEIGHT + vector.iter().count();
+        let bytes_of = |vector: &Vector| (VECTOR_WEIGHT + vector.iter().count()) * WRITER_BYTES;
         let vectors = Some(vectors_of(request)).filter(|vectors| vectors.len() == bases.len())?;
         let mut whole = Vec::new();
         for ((scope, vector), base) in vectors.into_iter().zip(bases) {
             // Removing it keeps a request from multiplying one large vector.
-            let last = self.vectors.remove(&(device, scope)).inspect(|last| self.weight -= weight(last));
+            let last = self.vectors.remove(&(device, scope)).inspect(|last| self.share.subtract(bytes_of(last)));
             *vector =
                 last.into_iter().chain([Vector::default()]).find(|last| base_of(last) == *base)?.with_changes(vector);
             whole.push((scope, vector.clone()));
         }
 
         for (scope, vector) in &whole {
-            self.weight += weight(vector);
+            self.share.add(bytes_of(vector));
             self.vectors.insert((device, *scope), vector.clone());
         }
-        if self.weight > KEPT_MAX {
-            *self = KeptVectors::default();
+        if self.share.is_exceeded() {
+            *self = KeptVectors::new(self.share.memory());
         }
         Some(whole.into_iter().map(|(_, vector)| vector).collect())
     }

@@ -48,7 +48,8 @@ impl<'u> Uploads<'u> {
         goals: &'u Goals,
         undecided: &'u mut BTreeMap<ScopeId, Undecided>,
     ) -> Self {
-        Uploads { records, goals, undecided, pace: Pace::new(), last: None, sent: RecentContributions::default() }
+        let sent = RecentContributions::new(1, records.memory());
+        Uploads { records, goals, undecided, pace: Pace::new(), last: None, sent }
     }
 
     /// Makes a step for each scope whose member has lacked writes of this device for a while.
@@ -113,7 +114,7 @@ impl<'u> Uploads<'u> {
                 Answer::Later { reason, wait_ms } => {
                     contact.delay_upload(now + Duration::from_millis(wait_ms.into()), Some(reason));
                 }
-                Answer::UnknownBase => self.sent = RecentContributions::default(),
+                Answer::UnknownBase => self.sent.clear(),
                 other => turn = contacts.on_other_answer(scope, &other)?,
             }
         }

@@ -13,6 +13,7 @@ use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::message::Request;
 use crate::eventual::pushed::Pushed;
 use crate::eventual::row::Row;
+use crate::memory::Memory;
 use crate::schema::{Catalog, Key, Record, RecordId, codec, merge};
 use crate::storage::{Engine, MemoryEngine, RowsExt, Snapshot, StoreError};
 use crate::testing::Random;
@@ -52,7 +53,8 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
     let mut random = Random::new(1);
     let prose: String = (0..10_000).map(|_| format!("{} ", random.below(9_999))).collect();
     for text in [prose, "some words".repeat(5_000)] {
-        let (mut copy, mut sent, mut received) = (open()?, Pushed::default(), Pushed::default());
+        let (mut copy, mut sent, mut received) =
+            (open()?, Pushed::new(&Memory::default()), Pushed::new(&Memory::default()));
         let (rows, nothing) = (edit(&mut copy, |body| body.push_str(&text))?, open()?.views().view());
         assert!(sent.shorten(&rows).is_none());
         received.restore(Request::Push { rows }, &nothing);
@@ -74,7 +76,7 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
 
 #[test]
 fn a_patch_needs_the_previous_contribution() -> Result<()> {
-    let (mut copy, mut sent) = (open()?, Pushed::default());
+    let (mut copy, mut sent) = (open()?, Pushed::new(&Memory::default()));
     let mut pushes = Vec::new();
     for text in [
         "some words".repeat(100),
@@ -88,7 +90,7 @@ fn a_patch_needs_the_previous_contribution() -> Result<()> {
     let (_, request, rows) = &pushes[2];
     let restored = pushes.iter().map(|(stored, ..)| {
         let request = codec::decode::<Option<Request>>(request).ok().flatten().expect("it has a patch");
-        matches!(Pushed::default().restore(request, stored), Request::Push { rows: found } if found == *rows)
+        matches!(Pushed::new(&Memory::default()).restore(request, stored), Request::Push { rows: found } if found == *rows)
     });
     assert!(restored.eq([false, false, true]), "with no contribution, with an older one, and with the previous one");
     Ok(())

@@ -52,7 +52,7 @@ pub(super) fn build_swarm(keypair: &Keypair, listens: bool) -> Result<Swarm<Beha
         .map(|stream, _| ReadLimit::new(stream, CONNECTION_BYTES_MAX))
         .upgrade(Version::V1Lazy)
         .authenticate(noise)
-        .multiplex(Yamux::new(STREAMS_MAX));
+        .multiplex(Yamux::new(STREAMS_MAX, CONNECTION_BYTES_MAX));
     let transport = TransportTimeout::new(tcp.boxed(), HANDSHAKE_TIMEOUT).boxed();
 
     let limits = ConnectionLimits::default()
