@@ -23,10 +23,10 @@ use super::outdated::convert_writes;
 use super::patience::{Patience, REQUEST_TIMEOUT};
 use super::relay::{Relay, RelayId};
 use super::turns::{Turns, Writer};
-use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, Refusal, SessionId};
+use crate::command::{Action, Applied, Command, EncodedCommand, Outcome, RecordKey, Refusal, SessionId, Write};
 use crate::error::{Error, Result};
 use crate::machine::{Attempt, CommandAnswer};
-use crate::memory::Memory;
+use crate::memory::{Memory, Part};
 use crate::schema::Catalog;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -36,6 +36,9 @@ use crate::timing::Histogram;
 /// The maximum number of commands of one session that wait for their outcome. The state machine refuses numbers that
 /// are farther above the floor.
 pub(crate) const OUTSTANDING_MAX: usize = 1_024;
+
+/// A command takes at most this many of those places, so small ones also find room next to two large ones.
+const PLACES_MAX: usize = OUTSTANDING_MAX / 8 * 3;
 
 /// The pause before a client sends a locked command again, since a member below protocol level 5 does not wait for the lock. It
 /// doubles up to the maximum.
@@ -50,7 +53,7 @@ pub(crate) struct Submitter {
     /// The budget of this node or client.
     pub(crate) memory: Memory,
     pub(crate) patience: Patience,
-    permits: Arc<Semaphore>,
+    permits: Semaphore,
     state: Mutex<State>,
     wake: Arc<Notify>,
     /// The commands of clients, which are sent together with those of this node.
@@ -128,7 +131,7 @@ impl Submitter {
             catalog,
             memory: memory.clone(),
             patience: Patience::new(timeout),
-            permits: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
+            permits: Semaphore::new(OUTSTANDING_MAX),
             state: Mutex::default(),
             relay: Arc::new(Relay::new(Arc::clone(&wake), memory)),
             wake,
@@ -150,7 +153,7 @@ impl Submitter {
 
     /// Submits a write or a transaction, and returns its outcome once it is applied on this node.
     ///
-    /// Waits first if too many commands are in progress. Dropping the future stops the wait, but the write may still
+    /// Waits first if too many commands or bytes are in progress. Dropping the future stops the wait, but the write may still
     /// happen.
     pub(crate) async fn submit(self: Arc<Self>, action: impl Into<Action>) -> Result<Applied> {
         self.submit_writes(action.into(), None).await
@@ -224,10 +227,17 @@ impl Submitter {
         }]);
     }
 
+    /// A large command takes several places, so that all of them together fit the memory for queues.
+    fn places_of(&self, action: &Action) -> u32 {
+        let place_bytes = self.memory.budget().bytes_of(Part::Queues) / OUTSTANDING_MAX;
+        let bytes: usize = action.writes().iter().map(Write::payload_bytes).sum();
+        (bytes / place_bytes).clamp(1, PLACES_MAX) as u32
+    }
+
     async fn wait_for_outcome(&self, action: Action) -> Result<Outcome> {
         // A closed semaphore does not do this. A loop of writes to a stopped node would then block its whole runtime.
         coop::consume_budget().await;
-        let _permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.end())?;
+        let _permit = self.permits.acquire_many(self.places_of(&action)).await.map_err(|_| self.end())?;
         let (answer, answered) = oneshot::channel();
         let number = {
             let mut state = lock(&self.state);

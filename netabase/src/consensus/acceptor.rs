@@ -127,9 +127,8 @@ impl Acceptor {
 
     async fn propose(&self, from: &PeerId, round: Round, ballot: Ballot, entry: Entry) -> Option<PaxosAnswer> {
         let Some(local) = self.local_round_if_unapplied(round) else { return Some(self.converged(round)) };
-        // Each accepted entry stays in memory until the flush has ended. To the leader, this is the same as a lost proposal.
-        let queue_bytes_max = self.context.config.memory.budget().bytes_of(Part::Queues);
-        if self.is_write_buffer_full() && self.context.log.durable(Mirror::accepted_bytes) >= queue_bytes_max {
+        // To the leader, this is the same as a lost proposal.
+        if self.is_backlog_full() {
             return None;
         }
 
@@ -178,6 +177,13 @@ impl Acceptor {
             Err(CommitError::InvalidEntryId(_)) => Some(PaxosAnswer::Unknown),
             Err(_) => None,
         }
+    }
+
+    /// An accepted entry stays in memory until it is applied. Decided ones wait for a flush, or for rounds that this node has missed.
+    fn is_backlog_full(&self) -> bool {
+        let waiting = self.context.replica.applied() + 1..=self.context.decided();
+        let waiting_bytes = self.context.log.durable(|log| log.accepted_bytes(waiting));
+        waiting_bytes >= self.context.config.memory.budget().bytes_of(Part::Queues)
     }
 
     fn is_write_buffer_full(&self) -> bool {

@@ -16,6 +16,8 @@ use crate::tasks::time::Instant;
 /// Work is stuck after this time and so many steps. An election needs about eight steps until it applies a round.
 pub(super) const STALL_TIME: Duration = Duration::from_secs(5);
 const STALL_STEPS: u32 = 10;
+/// A slow store is reported earlier, so that a probe tells the leader before its open round counts as stuck.
+const SLOW_STORE_TIME: Duration = Duration::from_secs(3);
 /// After the last progress, calls wait for this time and so many steps. A node observes nothing while it enters an epoch.
 const GRACE_TIME: Duration = Duration::from_secs(4);
 const GRACE_STEPS: u32 = 5;
@@ -94,7 +96,9 @@ impl StallDetector {
         let is_certain = |stall: &Stall| {
             matches!(stall.cause, StallCause::HungDisk | StallCause::NoMajority | StallCause::NoRoom { .. })
         };
-        let lasting = self.suspected.iter().filter(|(stall, since)| is_certain(stall) || now >= **since + stall_time);
+        let time_of = |stall: &Stall| if stall.cause == StallCause::SlowStore { SLOW_STORE_TIME } else { stall_time };
+        let lasting =
+            self.suspected.iter().filter(|(stall, since)| is_certain(stall) || now >= **since + time_of(stall));
         let stalls: Vec<Stall> = lasting.map(|(stall, _)| *stall).collect();
 
         let is_stuck = stalls.iter().any(|stall| stall.node == self.me && stall.cause != StallCause::SlowStore);

@@ -36,8 +36,8 @@ impl Reason {
             // When a voter dies or returns, the others detect that up to two probes later than the leader.
             Reason::UnreachableVoter => Duration::from_secs(4),
             Reason::SlowDisk => Duration::from_secs(15),
-            // A flush has taken 5 s before it counts. Followers with the same disks report theirs a moment later.
-            Reason::SlowStore => Duration::from_secs(3),
+            // A flush has taken 3 s before it counts. Followers with the same disks report theirs a moment later.
+            Reason::SlowStore => Duration::from_secs(5),
         }
     }
 

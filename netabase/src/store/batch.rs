@@ -40,7 +40,7 @@ impl<S: Schema> Store<S> {
 
     /// Removes the records that a query selects, and returns their number, without those of cascades.
     ///
-    /// The call is one transaction, which holds the removed records in memory. References among them do not prevent it.
+    /// The call is one transaction, which holds the removed records and their index rows in memory. References among them do not prevent it.
     ///
     /// # Errors
     /// As for [`Store::remove_record`].

@@ -63,6 +63,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "schema::Fingerprint",
             "schema::RecordId",
             "schema::Summary",
+            "storage::LOW_WATER_BYTES",
             "storage::ReadOnlyFile",
             "storage::RemovalPhase",
             "storage::SharedFile",

@@ -83,9 +83,10 @@ impl Mirror {
         }
     }
 
-    /// The size of the entries that this node has accepted, and not applied.
-    pub(crate) fn accepted_bytes(&self) -> usize {
-        self.accepted.values().map(|(_, entry)| entry.body.len()).sum()
+    /// The size of the accepted entries of these rounds.
+    pub(crate) fn accepted_bytes(&self, rounds: RangeInclusive<Round>) -> usize {
+        let accepted = self.accepted.range_from(rounds.start()).take_while(|(round, _)| rounds.contains(round));
+        accepted.map(|(_, (_, entry))| entry.body.len()).sum()
     }
 
     /// The entries from `round` on that this node accepted and that may not be chosen.

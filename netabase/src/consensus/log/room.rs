@@ -3,7 +3,7 @@
 //! Later rows reuse that space, and a rewrite gives it back. So it counts as free, both for the rows that an absent member needs
 //! and for new records.
 
-use crate::directory::LOW_WATER_BYTES;
+use crate::storage::LOW_WATER_BYTES;
 
 /// Rows take up to this many times their size in pages.
 const PAGE_FACTOR_MAX: u64 = 3;

@@ -25,6 +25,7 @@ mod fast_writer;
 mod handover;
 mod harness;
 mod integrity;
+mod large_records;
 mod leader;
 mod learner;
 mod outcome;

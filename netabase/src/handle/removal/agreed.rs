@@ -20,6 +20,7 @@ use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::level::Level;
 use crate::machine::CascadeBudget;
 use crate::schema::{Condition, Plan, RecordId, RecordVtable};
+use crate::storage::PAGE_BYTES;
 
 /// After this many conflicts, a removal marks its records, which locks them.
 pub(in crate::handle) const CONFLICTS_MAX: u32 = 4;
@@ -35,7 +36,7 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static Rec
         return in_steps::remove_all(origin, plan, vtable).await;
     }
     // A tool lacks the Rust types, and so cannot tell the key of a value.
-    if origin.catalog()?.has_types() {
+    if origin.catalog()?.has_types() && !are_large(origin, &plan, vtable).await {
         match remove_few(origin, &plan, vtable).await {
             Ok(Some(removed)) => return Ok(removed),
             Ok(None) | Err(Error::TransactionTooLarge { .. } | Error::TransactionTooSlow { .. }) => {}
@@ -61,6 +62,14 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static Rec
         }
     }
     Err(Error::Conflict)
+}
+
+/// Returns whether the records fill a page with their bytes. One command would then hold them all, for the history.
+async fn are_large(origin: &Origin, plan: &Plan, vtable: &'static RecordVtable) -> bool {
+    // The removal itself reports an error.
+    let Ok(page) = origin.records(vtable).values(plan.clone(), vtable).await else { return false };
+    let bytes: usize = page.rows.iter().flatten().map(Bytes::len).sum();
+    page.next.is_some() && bytes >= PAGE_BYTES / 2
 }
 
 /// Removes the records in a transaction. `None` if they are too many.

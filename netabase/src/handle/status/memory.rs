@@ -38,9 +38,13 @@ impl MemoryStatus {
             bytes_max: memory.budget().bytes_of(part) as u64,
             used_bytes: memory.used_bytes(part) as u64,
         };
+        // The estimate includes small caches, which belong to the rest of the budget.
+        let cache = part(Part::Cache);
+        let cache = MemoryPart { used_bytes: cache.used_bytes.min(cache.bytes_max), ..cache };
+
         MemoryStatus {
             budget_bytes: memory.budget().bytes() as u64,
-            cache: part(Part::Cache),
+            cache,
             write_buffer: part(Part::WriteBuffer),
             queues: part(Part::Queues),
             queries: part(Part::Queries),

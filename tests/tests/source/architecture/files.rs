@@ -77,7 +77,9 @@ pub(super) fn is_target(path: &Path) -> bool {
         "bin" => true,
         _ if name(path) == "build.rs" && folder.join("Cargo.toml").exists() => true,
         _ if name(path) == "main.rs"
-            && folder.parent().is_some_and(|tests| name(tests) == "tests" && in_package(tests)) =>
+            && folder
+                .parent()
+                .is_some_and(|above| ["tests", "benches"].contains(&name(above).as_str()) && in_package(above)) =>
         {
             true
         }

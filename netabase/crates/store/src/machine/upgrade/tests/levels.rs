@@ -6,7 +6,7 @@ use crate::level::Level;
 use crate::machine::for_second_level;
 use crate::schema::RECORD_TYPES_MAX;
 
-const NEXT: u8 = 6;
+const NEXT: u8 = 7;
 
 fn node(level: u8) -> Node {
     let mut node = Node::new::<one::Account>();
