@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use crate::cluster::Roots;
 use crate::collections::HashSet;
@@ -14,6 +14,9 @@ use crate::rights::reader::Reader;
 use crate::rights::removal_order::{Checked, RemovalOrder};
 use crate::schema::{Catalog, RecordId, RecordVtable};
 use crate::storage::{ChangePosition, Changes, Mark, PendingRemoval, RemovalPhase, RowsExt, Ticket, View};
+
+/// The keys of the roots share blocks of this size. An allocation for each would take several times their size.
+const KEY_BLOCK_BYTES: usize = 16 << 10;
 
 pub(super) struct Check {
     catalog: Catalog,
@@ -131,9 +134,11 @@ impl Check {
         let record = self.roots.record();
         let view = &reader.view;
         let mut roots = Vec::new();
+        let mut block = BytesMut::with_capacity(KEY_BLOCK_BYTES);
         let mut add = |key: &[u8], value: Option<Bytes>, is_root: bool| {
             // The key of a row may share the memory of its value.
-            let key = Bytes::copy_from_slice(key);
+            block.extend_from_slice(key);
+            let key = block.split().freeze();
             if !order.add(record, &key, value.as_deref()) {
                 return Err(Refusal::NotAllowed { record });
             }

@@ -51,7 +51,7 @@ fn a_level_becomes_active_only_when_every_node_has_announced_it() {
     announce(&mut new, 2, 1);
     assert_eq!(activate(&mut new).unwrap(), NEXT, "the level never decreases");
     let stopped = activate(&mut old).unwrap_err().to_string();
-    assert!(stopped.contains("uses protocol level 6, and this program has protocol level 1"), "{stopped}");
+    assert!(stopped.contains("uses protocol level 7, and this program has protocol level 1"), "{stopped}");
 }
 
 #[test]
