@@ -69,6 +69,11 @@ impl Check {
         };
 
         let versions = Versions::load(view)?;
+        let marks = ticket.map(|_| view);
+        if !self.rules.is_referred_to(record) {
+            return without_cascade(marks, &versions, &roots, order);
+        }
+
         let cascade = self.rules.whole_cascade(view, &versions, roots)?;
         if let Some(refusal) = self.forbidden(view, &versions, &cascade, order)? {
             return Ok(Verdict::Refused(refusal));
@@ -79,20 +84,18 @@ impl Check {
             Ok(_) => {}
         }
 
-        let marks = ticket.map(|_| view);
-        let mut to_remove = Difference::of(marks, &versions, Mark::Remove, &cascade.removed)?;
-        let to_clear = Difference::of(marks, &versions, Mark::Clear, &cascade.cleared)?;
+        let difference = |mark, found: &FoundRecords| {
+            Difference::of(marks, &versions, mark, found.list(), &|record| found.contains(record))
+        };
+        let mut to_remove = difference(Mark::Remove, &cascade.removed)?;
+        let to_clear = difference(Mark::Clear, &cascade.cleared)?;
         if let Some(refusal) = self.unchangeable(view, &versions, &cascade)? {
             return Ok(Verdict::Refused(refusal));
         }
 
         let roots = cascade.roots as u64;
         drop(cascade);
-        if self.rules.is_referred_to(record) {
-            to_remove.missing = self.targets_first(view, &to_remove.missing)?;
-        } else {
-            to_remove.missing.reverse();
-        }
+        to_remove.missing = self.targets_first(view, &to_remove.missing)?;
         Ok(Verdict::Allowed { roots, differences: [to_remove, to_clear] })
     }
 
@@ -232,17 +235,45 @@ impl Check {
     }
 }
 
+/// Nothing can refer to these records. That needs less than half the memory of a cascade.
+fn without_cascade(
+    marks: Option<&View>,
+    versions: &Versions,
+    roots: &[RecordKey],
+    order: RemovalOrder<'_>,
+) -> Result<Verdict> {
+    if let Some(record) = order.forbidden()? {
+        return Ok(Verdict::Refused(Refusal::NotAllowed { record }));
+    }
+
+    let mut sorted = Vec::from_iter(roots);
+    sorted.sort_unstable();
+    let is_root = |record: &RecordKey| sorted.binary_search(&record).is_ok();
+    let mut to_remove = Difference::of(marks, versions, Mark::Remove, roots, &is_root)?;
+    // The leader sweeps from the end.
+    to_remove.missing.reverse();
+
+    let to_clear = Difference::of(marks, versions, Mark::Clear, &[], &|_| false)?;
+    Ok(Verdict::Allowed { roots: roots.len() as u64, differences: [to_remove, to_clear] })
+}
+
 fn undecodable(record: RecordId) -> Refusal {
     Refusal::undecodable(record, "the stored record cannot be decoded".to_owned())
 }
 
 impl Difference {
     /// `marks` is `None` before the removal has begun.
-    fn of(marks: Option<&View>, versions: &Versions, mark: Mark, wanted: &FoundRecords) -> Result<Difference> {
+    fn of(
+        marks: Option<&View>,
+        versions: &Versions,
+        mark: Mark,
+        wanted: &[RecordKey],
+        is_wanted: &dyn Fn(&RecordKey) -> bool,
+    ) -> Result<Difference> {
         let mut difference = Difference { mark, missing: Vec::new(), surplus: Vec::new() };
-        let Some(view) = marks else { return Ok(Difference { missing: wanted.list().to_vec(), ..difference }) };
+        let Some(view) = marks else { return Ok(Difference { missing: wanted.to_vec(), ..difference }) };
 
-        for found @ (record, key) in wanted.list() {
+        for found @ (record, key) in wanted {
             if !mark.is_on(view, *record, key)? {
                 difference.missing.push(found.clone());
             }
@@ -250,7 +281,7 @@ impl Difference {
         for &record in versions.stored().keys() {
             for key in mark.keys(view, record)? {
                 let marked = (record, key?);
-                if !wanted.contains(&marked) {
+                if !is_wanted(&marked) {
                     difference.surplus.push(marked);
                 }
             }
