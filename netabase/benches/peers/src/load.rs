@@ -26,6 +26,11 @@ const CALLS_PER_YIELD: u64 = 16;
 
 /// A database, as its callers see it. All clones share one connection, or one open database.
 pub(crate) trait Store: Clone + Send + Sync + 'static {
+    /// Returns the handle for one more caller. It has its own connection if the system runs one call at a time on each.
+    fn for_caller(&self) -> impl Future<Output = Result<Self>> + Send {
+        async { Ok(self.clone()) }
+    }
+
     /// Stores a record. Returns after it is synced to disk, by a majority if there are several nodes.
     fn put(&self, id: u64, value: Vec<u8>) -> impl Future<Output = Result<()>> + Send;
 
@@ -130,12 +135,14 @@ pub(crate) async fn fill(store: &impl Store) -> Result<()> {
     Ok(())
 }
 
-/// Calls an operation with random keys for some time.
-pub(crate) async fn run(store: &impl Store, operation: Operation, callers: u64, time: Duration) -> Result<Calls> {
+/// Calls an operation with random keys for some time, with one caller for each handle.
+pub(crate) async fn run(stores: &[impl Store], operation: Operation, time: Duration) -> Result<Calls> {
     let begin = Instant::now() + WARM_UP;
     let end = begin + time;
-    let callers: Vec<_> =
-        (0..callers).map(|caller| tokio::spawn(call(begin, end, store.clone(), operation, caller))).collect();
+    let callers: Vec<_> = (0..)
+        .zip(stores)
+        .map(|(caller, store)| tokio::spawn(call(begin, end, store.clone(), operation, caller)))
+        .collect();
     let (mut all, mut latencies) = (0, Latencies::default());
     for caller in callers {
         let (calls, counted) = caller.await??;

@@ -1,7 +1,7 @@
 //! Compares Netabase with other databases, side by side on this machine. `README.md` describes the options.
 //!
 //! ```text
-//! this process ─▶ one system at a time ─┬─ servers: etcd
+//! this process ─▶ one system at a time ─┬─ servers: etcd, PostgreSQL
 //!  (plan, report)                       └─ workers: this program again, as a node, as the callers, or as both
 //! ```
 //!
@@ -13,6 +13,7 @@ mod lists;
 mod load;
 mod order;
 mod plan;
+mod postgres;
 mod process;
 mod report;
 mod running;
@@ -51,9 +52,18 @@ async fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error}");
+            eprintln!("error: {}", describe(&*error));
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Returns the message of an error with its cause. Without that, each error of PostgreSQL is only "db error".
+fn describe(error: &dyn std::error::Error) -> String {
+    let message = error.to_string();
+    match error.source().map(describe) {
+        Some(cause) if !message.contains(&cause) => format!("{message}: {cause}"),
+        _ => message,
     }
 }
 
@@ -89,7 +99,7 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
     }
     let mut report = Report::new(&plan);
     let mut systems = plan.systems.clone();
-    systems.retain(|system| match system.version() {
+    systems.retain(|system| match system.version(&plan) {
         Ok((software, version)) => {
             report.versions.insert(software, version);
             true
@@ -105,7 +115,7 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
             println!("turn {turn} of {}: {}", plan.turns, system.name());
             let directory = plan.new_directory()?;
             if let Err(error) = measure(system, directory.path(), &plan, &mut report).await {
-                eprintln!("{} failed: {error}", system.name());
+                eprintln!("{} failed: {}", system.name(), describe(&*error));
                 failures += 1;
             }
         }
@@ -122,7 +132,7 @@ async fn compare(arguments: impl Iterator<Item = String>) -> Result<()> {
 
 /// Starts a system, stores the keys, and runs all operations with all numbers of callers.
 async fn measure(system: System, directory: &Path, plan: &Plan, report: &mut Report) -> Result<()> {
-    let mut running = system.start(directory).await?;
+    let mut running = system.start(directory, plan).await?;
     running.fill().await?;
     if plan.idle
         && let Some(cores) = running.measure_idle().await
@@ -132,8 +142,9 @@ async fn measure(system: System, directory: &Path, plan: &Plan, report: &mut Rep
     }
     for &operation in plan.operations.iter().filter(|operation| system.has(**operation)) {
         for &callers in plan.callers(operation) {
+            running.connect(callers).await?;
             running.settle().await;
-            let measurement = running.measure(operation, callers, plan.time(operation)).await?;
+            let measurement = running.measure(operation, plan.time(operation)).await?;
             println!("  {:<16} {:>11} {measurement}", operation.name(), load::callers_text(callers));
             report.add(system, operation, callers, measurement);
         }

@@ -14,14 +14,15 @@ pub(crate) const HELP: &str = "\
 Compares Netabase with other databases. Without arguments, it takes about two hours.
 
   --short          one turn with 3 seconds per measurement: about 10 minutes
-  --only NAME,…    these systems: etcd, client, client_follower, embedded, http, alone, redb,
-                   native_db, sqlite, and hiqlite with the cargo feature of that name
+  --only NAME,…    these systems: etcd, client, client_follower, embedded, http, postgres, client_alone,
+                   alone, redb, native_db, sqlite, and hiqlite with the cargo feature of that name
   --puts, --checkouts, --gets, --loads, --idle
                    only these measurements
   --callers N,…    these numbers of callers (1,16,64,256)
   --seconds N      the time of each measurement (10 for gets, 20 for the others)
   --turns N        how often to measure each system (5)
   --dir DIR        where to store the databases (./target); must be on a disk, not in memory
+  --postgres DIR   where the programs of PostgreSQL are (the newest in /usr/lib/postgresql, or PATH)
   --json FILE      write all results to a file
   --svg FILE       draw the puts per second
 
@@ -35,8 +36,9 @@ Compares Netabase with other databases. Without arguments, it takes about two ho
   --shop N         instead: the writes of a shop with N orders in Netabase and SQLite, for 3 seconds in each turn
   --rows NAME;…    only the rows with these names
 
-  --tpcc N         instead: a workload modelled on TPC-C with N warehouses in Netabase and SQLite (no official result);
-                   also takes --callers (16), --seconds (15), --turns, and --rows with node or client
+  --tpcc N         instead: a workload modelled on TPC-C with N warehouses in Netabase, SQLite and PostgreSQL
+                   (no official result); also takes --callers (16), --seconds (15), --turns, and --rows with node,
+                   client or postgres
   --items N        with this number of items (100000)
   --customers N    with this number of customers per district (3000)
   --calls N        with this number of transactions in each turn of the single caller (2000)
@@ -51,6 +53,7 @@ pub(crate) struct Plan {
     seconds: Option<usize>,
     pub(crate) turns: usize,
     pub(crate) dir: PathBuf,
+    pub(crate) postgres: Option<PathBuf>,
     pub(crate) json: Option<PathBuf>,
     pub(crate) svg: Option<PathBuf>,
     pub(crate) growth: Growth,
@@ -74,6 +77,7 @@ impl Plan {
             seconds: None,
             turns: 0,
             dir: "target".into(),
+            postgres: None,
             json: None,
             svg: None,
             growth: Growth::default(),
@@ -98,6 +102,7 @@ impl Plan {
                 "--seconds" => seconds = Some(positive(&value()?)?),
                 "--turns" => turns = Some(positive(&value()?)?),
                 "--dir" => plan.dir = value()?.into(),
+                "--postgres" => plan.postgres = Some(value()?.into()),
                 "--json" => plan.json = Some(value()?.into()),
                 "--svg" => plan.svg = Some(value()?.into()),
                 "--growth" => plan.growth.records = positive(&value()?)? as u64,

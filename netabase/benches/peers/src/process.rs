@@ -1,4 +1,4 @@
-//! The processes that the benchmark starts. Dropping one kills it.
+//! The processes that the benchmark starts. Dropping one stops it.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
@@ -14,23 +14,44 @@ use crate::worker::{self, Reply, Request, Role};
 /// How long a worker may take in addition to the time of a measurement.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) struct Process(Child);
+pub(crate) struct Process {
+    child: Child,
+    stop: Option<Command>,
+}
 
 impl Process {
     pub(crate) fn start(command: &mut Command) -> Result<Self> {
-        Ok(Process(command.spawn()?))
+        Ok(Process { child: command.spawn()?, stop: None })
+    }
+
+    /// Sets a command that stops the process when it is dropped. It is only killed if that command fails.
+    pub(crate) fn stop_with(&mut self, command: Command) {
+        self.stop = Some(command);
     }
 
     pub(crate) fn id(&self) -> u32 {
-        self.0.id()
+        self.child.id()
+    }
+
+    pub(crate) fn has_ended(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(Some(_)))
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // Its id may belong to another process by now.
+        if self.has_ended() {
+            return;
+        }
+
+        let is_stopping = self.stop.as_mut().is_some_and(|stop| stop.status().is_ok_and(|status| status.success()));
+
         // Both fail only if the process has already ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        if !is_stopping {
+            let _ = self.child.kill();
+        }
+        let _ = self.child.wait();
     }
 }
 
@@ -47,7 +68,7 @@ impl Worker {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(worker::ARGUMENT).arg(serde_json::to_string(role)?);
         let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
-        let (Some(input), Some(output)) = (process.0.stdin.take(), process.0.stdout.take()) else {
+        let (Some(input), Some(output)) = (process.child.stdin.take(), process.child.stdout.take()) else {
             return Err("a worker has no pipes".into());
         };
         let output = BufReader::new(ChildStdout::from_std(output)?).lines();

@@ -26,7 +26,8 @@ pub(crate) struct Running {
     pub(crate) callers: usize,
 }
 
-/// One measurement. The memory is that of the largest process, and the CPU time that of all processes.
+/// One measurement. The memory is that of the largest process, and the CPU time that of all processes. A server and
+/// its children count as one process.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Measurement {
     pub(crate) per_second: f64,
@@ -65,6 +66,11 @@ impl Running {
         self.workers[self.callers].ask(&Request::Fill).await.map(|_| ())
     }
 
+    /// Prepares the callers of the next measurement, so that it does not count the cost of new connections.
+    pub(crate) async fn connect(&mut self, callers: usize) -> Result<()> {
+        self.workers[self.callers].ask(&Request::Connect { callers }).await.map(|_| ())
+    }
+
     /// Waits until the system has finished its work in the background.
     pub(crate) async fn settle(&self) {
         let started = Instant::now();
@@ -72,7 +78,7 @@ impl Running {
             let before = self.cpu_time();
             tokio::time::sleep(SETTLED_FOR).await;
             match (before, self.cpu_time()) {
-                (Some(before), Some(after)) if after - before > SETTLED_FOR / 10 => {}
+                (Some(before), Some(after)) if after.saturating_sub(before) > SETTLED_FOR / 10 => {}
                 _ => return,
             }
         }
@@ -85,22 +91,17 @@ impl Running {
         self.settle().await;
         let before = self.cpu_time()?;
         tokio::time::sleep(IDLE_TIME).await;
-        Some((self.cpu_time()? - before).div_duration_f64(IDLE_TIME))
+        Some(self.cpu_time()?.saturating_sub(before).div_duration_f64(IDLE_TIME))
     }
 
-    pub(crate) async fn measure(
-        &mut self,
-        operation: Operation,
-        callers: usize,
-        time: Duration,
-    ) -> Result<Measurement> {
-        self.process_ids().for_each(usage::reset_memory_peak);
+    pub(crate) async fn measure(&mut self, operation: Operation, time: Duration) -> Result<Measurement> {
+        self.server_ids().chain(self.worker_ids()).for_each(usage::reset_memory_peak);
         let before = self.cpu_time();
-        let reply = self.workers[self.callers].ask(&Request::Run { operation, callers: callers as u64, time }).await?;
+        let reply = self.workers[self.callers].ask(&Request::Run { operation, time }).await?;
         let Reply::Ran(Calls { all, per_second, p50_us, p99_us }) = reply else {
             return Err("the callers have answered another request".into());
         };
-        let cpu_time = before.zip(self.cpu_time()).map(|(before, after)| after - before);
+        let cpu_time = before.zip(self.cpu_time()).map(|(before, after)| after.saturating_sub(before));
         if !self.workers[self.callers].has_expected_leader().await? {
             return Err("another node became the leader".into());
         }
@@ -109,16 +110,26 @@ impl Running {
             p50_us,
             p99_us,
             cpu_us_per_call: cpu_time.map(|time| time.as_secs_f64() * 1e6 / all.max(1) as f64),
-            memory_bytes: self.process_ids().filter_map(usage::memory_peak).max(),
+            memory_bytes: self.memory_bytes(),
         })
     }
 
-    fn process_ids(&self) -> impl Iterator<Item = u32> {
-        self.servers.iter().chain(self.workers.iter().map(|worker| &worker.process)).map(Process::id)
+    fn server_ids(&self) -> impl Iterator<Item = u32> {
+        self.servers.iter().map(Process::id)
+    }
+
+    fn worker_ids(&self) -> impl Iterator<Item = u32> {
+        self.workers.iter().map(|worker| worker.process.id())
     }
 
     fn cpu_time(&self) -> Option<Duration> {
-        self.process_ids().map(usage::cpu_time).sum()
+        self.server_ids().map(usage::server_cpu_time).chain(self.worker_ids().map(usage::cpu_time)).sum()
+    }
+
+    /// Returns `None` if the memory of any process is unknown, since that could be the largest.
+    fn memory_bytes(&self) -> Option<u64> {
+        let sizes = self.server_ids().map(usage::server_memory).chain(self.worker_ids().map(usage::memory_peak));
+        sizes.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 }
 

@@ -159,7 +159,8 @@ impl Systems {
             sqlite += written_bytes()? - between;
         }
 
-        let [netabase, sqlite] = [written_bytes()? - before - sqlite, sqlite].map(|bytes| (bytes / QUIET_PUTS) as f64 / 1e3);
+        let [netabase, sqlite] =
+            [written_bytes()? - before - sqlite, sqlite].map(|bytes| (bytes / QUIET_PUTS) as f64 / 1e3);
         println!("  {:<32} {netabase:>7.0} KB {sqlite:>7.0} KB {:>10.2} times its bytes", "written", netabase / sqlite);
         Ok(())
     }

@@ -7,6 +7,7 @@ pub(crate) mod hiqlite;
 pub(crate) mod http;
 pub(crate) mod native_db;
 pub(crate) mod netabase;
+pub(crate) mod postgres;
 pub(crate) mod redb;
 pub(crate) mod sqlite;
 
@@ -16,6 +17,7 @@ use serde::Serialize;
 
 use crate::Result;
 use crate::load::Operation;
+use crate::plan::Plan;
 use crate::running::Running;
 
 /// The number of nodes of each system that replicates.
@@ -31,6 +33,8 @@ pub(crate) enum System {
     Http,
     #[cfg(feature = "hiqlite")]
     Hiqlite,
+    Postgres,
+    ClientAlone,
     Alone,
     Redb,
     NativeDb,
@@ -46,6 +50,8 @@ impl System {
         System::Http,
         #[cfg(feature = "hiqlite")]
         System::Hiqlite,
+        System::Postgres,
+        System::ClientAlone,
         System::Alone,
         System::Redb,
         System::NativeDb,
@@ -66,6 +72,8 @@ impl System {
             System::Http => "http",
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => "hiqlite",
+            System::Postgres => "postgres",
+            System::ClientAlone => "client_alone",
             System::Alone => "alone",
             System::Redb => "redb",
             System::NativeDb => "native_db",
@@ -77,27 +85,44 @@ impl System {
         match operation {
             Operation::Put | Operation::LocalGet => true,
             // On a single node, they do not differ from local ones.
-            Operation::LinearizableGet => {
-                !matches!(self, System::Alone | System::Redb | System::NativeDb | System::Sqlite)
-            }
+            Operation::LinearizableGet => !matches!(
+                self,
+                System::Postgres
+                    | System::ClientAlone
+                    | System::Alone
+                    | System::Redb
+                    | System::NativeDb
+                    | System::Sqlite
+            ),
             // A transaction of etcd, and one over HTTP, has too few records.
             Operation::Load => !matches!(self, System::Etcd | System::Http),
             Operation::Checkout => {
                 matches!(
                     self,
-                    System::Etcd | System::Client | System::ClientFollower | System::Embedded | System::Alone
+                    System::Etcd
+                        | System::Client
+                        | System::ClientFollower
+                        | System::Embedded
+                        | System::ClientAlone
+                        | System::Alone
                 )
             }
-            Operation::IndexedLoad => !matches!(self, System::Etcd | System::Http | System::Redb),
+            Operation::IndexedLoad => !matches!(self, System::Etcd | System::Http | System::Postgres | System::Redb),
         }
     }
 
     /// Returns the name and the version of the software. Fails if it is not installed.
-    pub(crate) fn version(self) -> Result<(&'static str, String)> {
+    pub(crate) fn version(self, plan: &Plan) -> Result<(&'static str, String)> {
         let package = match self {
             System::Etcd => return Ok(("etcd", etcd::version()?)),
+            System::Postgres => return Ok(("PostgreSQL", crate::postgres::version(plan)?)),
             System::Sqlite => return Ok(("SQLite", rusqlite::version().to_owned())),
-            System::Client | System::ClientFollower | System::Embedded | System::Http | System::Alone => "netabase",
+            System::Client
+            | System::ClientFollower
+            | System::Embedded
+            | System::Http
+            | System::ClientAlone
+            | System::Alone => "netabase",
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => "hiqlite",
             System::Redb => "redb",
@@ -107,15 +132,17 @@ impl System {
     }
 
     /// Starts all processes. They store their files in this directory.
-    pub(crate) async fn start(self, directory: &Path) -> Result<Running> {
+    pub(crate) async fn start(self, directory: &Path, plan: &Plan) -> Result<Running> {
         match self {
             System::Etcd => etcd::start(directory).await,
-            System::Client => netabase::start_with_client(directory, true).await,
-            System::ClientFollower => netabase::start_with_client(directory, false).await,
+            System::Client => netabase::start_with_client(directory, NODES, true).await,
+            System::ClientFollower => netabase::start_with_client(directory, NODES, false).await,
             System::Embedded => netabase::start(directory).await,
             System::Http => netabase::start_with_http(directory).await,
             #[cfg(feature = "hiqlite")]
             System::Hiqlite => hiqlite::start(directory).await,
+            System::Postgres => postgres::start(directory, plan).await,
+            System::ClientAlone => netabase::start_with_client(directory, 1, true).await,
             System::Alone => netabase::start_alone(directory).await,
             System::Sqlite => sqlite::start(directory).await,
             System::Redb => redb::start(directory).await,

@@ -1,34 +1,41 @@
-//! `--tpcc N`: a workload modelled on TPC-C, in one node of Netabase and in SQLite. It is no official TPC-C result.
+//! `--tpcc N`: a workload modelled on TPC-C, in one node of Netabase, in SQLite and in PostgreSQL. It is no official TPC-C result.
 //!
 //! ```text
-//! population ─▶ tables of both ◀─ netabase, sqlite ◀─ one caller (here) ◀─ input
-//!                     ▲           (the transactions)   or many (callers)
+//! population ─▶ tables of each ◀─ netabase, sqlite, postgres ◀─ one caller or many ◀─ input
+//!                     ▲               (the transactions)            (callers)
 //!                 conditions
 //! ```
 //!
-//! Both run in this process, and sync each commit. The clauses in these modules are those of the TPC-C specification.
+//! All sync each commit. Only the server of PostgreSQL runs outside this process. The clauses in these modules are those of
+//! the TPC-C specification.
 
 mod callers;
 mod conditions;
 mod input;
 mod netabase;
 mod population;
+mod postgres;
 mod rules;
+mod sql;
 mod sqlite;
 mod tables;
 
-use std::sync::atomic::AtomicU32;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ::netabase::Role;
 
+use self::callers::Caller;
+use self::conditions::Source;
 use self::input::{Answer, Call, Input};
+use self::postgres::Postgres;
 use self::sqlite::Sqlite;
 use self::tables::Db;
 use crate::Result;
 use crate::plan::Plan;
+use crate::postgres::Server;
 use crate::systems::netabase::wait_for_flush;
-use crate::usage::{own_cpu_time, thread_cpu_time};
+use crate::usage::{own_cpu_time, server_cpu_time, thread_cpu_time};
 
 // Each caller has its own stream of input, so that no two calls have the same timestamp.
 const LOAD_STREAM: u32 = 0;
@@ -73,6 +80,42 @@ impl Measurement {
     }
 }
 
+/// The run of SQLite with one caller. It has one writer at a time, so this is the baseline for any number of callers.
+#[derive(Default)]
+struct Baseline {
+    measurement: Measurement,
+    calls: Vec<Call>,
+    answers: Vec<Answer>,
+}
+
+/// The parts with concurrent callers.
+struct ConcurrentParts<'a> {
+    plan: &'a Plan,
+    baseline: Baseline,
+    next_stream: u32,
+    failures: usize,
+}
+
+impl ConcurrentParts<'_> {
+    /// Runs the callers, prints their report, and checks the records in `db`.
+    async fn measure(
+        &mut self,
+        name: &str,
+        handles: Vec<impl Caller>,
+        db: &impl Source,
+        cpu_clock: impl Fn() -> Result<Duration>,
+    ) -> Result<()> {
+        let first_stream = self.next_stream;
+        self.next_stream += u32::try_from(handles.len())?;
+
+        let report = callers::run(self.plan.tpcc, handles, first_stream, self.plan.tpcc_time(), cpu_clock).await?;
+        report.print(name, &self.baseline.measurement);
+        self.failures += report.failures();
+
+        conditions::check(self.plan.tpcc, db, report.calls()).await
+    }
+}
+
 pub(crate) async fn run(plan: &Plan) -> Result<()> {
     let Workload { warehouses, items, customers_per_district, seed, .. } = plan.tpcc;
     println!("A workload modelled on TPC-C. This is no official TPC-C result, and is not comparable with one.");
@@ -85,32 +128,39 @@ pub(crate) async fn run(plan: &Plan) -> Result<()> {
     let connection = rusqlite::Connection::open(directory.path().join("tpcc.sqlite"))?;
     let mut sqlite = Sqlite::create(&connection)?;
 
-    let outcome = measure(plan, &node, &mut sqlite).await;
+    let outcome = measure_netabase(plan, &node, &mut sqlite).await;
     let shutdown = node.shutdown().await;
-    outcome?;
-    Ok(shutdown?)
+    let mut parts = outcome?;
+    shutdown?;
+
+    // The server starts after the node has stopped, so that neither works in the background during a part of the other.
+    if plan.has_row("postgres") {
+        match crate::postgres::version(plan) {
+            Ok(version) => {
+                println!("PostgreSQL {version}");
+                measure_postgres(plan, directory.path(), &sqlite, &mut parts).await?;
+            }
+            Err(error) => eprintln!("skipped postgres: {error}"),
+        }
+    }
+
+    println!("With one caller, all answers and tables were equal. The twelve consistency conditions hold.");
+    let failures = parts.failures;
+    if failures > 0 { Err(format!("{failures} transactions failed: see above").into()) } else { Ok(()) }
 }
 
-async fn measure(plan: &Plan, node: &Db, sqlite: &mut Sqlite<'_>) -> Result<()> {
-    population::load(plan.tpcc, node, sqlite).await?.print();
+async fn measure_netabase<'a>(plan: &'a Plan, node: &Db, sqlite: &mut Sqlite<'_>) -> Result<ConcurrentParts<'a>> {
+    population::load_embedded(plan.tpcc, node, sqlite).await?.print();
 
     let baseline = measure_one_caller(plan, node, sqlite).await?;
     conditions::check(plan.tpcc, node, &[]).await?;
     conditions::compare_tables(node, sqlite).await?;
 
-    // SQLite has one writer at a time, so its rate with one caller is the baseline for any number of callers.
-    let mut next_stream = FIRST_CONCURRENT_STREAM;
-    let mut failures = 0;
+    let mut parts = ConcurrentParts { plan, baseline, next_stream: FIRST_CONCURRENT_STREAM, failures: 0 };
     let mut measure_callers = async |name: &str, db: &Db| -> Result<()> {
         for &count in plan.tpcc_callers() {
-            let streams = next_stream..next_stream + u32::try_from(count)?;
-            next_stream = streams.end;
-
             wait_for_flush(node).await?;
-            let report = callers::run(plan.tpcc, db, streams, plan.tpcc_time()).await?;
-            report.print(name, &baseline);
-            failures += report.failures();
-            conditions::check(plan.tpcc, node, report.calls()).await?;
+            parts.measure(name, vec![db.clone(); count], node, own_cpu_time).await?;
         }
         Ok(())
     };
@@ -122,52 +172,95 @@ async fn measure(plan: &Plan, node: &Db, sqlite: &mut Sqlite<'_>) -> Result<()> 
         measure_callers("client", &client).await?;
         client.shutdown().await?;
     }
-
-    println!("With one caller, all answers and tables were equal. The twelve consistency conditions hold.");
-    if failures > 0 { Err(format!("{failures} transactions failed: see above").into()) } else { Ok(()) }
+    Ok(parts)
 }
 
-/// Makes the same calls in both systems, in alternating turns. Prints both measurements, and returns SQLite's.
-async fn measure_one_caller(plan: &Plan, node: &Db, sqlite: &mut Sqlite<'_>) -> Result<Measurement> {
+/// Makes the same calls in Netabase and SQLite, in alternating turns, and prints both measurements.
+async fn measure_one_caller(plan: &Plan, node: &Db, sqlite: &mut Sqlite<'_>) -> Result<Baseline> {
     let mut input = Input::new(plan.tpcc, ONE_CALLER_STREAM);
     let mut in_netabase = Measurement::default();
-    let mut in_sqlite = Measurement::default();
+    let mut baseline = Baseline::default();
+    let in_sqlite = &mut baseline.measurement;
     let process_before = own_cpu_time()?;
 
     for _ in 0..plan.turns {
         let calls: Vec<_> = (0..plan.tpcc.calls_per_turn).map(|terminal| input.call(terminal)).collect();
 
-        // The caller is a task, like the concurrent ones. Otherwise each answer would have to wake the main thread.
-        let caller = call_in_order(node.clone(), calls.clone());
+        let caller = callers::call_in_order(node.clone(), calls.clone());
         let began = Instant::now();
-        let answers = tokio::spawn(caller).await??;
+        let answers = caller.await?;
         in_netabase.elapsed += began.elapsed();
         in_netabase.transactions += calls.len();
 
         let thread_before = thread_cpu_time()?;
         let began = Instant::now();
-        for (call, answer) in calls.iter().zip(answers) {
-            let expected = sqlite.transact(call)?;
-            if answer != expected {
-                return Err(format!("Netabase returned {answer:?} and SQLite {expected:?} for {call:?}").into());
-            }
-        }
+        let expected = calls.iter().map(|call| sqlite.transact(call)).collect::<rusqlite::Result<Vec<_>>>()?;
         in_sqlite.elapsed += began.elapsed();
         in_sqlite.cpu_time += thread_cpu_time()? - thread_before;
         in_sqlite.transactions += calls.len();
+
+        compare_answers(Db::NAME, &calls, &answers, &expected)?;
+        baseline.calls.extend(calls);
+        baseline.answers.extend(expected);
     }
     // Netabase may flush during a turn of SQLite, so the time of all other threads counts for Netabase.
     in_netabase.cpu_time = (own_cpu_time()? - process_before).saturating_sub(in_sqlite.cpu_time);
 
-    in_sqlite.print("SQLite, 1 caller", &in_sqlite);
-    in_netabase.print("node, 1 caller", &in_sqlite);
-    Ok(in_sqlite)
+    in_sqlite.print("SQLite, 1 caller", in_sqlite);
+    in_netabase.print("node, 1 caller", in_sqlite);
+    Ok(baseline)
 }
 
-async fn call_in_order(db: Db, calls: Vec<Call>) -> Result<Vec<Answer>> {
-    let mut answers = Vec::new();
-    for call in &calls {
-        answers.push(netabase::transact(&db, call, &AtomicU32::new(0)).await?);
+/// Loads the same records, repeats the calls of the baseline, and runs the concurrent callers.
+async fn measure_postgres(
+    plan: &Plan,
+    directory: &Path,
+    sqlite: &Sqlite<'_>,
+    parts: &mut ConcurrentParts<'_>,
+) -> Result<()> {
+    let callers_max = plan.tpcc_callers().iter().copied().max().unwrap_or(1);
+    let server = Server::start(plan, directory, callers_max).await?;
+    let cpu_clock = || {
+        let in_server = server_cpu_time(server.process.id()).ok_or("the server of PostgreSQL has ended")?;
+        Ok(own_cpu_time()? + in_server)
+    };
+
+    let mut db = Postgres::connect(&server.address).await?;
+    db.create_tables().await?;
+    population::load(plan.tpcc, &mut db).await?;
+    db.analyze().await?;
+
+    repeat_baseline(Postgres::connect(&server.address).await?, &parts.baseline, cpu_clock).await?;
+    conditions::check(plan.tpcc, &db, &[]).await?;
+    conditions::compare_tables(&db, sqlite).await?;
+
+    for &count in plan.tpcc_callers() {
+        let mut connections = Vec::new();
+        for _ in 0..count {
+            connections.push(Postgres::connect(&server.address).await?);
+        }
+        parts.measure("postgres", connections, &db, cpu_clock).await?;
     }
-    Ok(answers)
+    Ok(())
+}
+
+async fn repeat_baseline(db: Postgres, baseline: &Baseline, cpu_clock: impl Fn() -> Result<Duration>) -> Result<()> {
+    let caller = callers::call_in_order(db, baseline.calls.clone());
+    let cpu_before = cpu_clock()?;
+    let began = Instant::now();
+    let answers = caller.await?;
+    let elapsed = began.elapsed();
+    let cpu_time = cpu_clock()?.saturating_sub(cpu_before);
+
+    Measurement { transactions: answers.len(), elapsed, cpu_time }.print("postgres, 1 caller", &baseline.measurement);
+    compare_answers(Postgres::NAME, &baseline.calls, &answers, &baseline.answers)
+}
+
+fn compare_answers(system: &str, calls: &[Call], answers: &[Answer], in_sqlite: &[Answer]) -> Result<()> {
+    for ((call, answer), expected) in calls.iter().zip(answers).zip(in_sqlite) {
+        if answer != expected {
+            return Err(format!("{system} returned {answer:?} and SQLite {expected:?} for {call:?}").into());
+        }
+    }
+    Ok(())
 }

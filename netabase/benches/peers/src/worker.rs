@@ -7,12 +7,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::Result;
-use crate::growth;
 use crate::load::{self, Calls, Operation, Store};
+use crate::postgres::Address;
 #[cfg(feature = "hiqlite")]
 use crate::systems::hiqlite;
-use crate::systems::{etcd, http, native_db, netabase, redb, sqlite};
+use crate::systems::{etcd, http, native_db, netabase, postgres, redb, sqlite};
+use crate::{Result, describe, growth};
 
 /// The hidden argument in front of the role.
 pub(crate) const ARGUMENT: &str = "worker";
@@ -27,16 +27,18 @@ pub(crate) enum Role {
     NetabaseSingleNode(netabase::SingleNode),
     NetabaseClient(netabase::Client),
     NativeDb(native_db::File),
+    PostgresClient(Address),
     Redb(redb::File),
     Sqlite(sqlite::File),
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
+    Connect { callers: usize },
     Fill,
     Grow { first: u64, random: bool },
     HasExpectedLeader,
-    Run { operation: Operation, callers: u64, time: Duration },
+    Run { operation: Operation, time: Duration },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -59,26 +61,35 @@ pub(crate) async fn run(role: String) -> Result<()> {
         Role::NetabaseSingleNode(role) => serve(role.start().await).await,
         Role::NetabaseClient(role) => serve(role.connect().await).await,
         Role::NativeDb(role) => serve(role.open()).await,
+        Role::PostgresClient(address) => serve(postgres::Handle::connect(address).await).await,
         Role::Redb(role) => serve(role.open()).await,
         Role::Sqlite(role) => serve(role.open()).await,
     };
     // The benchmark prints the error.
-    outcome.or_else(|error| send(&Reply::Failed(error.to_string())))
+    outcome.or_else(|error| send(&Reply::Failed(describe(&*error))))
 }
 
 async fn serve(store: Result<impl Store>) -> Result<()> {
     let store = store?;
     send(&Reply::Done)?;
+    let mut callers = Vec::new();
     let mut requests = BufReader::new(tokio::io::stdin()).lines();
     while let Some(request) = requests.next_line().await? {
-        let reply = answer(&store, serde_json::from_str(&request)?).await;
-        send(&reply.unwrap_or_else(|error| Reply::Failed(error.to_string())))?;
+        let reply = answer(&store, &mut callers, serde_json::from_str(&request)?).await;
+        send(&reply.unwrap_or_else(|error| Reply::Failed(describe(&*error))))?;
     }
     Ok(())
 }
 
-async fn answer(store: &impl Store, request: Request) -> Result<Reply> {
+async fn answer<S: Store>(store: &S, callers: &mut Vec<S>, request: Request) -> Result<Reply> {
     Ok(match request {
+        Request::Connect { callers: count } => {
+            callers.truncate(count);
+            while callers.len() < count {
+                callers.push(store.for_caller().await?);
+            }
+            Reply::Done
+        }
         Request::Fill => {
             load::fill(store).await?;
             Reply::Done
@@ -88,7 +99,7 @@ async fn answer(store: &impl Store, request: Request) -> Result<Reply> {
             Reply::Done
         }
         Request::HasExpectedLeader => Reply::HasExpectedLeader(store.has_expected_leader().await?),
-        Request::Run { operation, callers, time } => Reply::Ran(load::run(store, operation, callers, time).await?),
+        Request::Run { operation, time } => Reply::Ran(load::run(callers, operation, time).await?),
     })
 }
 

@@ -67,7 +67,7 @@ pub(crate) struct Handle {
 
 /// Starts three nodes. The callers run in the process of the leader.
 pub(crate) async fn start(directory: &Path) -> Result<Running> {
-    let (mut running, _) = start_nodes(directory, false).await?;
+    let (mut running, _) = start_nodes(directory, NODES, false).await?;
     running.call_at_leader().await?;
     Ok(running)
 }
@@ -78,9 +78,9 @@ pub(crate) async fn start_alone(directory: &Path) -> Result<Running> {
     Running::new(Vec::new(), vec![Worker::start(&role)?]).await
 }
 
-/// Starts three nodes, and a client for the callers.
-pub(crate) async fn start_with_client(directory: &Path, to_leader: bool) -> Result<Running> {
-    let (running, started) = start_nodes(directory, false).await?;
+/// Starts that many nodes, and a client for the callers.
+pub(crate) async fn start_with_client(directory: &Path, node_count: usize, to_leader: bool) -> Result<Running> {
+    let (running, started) = start_nodes(directory, node_count, false).await?;
     let nodes = running.workers.iter().zip(started).map(|(worker, (id, _))| (worker.process.id(), id)).collect();
     let client = Client { invite: invite_file(directory, 0), nodes, to_leader };
     with_callers(running, &WorkerRole::NetabaseClient(client)).await
@@ -88,7 +88,7 @@ pub(crate) async fn start_with_client(directory: &Path, to_leader: bool) -> Resu
 
 /// Starts three nodes that serve the HTTP API, and a process whose callers use that of the leader.
 pub(crate) async fn start_with_http(directory: &Path) -> Result<Running> {
-    let (mut running, started) = start_nodes(directory, true).await?;
+    let (mut running, started) = start_nodes(directory, NODES, true).await?;
     running.call_at_leader().await?;
     let (_, port) = started[running.callers];
     with_callers(running, &WorkerRole::HttpClient(http::Client { port })).await
@@ -102,9 +102,9 @@ async fn with_callers(Running { mut workers, servers, .. }: Running, role: &Work
 }
 
 /// Also returns the id of each node, and its port for HTTP.
-async fn start_nodes(directory: &Path, serves_http: bool) -> Result<(Running, Vec<(PeerId, u16)>)> {
+async fn start_nodes(directory: &Path, node_count: usize, serves_http: bool) -> Result<(Running, Vec<(PeerId, u16)>)> {
     let (mut nodes, mut started) = (Vec::new(), Vec::new());
-    for (index, ports) in free_ports(2 * NODES)?.chunks(2).enumerate() {
+    for (index, ports) in free_ports(2 * node_count)?.chunks(2).enumerate() {
         let data_dir = directory.join(index.to_string());
         std::fs::create_dir_all(&data_dir)?;
         started.push((Identity::load_or_create(&data_dir)?.peer_id(), ports[1]));

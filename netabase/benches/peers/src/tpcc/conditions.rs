@@ -1,36 +1,69 @@
-//! Checks the data in Netabase: against the twelve consistency conditions (clause 3.3.2), the answers, and SQLite.
+//! Checks the data in Netabase or PostgreSQL: against the twelve consistency conditions (clause 3.3.2), the answers, and SQLite.
 //!
 //! No caller may run during a check, since its queries do not share a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use netabase::prelude::*;
+use netabase::Record;
 
 use super::Workload;
 use super::callers::FinishedCall;
 use super::input::{Answer, Transaction};
 use super::population::delivered_orders;
+use super::sql::Table;
 use super::sqlite::Sqlite;
-use super::tables::{Customer, Db, District, History, Item, NewOrder, Order, OrderLine, Stock, Table, Warehouse};
+use super::tables::{Customer, Db, District, History, Item, NewOrder, Order, OrderLine, Stock, Warehouse};
 use crate::Result;
 
-/// Returns an error that lists all violated conditions.
-pub(super) async fn check(workload: Workload, db: &Db, calls: &[FinishedCall]) -> Result<()> {
-    db.caught_up().await?;
-    let mut violations = Violations::default();
-    let history = db.query(History::all()).await?;
+/// A system whose records can be checked.
+pub(super) trait Source {
+    const NAME: &str;
 
-    for warehouse in db.query(Warehouse::all()).await? {
-        let districts = db.totals::<i64, _>(District::prefix(warehouse.id), District::by_ytd).await?.sum()?;
-        violations.require(warehouse.ytd == districts, "condition 1: a warehouse's total is that of its districts");
+    /// Returns all records of a table, in the order of their keys.
+    async fn all<T: Table>(&self) -> Result<Vec<T>>;
+
+    async fn district_records(&self, district: District) -> Result<DistrictRecords>;
+}
+
+impl Source for Db {
+    const NAME: &str = "Netabase";
+
+    async fn all<T: Table>(&self) -> Result<Vec<T>> {
+        // A client may have its answer before the node has applied the write.
+        self.caught_up().await?;
+        T::all_in_netabase(self).await
+    }
+
+    async fn district_records(&self, district: District) -> Result<DistrictRecords> {
+        let key = (district.warehouse_id, district.id);
+        Ok(DistrictRecords {
+            district,
+            customers: self.query(Customer::prefix(key)).await?,
+            orders: self.query(Order::prefix(key)).await?,
+            new_order_ids: self.query(NewOrder::prefix(key)).await?.iter().map(|new| new.order_id).collect(),
+            lines: self.query(OrderLine::prefix(key)).await?,
+        })
+    }
+}
+
+/// Returns an error that lists all violated conditions.
+pub(super) async fn check<S: Source>(workload: Workload, db: &S, calls: &[FinishedCall]) -> Result<()> {
+    let mut violations = Violations::default();
+    let history = db.all::<History>().await?;
+    let districts = db.all::<District>().await?;
+
+    for warehouse in db.all::<Warehouse>().await? {
+        let own_districts = districts.iter().filter(|district| district.warehouse_id == warehouse.id);
+        let total: i64 = own_districts.map(|district| district.ytd).sum();
+        violations.require(warehouse.ytd == total, "condition 1: a warehouse's total is that of its districts");
         let received = paid_amount(&history, |payment| payment.warehouse_id == warehouse.id);
         violations.require(warehouse.ytd == received, "condition 8: a warehouse's total is that of its payments");
     }
 
     let mut timestamps: BTreeSet<_> = history.iter().map(|payment| payment.timestamp).collect();
     let mut sold = 0;
-    for district in db.query(District::all()).await? {
-        let records = DistrictRecords::read(db, district).await?;
+    for district in districts {
+        let records = db.district_records(district).await?;
         records.check_orders(workload, &mut violations);
         records.check_lines(&mut violations);
         records.check_money(&history, &mut violations);
@@ -43,29 +76,29 @@ pub(super) async fn check(workload: Workload, db: &Db, calls: &[FinishedCall]) -
         sold += new_lines.map(|line| line.quantity).sum::<i64>();
     }
 
-    let taken: i64 = db.query(Stock::all()).await?.iter().map(|stock| stock.ytd).sum();
+    let taken: i64 = db.all::<Stock>().await?.iter().map(|stock| stock.ytd).sum();
     violations.require(taken == sold, "the stock counts each ordered item");
     let answers_match = calls.iter().all(|call| is_stored_as_answered(call, &timestamps));
     violations.require(answers_match, "each acknowledged order and payment is stored, and no refused one");
-    violations.into_result()
+    violations.into_result(S::NAME)
 }
 
-/// Returns an error if the two systems have different records.
-pub(super) async fn compare_tables(db: &Db, sqlite: &Sqlite<'_>) -> Result<()> {
-    compare_table(sqlite, &db.query(Warehouse::all()).await?)?;
-    compare_table(sqlite, &db.query(District::all()).await?)?;
-    compare_table(sqlite, &db.query(Customer::all()).await?)?;
-    compare_table(sqlite, &db.query(History::all()).await?)?;
-    compare_table(sqlite, &db.query(Order::all()).await?)?;
-    compare_table(sqlite, &db.query(NewOrder::all()).await?)?;
-    compare_table(sqlite, &db.query(OrderLine::all()).await?)?;
-    compare_table(sqlite, &db.query(Item::all()).await?)?;
-    compare_table(sqlite, &db.query(Stock::all()).await?)
+/// Returns an error if a system has other records than SQLite.
+pub(super) async fn compare_tables(db: &impl Source, sqlite: &Sqlite<'_>) -> Result<()> {
+    compare_table::<Warehouse, _>(db, sqlite).await?;
+    compare_table::<District, _>(db, sqlite).await?;
+    compare_table::<Customer, _>(db, sqlite).await?;
+    compare_table::<History, _>(db, sqlite).await?;
+    compare_table::<Order, _>(db, sqlite).await?;
+    compare_table::<NewOrder, _>(db, sqlite).await?;
+    compare_table::<OrderLine, _>(db, sqlite).await?;
+    compare_table::<Item, _>(db, sqlite).await?;
+    compare_table::<Stock, _>(db, sqlite).await
 }
 
-fn compare_table<T: Table>(sqlite: &Sqlite, records: &[T]) -> Result<()> {
-    if !sqlite.has_exactly(records)? {
-        return Err(format!("the table `{}` differs between Netabase and SQLite", T::SQL_NAME).into());
+async fn compare_table<T: Table, S: Source>(db: &S, sqlite: &Sqlite<'_>) -> Result<()> {
+    if !sqlite.has_exactly(&db.all::<T>().await?)? {
+        return Err(format!("the table `{}` differs between {} and SQLite", T::SQL_NAME, S::NAME).into());
     }
     Ok(())
 }
@@ -78,7 +111,7 @@ fn is_stored_as_answered(finished: &FinishedCall, stored_timestamps: &BTreeSet<i
     match &finished.outcome {
         Ok(Answer::Committed(_)) => is_stored,
         Ok(Answer::RolledBack) => !is_stored,
-        Err(error) => !is_stored || error.may_have_happened(),
+        Err(failure) => !is_stored || failure.may_have_happened,
     }
 }
 
@@ -96,35 +129,24 @@ impl Violations {
         }
     }
 
-    fn into_result(self) -> Result<()> {
+    fn into_result(self, system: &str) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
-        Err(format!("the data in Netabase violates these conditions:\n  {}", self.0.join("\n  ")).into())
+        Err(format!("the data in {system} violates these conditions:\n  {}", self.0.join("\n  ")).into())
     }
 }
 
 /// The records of one district, in the order of their keys.
-struct DistrictRecords {
-    district: District,
-    customers: Vec<Customer>,
-    orders: Vec<Order>,
-    new_order_ids: BTreeSet<u32>,
-    lines: Vec<OrderLine>,
+pub(super) struct DistrictRecords {
+    pub(super) district: District,
+    pub(super) customers: Vec<Customer>,
+    pub(super) orders: Vec<Order>,
+    pub(super) new_order_ids: BTreeSet<u32>,
+    pub(super) lines: Vec<OrderLine>,
 }
 
 impl DistrictRecords {
-    async fn read(db: &Db, district: District) -> Result<DistrictRecords> {
-        let key = (district.warehouse_id, district.id);
-        Ok(DistrictRecords {
-            district,
-            customers: db.query(Customer::prefix(key)).await?,
-            orders: db.query(Order::prefix(key)).await?,
-            new_order_ids: db.query(NewOrder::prefix(key)).await?.iter().map(|new| new.order_id).collect(),
-            lines: db.query(OrderLine::prefix(key)).await?,
-        })
-    }
-
     fn check_orders(&self, workload: Workload, violations: &mut Violations) {
         let new_ids = &self.new_order_ids;
         let last_id = self.district.next_order_id - 1;

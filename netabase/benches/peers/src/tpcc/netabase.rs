@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use netabase::Result;
 use netabase::prelude::*;
 
+use super::callers::{Caller, Failure, Outcome};
 use super::input::{Answer, Call, CustomerLookup, LookupBy, OrderedItem, Payment, Transaction};
 use super::rules::{self, DISTRICTS, RECENT_ORDERS};
 use super::tables::{Customer, Db, District, History, Item, NewOrder, Order, OrderLine, Records, Stock, Warehouse};
@@ -15,16 +16,17 @@ use super::tables::{Customer, Db, District, History, Item, NewOrder, Order, Orde
 /// The reason of the only expected abort. Any other missing record is a failure.
 const UNKNOWN_ITEM: &str = "the item is unknown";
 
-/// Counts each run of the closure in `runs`.
-pub(super) async fn transact(db: &Db, call: &Call, runs: &AtomicU32) -> Result<Answer> {
-    let closure = |tx| {
-        runs.fetch_add(1, Ordering::Relaxed);
-        run_once(tx, call)
-    };
-    match db.transaction(closure).await {
-        Ok((_, checksum)) => Ok(Answer::Committed(checksum)),
-        Err(Error::Aborted(reason)) if reason.to_string() == UNKNOWN_ITEM => Ok(Answer::RolledBack),
-        Err(error) => Err(error),
+impl Caller for Db {
+    async fn transact(&mut self, call: &Call, runs: &AtomicU32) -> Outcome {
+        let closure = |tx| {
+            runs.fetch_add(1, Ordering::Relaxed);
+            run_once(tx, call)
+        };
+        match self.transaction(closure).await {
+            Ok((_, checksum)) => Ok(Answer::Committed(checksum)),
+            Err(Error::Aborted(reason)) if reason.to_string() == UNKNOWN_ITEM => Ok(Answer::RolledBack),
+            Err(error) => Err(Failure { message: error.to_string(), may_have_happened: error.may_have_happened() }),
+        }
     }
 }
 

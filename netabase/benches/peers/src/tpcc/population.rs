@@ -1,4 +1,4 @@
-//! Loads the same initial records into both systems (clause 4.3.3).
+//! Loads the same initial records into all systems (clause 4.3.3).
 
 use std::time::Duration;
 
@@ -6,10 +6,9 @@ use netabase::RecordOf;
 
 use super::input::Input;
 use super::rules::{BRAND_MARK, CUSTOMER_DATA_BYTES_MAX, DISTRICT_INFO_BYTES, DISTRICTS};
+use super::sql::Table;
 use super::sqlite::Sqlite;
-use super::tables::{
-    Customer, Db, District, History, Item, NewOrder, Order, OrderLine, Records, Stock, Table, Warehouse,
-};
+use super::tables::{Customer, Db, District, History, Item, NewOrder, Order, OrderLine, Records, Stock, Warehouse};
 use super::{LOAD_STREAM, Workload};
 use crate::Result;
 use crate::systems::netabase::wait_for_flush;
@@ -36,25 +35,38 @@ pub(super) fn delivered_orders(workload: Workload) -> u32 {
     workload.customers_per_district * 7 / 10
 }
 
-pub(super) async fn load(workload: Workload, db: &Db, sqlite: &Sqlite<'_>) -> Result<CpuTimes> {
-    let mut input = Input::new(workload, LOAD_STREAM);
-    let mut loader = Loader { workload, db, sqlite, input_cpu_time: Duration::ZERO, sqlite_cpu_time: Duration::ZERO };
-    let before = own_cpu_time()?;
+/// Stores the generated records.
+pub(super) trait Destination {
+    async fn store<R: Table + RecordOf<Records>>(&mut self, records: impl IntoIterator<Item = R>) -> Result<()>;
+}
 
-    loader.store((1..=workload.items).map(|id| item(&mut input, id))).await?;
+/// Generates the same records in each call.
+pub(super) async fn load(workload: Workload, destination: &mut impl Destination) -> Result<()> {
+    let mut input = Input::new(workload, LOAD_STREAM);
+    destination.store((1..=workload.items).map(|id| item(&mut input, id))).await?;
+
+    let mut loader = Loader { workload, destination };
     for id in 1..=workload.warehouses {
         loader.load_warehouse(&mut input, id).await?;
     }
+    Ok(())
+}
+
+/// Loads the two systems that run in this process.
+pub(super) async fn load_embedded(workload: Workload, db: &Db, sqlite: &Sqlite<'_>) -> Result<CpuTimes> {
+    let mut embedded = Embedded { db, sqlite, input_cpu_time: Duration::ZERO, sqlite_cpu_time: Duration::ZERO };
+    let before = own_cpu_time()?;
+
+    load(workload, &mut embedded).await?;
     wait_for_flush(db).await?;
 
     // Netabase also works between its calls, so all remaining time of the process counts for it.
-    let netabase = (own_cpu_time()? - before).saturating_sub(loader.input_cpu_time + loader.sqlite_cpu_time);
+    let netabase = (own_cpu_time()? - before).saturating_sub(embedded.input_cpu_time + embedded.sqlite_cpu_time);
     sqlite.analyze()?;
-    Ok(CpuTimes { netabase, sqlite: loader.sqlite_cpu_time })
+    Ok(CpuTimes { netabase, sqlite: embedded.sqlite_cpu_time })
 }
 
-struct Loader<'a, 'connection> {
-    workload: Workload,
+struct Embedded<'a, 'connection> {
     db: &'a Db,
     sqlite: &'a Sqlite<'connection>,
     /// The time for generating records, which counts for neither system.
@@ -62,7 +74,27 @@ struct Loader<'a, 'connection> {
     sqlite_cpu_time: Duration,
 }
 
-impl Loader<'_, '_> {
+impl Destination for Embedded<'_, '_> {
+    async fn store<R: Table + RecordOf<Records>>(&mut self, records: impl IntoIterator<Item = R>) -> Result<()> {
+        let before_input = thread_cpu_time()?;
+        let records: Vec<R> = records.into_iter().collect();
+        let before_sqlite = thread_cpu_time()?;
+        self.input_cpu_time += before_sqlite - before_input;
+
+        self.sqlite.insert_all(&records)?;
+        self.sqlite_cpu_time += thread_cpu_time()? - before_sqlite;
+
+        self.db.put_records(records).await?;
+        Ok(())
+    }
+}
+
+struct Loader<'a, D> {
+    workload: Workload,
+    destination: &'a mut D,
+}
+
+impl<D: Destination> Loader<'_, D> {
     async fn load_warehouse(&mut self, input: &mut Input, id: u32) -> Result<()> {
         let warehouse = Warehouse {
             id,
@@ -71,8 +103,8 @@ impl Loader<'_, '_> {
             tax: input.uniform(0, 2000).into(),
             ytd: i64::from(DISTRICTS * self.workload.customers_per_district) * FIRST_PAYMENT,
         };
-        self.store([warehouse]).await?;
-        self.store((1..=self.workload.items).map(|item_id| stock(input, id, item_id))).await?;
+        self.destination.store([warehouse]).await?;
+        self.destination.store((1..=self.workload.items).map(|item_id| stock(input, id, item_id))).await?;
 
         for district_id in 1..=DISTRICTS {
             self.load_district(input, id, district_id).await?;
@@ -92,9 +124,9 @@ impl Loader<'_, '_> {
             ytd: i64::from(customers) * FIRST_PAYMENT,
             next_order_id: customers + 1,
         };
-        self.store([district]).await?;
-        self.store((1..=customers).map(|id| customer(input, warehouse_id, district_id, id))).await?;
-        self.store((1..=customers).map(|id| first_payment(input, warehouse_id, district_id, id))).await
+        self.destination.store([district]).await?;
+        self.destination.store((1..=customers).map(|id| customer(input, warehouse_id, district_id, id))).await?;
+        self.destination.store((1..=customers).map(|id| first_payment(input, warehouse_id, district_id, id))).await
     }
 
     async fn load_orders(&mut self, input: &mut Input, warehouse_id: u32, district_id: u32) -> Result<()> {
@@ -117,23 +149,10 @@ impl Loader<'_, '_> {
             });
         }
 
-        self.store(orders.iter().flat_map(|order| order_lines(input, order, items))).await?;
-        self.store(orders).await?;
+        self.destination.store(orders.iter().flat_map(|order| order_lines(input, order, items))).await?;
+        self.destination.store(orders).await?;
         let undelivered = delivered + 1..=customers_per_district;
-        self.store(undelivered.map(|order_id| NewOrder { warehouse_id, district_id, order_id })).await
-    }
-
-    async fn store<R: Table + RecordOf<Records>>(&mut self, records: impl IntoIterator<Item = R>) -> Result<()> {
-        let before_input = thread_cpu_time()?;
-        let records: Vec<R> = records.into_iter().collect();
-        let before_sqlite = thread_cpu_time()?;
-        self.input_cpu_time += before_sqlite - before_input;
-
-        self.sqlite.insert_all(&records)?;
-        self.sqlite_cpu_time += thread_cpu_time()? - before_sqlite;
-
-        self.db.put_records(records).await?;
-        Ok(())
+        self.destination.store(undelivered.map(|order_id| NewOrder { warehouse_id, district_id, order_id })).await
     }
 }
 

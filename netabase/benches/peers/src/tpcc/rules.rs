@@ -1,4 +1,4 @@
-//! The business rules that the transactions of both systems share.
+//! The business rules that the transactions of all systems share.
 
 use super::input::{Call, Payment};
 

@@ -8,12 +8,10 @@ use rusqlite::types::Value;
 use rusqlite::{Connection, Error, Params, Result, Row, Statement, params_from_iter};
 
 use super::input::{Answer, Call};
-use super::tables::{Customer, District, History, Item, NewOrder, Order, OrderLine, Stock, Table, Warehouse};
+use super::sql::{INDEXES, Table};
+use super::tables::{Customer, District, History, Item, NewOrder, Order, OrderLine, Stock, Warehouse};
 
 const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144";
-const INDEXES: &str = "
-    CREATE INDEX by_name ON customer (warehouse_id, district_id, last_name, first_name, id);
-    CREATE INDEX by_customer ON orders (warehouse_id, district_id, customer_id, id);";
 
 pub(super) struct Sqlite<'connection> {
     connection: &'connection Connection,
@@ -51,7 +49,7 @@ impl<'connection> Sqlite<'connection> {
 
         let transaction = self.connection.unchecked_transaction()?;
         for record in records {
-            insert.execute(params_from_iter(record.to_row()))?;
+            insert.execute(params_from_iter(record.to_sqlite_row()))?;
         }
         transaction.commit()
     }
@@ -70,7 +68,7 @@ impl<'connection> Sqlite<'connection> {
 
         for record in records {
             let row: Option<Vec<Value>> = rows.next().transpose()?;
-            if row != Some(record.to_row()) {
+            if row != Some(record.to_sqlite_row()) {
                 return Ok(false);
             }
         }

@@ -1,10 +1,9 @@
-//! The nine tables, as record types of Netabase and as rows of SQLite.
+//! The nine tables, as record types of Netabase.
 //!
 //! Money is in cents, and taxes and discounts are in hundredths of a percent. `ytd` is a total for the year to date.
 //! A supplier is the warehouse that an item comes from.
 
 use netabase::prelude::*;
-use rusqlite::types::Value;
 use serde::{Deserialize, Serialize};
 
 pub(super) type Db = Netabase<Records>;
@@ -150,65 +149,3 @@ pub(super) struct Stock {
     pub(super) remote_count: i64,
     pub(super) data: String,
 }
-
-/// The table that stores a record type in SQLite.
-pub(super) trait Table {
-    const SQL_NAME: &str;
-    const KEY_COLUMNS: &[&str];
-    const OTHER_COLUMNS: &[&str];
-
-    /// Returns the key columns, and then the others.
-    fn to_row(&self) -> Vec<Value>;
-}
-
-macro_rules! table {
-    ($record:ident, $name:literal, [$($key:ident),*], [$($other:ident),*]) => {
-        impl Table for $record {
-            const SQL_NAME: &str = $name;
-            const KEY_COLUMNS: &[&str] = &[$(stringify!($key)),*];
-            const OTHER_COLUMNS: &[&str] = &[$(stringify!($other)),*];
-
-            fn to_row(&self) -> Vec<Value> {
-                // This pattern does not compile if a field has no column.
-                let $record { $($key,)* $($other,)* } = self.clone();
-                vec![$($key.into(),)* $($other.into(),)*]
-            }
-        }
-    };
-}
-
-table!(Warehouse, "warehouse", [id], [name, address, tax, ytd]);
-table!(District, "district", [warehouse_id, id], [name, address, tax, ytd, next_order_id]);
-table!(
-    Customer,
-    "customer",
-    [warehouse_id, district_id, id],
-    [
-        first_name,
-        last_name,
-        address,
-        has_bad_credit,
-        discount,
-        balance,
-        ytd_payment,
-        payment_count,
-        delivery_count,
-        data
-    ]
-);
-table!(
-    History,
-    "history",
-    [timestamp],
-    [customer_warehouse_id, customer_district_id, customer_id, warehouse_id, district_id, amount, data]
-);
-table!(Order, "orders", [warehouse_id, district_id, id], [customer_id, timestamp, carrier_id, line_count, is_local]);
-table!(NewOrder, "new_order", [warehouse_id, district_id, order_id], []);
-table!(
-    OrderLine,
-    "order_line",
-    [warehouse_id, district_id, order_id, number],
-    [item_id, supplier_id, delivered_at, quantity, amount, district_info]
-);
-table!(Item, "item", [id], [name, price, data]);
-table!(Stock, "stock", [warehouse_id, item_id], [quantity, district_infos, ytd, order_count, remote_count, data]);
