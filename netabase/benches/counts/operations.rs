@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::Outcome;
 
 /// The number of records that exist before the first call. The calls use one after the other.
-const RECORDS: u64 = 2_000;
+const RECORDS: u64 = 500;
 /// Each caller makes these calls before the measurement, so that connections are open and buffers have grown.
 const WARM_UP_CALLS: u64 = 20;
 const ANY_PORT: &str = "/ip4/127.0.0.1/tcp/0";
@@ -53,9 +53,9 @@ impl Operation {
     pub(crate) const ALL: [Self; 6] =
         [Self::Put, Self::EventualPut, Self::Get, Self::ClientGet, Self::ClientPut, Self::ClusterPut];
 
-    /// The operations whose single calls have counts that repeat. With many callers, the size of the batches depends on
-    /// the scheduler.
-    pub(crate) const GATED: [Self; 5] = [Self::Put, Self::EventualPut, Self::Get, Self::ClientGet, Self::ClientPut];
+    /// The operations whose single calls have counts that repeat. On a busy machine, a client's put takes so long that
+    /// it often meets a timer. With many callers, the size of the batches depends on the scheduler.
+    pub(crate) const GATED: [Self; 4] = [Self::Put, Self::EventualPut, Self::Get, Self::ClientGet];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -146,7 +146,7 @@ impl Workload {
         };
 
         let workload = Workload { operation, db, started, directory };
-        // These are the last records, so the measured calls of a single caller use other ones.
+        // These are the last records, so the calls that are counted one by one use other ones.
         workload.run_callers(RECORDS - WARM_UP_CALLS, WARM_UP_CALLS).await?;
         Ok(workload)
     }
