@@ -36,7 +36,7 @@ impl Level {
     pub const FOURTH: Level = Level(4);
     /// Nodes probe each other and compress the log, and a client waits for its commands without sending them again.
     pub const FIFTH: Level = Level(5);
-    /// Nodes report a store that holds writes back.
+    /// Nodes report a store that holds writes back, and bulk writes share commands.
     pub const SIXTH: Level = Level(6);
     const NEWEST: Level = Level::SIXTH;
 

@@ -119,10 +119,10 @@ impl PaxosBehaviour {
             return Err(ConnectionDenied::new(DenyReason::Connections(peer)));
         }
         let (mut outbound, queues) = OutboundQueues::open(&self.directory.limits);
-        outbound.transfer = Arc::clone(&transfer);
-        let level = outbound.level.clone();
+        outbound.transfer = transfer;
+        let handler = Handler::new(peer, &self.directory, peer_limits, &outbound, queues, &self.events);
         self.opening.insert(connection, outbound);
-        Ok(Handler::new(peer, &self.directory, peer_limits, queues, &level, transfer, &self.events))
+        Ok(handler)
     }
 
     fn end_handshake(&mut self, connection: ConnectionId) -> Option<OutboundQueues> {

@@ -16,6 +16,9 @@ use super::{
     },
 };
 
+/// A payload gets room for this many times the bytes that have just arrived.
+const GROWTH_FACTOR: usize = 8;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum FrameKind {
@@ -160,9 +163,9 @@ impl FrameCodec {
         };
         let missing = partial.payload_bytes - partial.payload.len();
         let arrived = missing.min(self.end - self.start);
-        // Doubles the capacity as the payload grows, but never beyond the announced length.
+        // The capacity grows with the payload, but never beyond the announced length. Large steps save copies.
         if partial.payload.capacity() - partial.payload.len() < arrived {
-            let more = arrived.max(partial.payload.len()).min(missing);
+            let more = (GROWTH_FACTOR * arrived).max(partial.payload.len()).min(missing);
             partial.payload.reserve_exact(more);
         }
         partial.payload.extend_from_slice(&self.input[self.start..self.start + arrived]);

@@ -5,6 +5,8 @@
 
 mod peer_table;
 
+#[cfg(not(target_family = "wasm"))]
+use std::sync::OnceLock;
 use std::{
     array,
     collections::BTreeMap,
@@ -18,6 +20,8 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 pub(super) use self::peer_table::Dismissed;
 use self::peer_table::PeerTable;
+#[cfg(not(target_family = "wasm"))]
+use super::connection_task::ConnectionTask;
 use super::peer_limits::{AllowedPeers, RestrictedPeers};
 use super::protocol::PerChannel;
 use super::{
@@ -52,6 +56,15 @@ pub(super) struct Outgoing {
     _queued: InFlightPermit,
 }
 
+impl Outgoing {
+    fn enter(self, queue: &mpsc::Sender<Outgoing>) -> Result<(), RequestError> {
+        queue.try_send(self).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
+            mpsc::error::TrySendError::Closed(_) => RequestError::NotConnected,
+        })
+    }
+}
+
 /// The receivers of the queues of one connection. Its handler owns them.
 pub(super) type OutboundReceivers = PerChannel<mpsc::Receiver<Outgoing>>;
 
@@ -62,6 +75,9 @@ pub(super) struct OutboundQueues {
     pub(super) level: PeerLevel,
     pub(super) transfer: Arc<Transfer>,
     pub(super) route: Route,
+    /// Set when the task first polls the handler.
+    #[cfg(not(target_family = "wasm"))]
+    pub(super) task: Arc<OnceLock<Arc<ConnectionTask>>>,
 }
 
 impl OutboundQueues {
@@ -74,7 +90,15 @@ impl OutboundQueues {
         });
         let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
         let level = PeerLevel::new(Level::of_program());
-        (OutboundQueues { queues, level, transfer: Arc::default(), route: Route::Direct }, receivers)
+        let outbound = OutboundQueues {
+            queues,
+            level,
+            transfer: Arc::default(),
+            route: Route::Direct,
+            #[cfg(not(target_family = "wasm"))]
+            task: Arc::default(),
+        };
+        (outbound, receivers)
     }
 
     fn is_open(&self) -> bool {
@@ -130,6 +154,9 @@ pub(super) struct Directory {
     /// Allowed peers only: a stranger leaves no entry.
     peers: RwLock<PeerTable>,
     pub(super) has_dismissed: Notify,
+    /// The runtime that serves clients.
+    #[cfg(not(target_family = "wasm"))]
+    pub(super) client_runtime: OnceLock<tokio::runtime::Handle>,
     /// The latest list of allowed peers, for the driver.
     allowed_peers: watch::Sender<AllowedPeers>,
     /// The addresses that the program has added, for the driver.
@@ -156,6 +183,8 @@ impl Directory {
             is_private,
             peers: RwLock::new(peers),
             has_dismissed: Notify::new(),
+            #[cfg(not(target_family = "wasm"))]
+            client_runtime: OnceLock::new(),
             allowed_peers: watch::Sender::new(Vec::new()),
             added_addresses: watch::Sender::default(),
             is_paused: watch::Sender::default(),
@@ -307,11 +336,23 @@ impl Transport for Directory {
         let queued = in_flight.try_acquire(bytes).ok_or(RequestError::QueueFull)?;
         let (requester, response) = oneshot::channel();
         let outgoing = Outgoing { payload, is_narrow, deadline, requester, _queued: queued };
-        queue.try_send(outgoing).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
-            mpsc::error::TrySendError::Closed(_) => RequestError::NotConnected,
-        })?;
-        Ok(response)
+
+        #[cfg(not(target_family = "wasm"))]
+        if channel == Channel::Client
+            && let Some(task) = outbound.task.get().cloned()
+        {
+            // The connection takes this lock, too.
+            let queue = queue.clone();
+            drop(peers);
+            return task.send_now(|| outgoing.enter(&queue)).map(|()| response);
+        }
+        outgoing.enter(queue).map(|()| response)
+    }
+
+    #[cfg(not(target_family = "wasm"))]
+    fn adopt_clients(&self) {
+        // A node has one client server.
+        let _ = self.client_runtime.set(tokio::runtime::Handle::current());
     }
 
     fn listen_addresses(&self) -> Vec<Multiaddr> {

@@ -88,6 +88,8 @@ pub trait Transport: Send + Sync {
     fn record_answer(&self, peer: &PeerId, answered: bool);
     /// From now on, puts the requests of this channel into this queue. Before, they arrive with all other requests.
     fn route(&self, channel: Channel, queue: mpsc::Sender<NetworkEvent>);
+    /// From now on, the connections of clients run on the current runtime, which serves their requests.
+    fn adopt_clients(&self) {}
     /// Replaces the list of peers that may connect. Those with addresses are dialled. All of them are nodes, except
     /// those in `restricted`.
     fn set_allowed_peers(&self, allowed_peers: AllowedPeers, restricted: &RestrictedPeers);

@@ -21,7 +21,9 @@ use libp2p::{
 use tokio::sync::mpsc;
 
 use super::codec::FrameError;
-use super::directory::{Directory, OutboundReceivers};
+#[cfg(not(target_family = "wasm"))]
+use super::connection_task::ConnectionTask;
+use super::directory::{Directory, OutboundQueues, OutboundReceivers};
 use super::handle::RequestError;
 use super::inbound::NetworkEvent;
 use super::inlet::{Inlet, Source};
@@ -33,6 +35,7 @@ use super::protocol::{Channel, PerChannel};
 use super::refused::RefusalReason;
 use super::substream::SubstreamError;
 use super::transfer::Transfer;
+use super::woken::PartWaker;
 use crate::level::Level;
 use crate::network::NetworkLimitsInternal as _;
 use crate::tasks::time::Instant;
@@ -71,11 +74,20 @@ impl ViolationKind {
     }
 }
 
+enum ChannelEvent {
+    NeedsStream,
+    Violation(ViolationKind),
+}
+
 pub(super) struct Handler {
     peer_limits: Arc<PeerLimits>,
     sources: PerChannel<Source>,
     inlets: PerChannel<Option<Inlet<Stream>>>,
     outlets: PerChannel<Outlet<Stream>>,
+    /// One for both streams of a channel.
+    wakers: PerChannel<PartWaker>,
+    #[cfg(not(target_family = "wasm"))]
+    task: Arc<std::sync::OnceLock<Arc<ConnectionTask>>>,
     level: PeerLevel,
     transfer: Arc<Transfer>,
     /// The earliest time for the next receipt.
@@ -91,12 +103,13 @@ impl Handler {
         peer: PeerId,
         directory: &Arc<Directory>,
         peer_limits: Arc<PeerLimits>,
+        outbound: &OutboundQueues,
         queues: OutboundReceivers,
-        level: &PeerLevel,
-        transfer: Arc<Transfer>,
         events: &mpsc::Sender<NetworkEvent>,
     ) -> Self {
         let limits = &directory.limits;
+        let level = &outbound.level;
+        let transfer = Arc::clone(&outbound.transfer);
         let connection = u64::from_be_bytes(crate::entropy::bytes());
         let sources = Channel::ALL.map(|channel| Source {
             peer,
@@ -119,6 +132,9 @@ impl Handler {
             sources,
             inlets: array::from_fn(|_| None),
             outlets,
+            wakers: PerChannel::default(),
+            #[cfg(not(target_family = "wasm"))]
+            task: Arc::clone(&outbound.task),
             level: level.clone(),
             transfer,
             receipt_due: Instant::now(),
@@ -138,7 +154,52 @@ impl Handler {
                 || self.outlets.iter_mut().any(Outlet::queue_receipt))
         {
             self.receipt_due = now + RECEIPT_INTERVAL;
+            self.wakers.iter().for_each(PartWaker::mark);
         }
+    }
+
+    /// Moves the connection of a client to the thread that serves it. Those of nodes stay with the consensus.
+    #[cfg(not(target_family = "wasm"))]
+    fn move_to_client_server(&self) {
+        let runtime = self.sources[Channel::Client.index()].directory.client_runtime.get();
+        if let Some((task, runtime)) = self.task.get().zip(runtime)
+            && !self.peer_limits.may_use(Channel::Paxos)
+        {
+            task.move_to(runtime);
+        }
+    }
+
+    fn poll_channel(&mut self, channel: Channel, cx: &Context<'_>) -> Poll<ChannelEvent> {
+        let inlet = &mut self.inlets[channel.index()];
+        let outlet = &mut self.outlets[channel.index()];
+        let waker = &mut self.wakers[channel.index()];
+        // Its timeout depends on the progress of the whole connection.
+        if inlet.as_ref().is_some_and(Inlet::waits_for_reader) {
+            waker.mark();
+        }
+
+        waker.poll(cx, |cx| {
+            // The role of the peer may have changed since it opened the stream. Its next stream ends the connection.
+            if inlet.is_some() && !self.peer_limits.may_use(channel) {
+                *inlet = None;
+            }
+            if let Some(Poll::Ready(error)) = inlet.as_mut().map(|inlet| inlet.poll(cx)) {
+                tracing::debug!(target: LOG_TARGET, ?channel, %error, "an incoming substream ended");
+                *inlet = None;
+                match error {
+                    SubstreamError::ProtocolViolation(error) => {
+                        return Poll::Ready(ChannelEvent::Violation(error.into()));
+                    }
+                    SubstreamError::Unread => return Poll::Ready(ChannelEvent::Violation(ViolationKind::Unread)),
+                    SubstreamError::Io(_) | SubstreamError::Closed => {}
+                }
+            }
+
+            outlet.poll(cx).map(|action| match action {
+                OutletAction::Open => ChannelEvent::NeedsStream,
+                OutletAction::Close(error) => ChannelEvent::Violation(error.into()),
+            })
+        })
     }
 
     /// Ends all requests and substreams of this connection.
@@ -180,31 +241,23 @@ impl ConnectionHandler for Handler {
         if let Some((channel, kind)) = self.unreported.take() {
             return self.report_violation(channel, kind);
         }
+        #[cfg(not(target_family = "wasm"))]
+        if self.task.get().is_none()
+            && let Some(task) = ConnectionTask::current()
+        {
+            let _ = self.task.set(task);
+        }
+
         self.queue_receipt();
         for channel in Channel::ALL {
-            // The role of the peer may have changed since it opened the stream. Its next stream ends the connection.
-            if self.inlets[channel.index()].is_some() && !self.peer_limits.may_use(channel) {
-                self.inlets[channel.index()] = None;
-            }
-            if let Some(inlet) = &mut self.inlets[channel.index()]
-                && let Poll::Ready(error) = inlet.poll(cx)
-            {
-                tracing::debug!(target: LOG_TARGET, ?channel, %error, "an incoming substream ended");
-                self.inlets[channel.index()] = None;
-                match error {
-                    SubstreamError::ProtocolViolation(error) => return self.report_violation(channel, error.into()),
-                    SubstreamError::Unread => return self.report_violation(channel, ViolationKind::Unread),
-                    SubstreamError::Io(_) | SubstreamError::Closed => {}
-                }
-            }
-            match self.outlets[channel.index()].poll(cx) {
-                Poll::Ready(OutletAction::Open) => {
+            match self.poll_channel(channel, cx) {
+                Poll::Ready(ChannelEvent::NeedsStream) => {
                     let protocol = Protocols(&Channel::ALL[channel.index()..=channel.index()]);
                     return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
                         protocol: SubstreamProtocol::new(protocol, channel),
                     });
                 }
-                Poll::Ready(OutletAction::Close(error)) => return self.report_violation(channel, error.into()),
+                Poll::Ready(ChannelEvent::Violation(kind)) => return self.report_violation(channel, kind),
                 Poll::Pending => {}
             }
         }
@@ -238,11 +291,19 @@ impl ConnectionHandler for Handler {
                 }
                 let source = self.sources[channel.index()].clone();
                 self.inlets[channel.index()] = Some(Inlet::new(stream, source));
+                self.wakers[channel.index()].mark();
+                #[cfg(not(target_family = "wasm"))]
+                if channel == Channel::Client {
+                    self.move_to_client_server();
+                }
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: Some((_, stream)),
                 info: channel,
-            }) if !self.violated => self.outlets[channel.index()].on_opened(stream),
+            }) if !self.violated => {
+                self.outlets[channel.index()].on_opened(stream);
+                self.wakers[channel.index()].mark();
+            }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info: channel, error }) => {
                 let error = match error {
                     StreamUpgradeError::NegotiationFailed => {
@@ -252,6 +313,7 @@ impl ConnectionHandler for Handler {
                     StreamUpgradeError::Apply(never) => match never {},
                 };
                 self.outlets[channel.index()].on_refused(&error);
+                self.wakers[channel.index()].mark();
             }
             _ => {}
         }

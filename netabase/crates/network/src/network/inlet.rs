@@ -89,6 +89,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
         self.substream.queue_receipt()
     }
 
+    /// Whether an answer cannot be written, since the peer does not read.
+    pub(super) fn waits_for_reader(&self) -> bool {
+        self.unread_timeout.waiting.is_some()
+    }
+
     /// Ready only with the error that ends the substream.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SubstreamError> {
         let written = self

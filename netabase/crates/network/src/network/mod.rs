@@ -26,6 +26,8 @@ mod checked_text;
 mod cluster_id;
 mod codec;
 mod compression;
+#[cfg(not(target_family = "wasm"))]
+mod connection_task;
 mod dialer;
 mod directory;
 #[cfg(feature = "discovery")]
@@ -76,6 +78,7 @@ mod tcp;
 mod transfer;
 #[cfg(feature = "websocket")]
 mod websocket;
+mod woken;
 
 #[cfg(feature = "dht")]
 pub use discovery::PublisherId;

@@ -19,7 +19,7 @@ use libp2p::core::{
 };
 use yamux::{Config, Connection, ConnectionError, DEFAULT_CREDIT, Mode, Stream};
 
-use super::{limits::CLOSE_TIME_MAX, protocol::YAMUX_PROTOCOL};
+use super::{limits::CLOSE_TIME_MAX, protocol::YAMUX_PROTOCOL, woken::PartWaker};
 use crate::tasks::time::{Sleep, sleep};
 
 /// The upgrade that turns an encrypted connection into a [`Muxer`].
@@ -37,7 +37,12 @@ impl Yamux {
 
     fn start<C: AsyncRead + AsyncWrite + Unpin>(self, socket: C, mode: Mode) -> Ready<io::Result<Muxer<C>>> {
         let connection = Connection::new(socket, self.0, mode);
-        future::ready(Ok(Muxer { connection, opened: VecDeque::new(), close_timeout: None }))
+        future::ready(Ok(Muxer {
+            connection,
+            waker: PartWaker::default(),
+            opened: VecDeque::new(),
+            close_timeout: None,
+        }))
     }
 }
 
@@ -73,6 +78,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> OutboundConnectionUpgrade<C> for Yamux {
 /// The streams of one connection. One task must make all calls, as the swarm does.
 pub(super) struct Muxer<C> {
     connection: Connection<C>,
+    /// The swarm polls twice each time that any part of the connection is woken.
+    waker: PartWaker,
     /// Streams that the peer has opened and the swarm has not taken yet. They count towards the limit of streams.
     opened: VecDeque<Stream>,
     close_timeout: Option<Pin<Box<Sleep>>>,
@@ -81,7 +88,9 @@ pub(super) struct Muxer<C> {
 impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
     /// Also sends and receives the data of all other streams.
     fn poll_opened(&mut self, cx: &mut Context<'_>) -> Poll<Result<Stream, ConnectionError>> {
-        self.connection.poll_next_inbound(cx).map(|stream| stream.unwrap_or(Err(ConnectionError::Closed)))
+        self.waker
+            .poll(cx, |cx| self.connection.poll_next_inbound(cx))
+            .map(|stream| stream.unwrap_or(Err(ConnectionError::Closed)))
     }
 }
 
@@ -97,6 +106,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Muxer<C> {
     }
 
     fn poll_outbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<Stream, ConnectionError>> {
+        // The connection has yet to register its waker with the new stream.
+        self.waker.mark();
         self.connection.poll_new_outbound(cx)
     }
 

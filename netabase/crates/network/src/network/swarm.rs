@@ -34,7 +34,7 @@ use super::sockets::Sockets;
 #[cfg(feature = "websocket")]
 use super::websocket::with_websocket;
 #[cfg(not(target_family = "wasm"))]
-use super::{resolve::Resolving, tcp::Tcp};
+use super::{connection_task::ConnectionTask, resolve::Resolving, tcp::Tcp};
 use crate::Error;
 
 /// NATs may drop a silent UDP flow after 30 s. A resting device sends a request every 25 s, and so needs no keep-alive.
@@ -116,7 +116,7 @@ pub(super) fn build(
     #[cfg(target_family = "wasm")]
     let config = libp2p::swarm::Config::with_wasm_executor();
     #[cfg(not(target_family = "wasm"))]
-    let config = libp2p::swarm::Config::with_tokio_executor();
+    let config = libp2p::swarm::Config::with_executor(ConnectionTask::spawn);
     let config = config
         // Our handler keeps connections alive. This covers the moment before it runs.
         .with_idle_connection_timeout(Duration::from_secs(60))

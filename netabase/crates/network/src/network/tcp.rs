@@ -39,6 +39,7 @@ use tokio::{
 };
 
 use super::address::peer_in;
+use super::connection_task::ConnectionTask;
 use super::handshakes::OpenHandshakes;
 use crate::system::sockets::{allow_rebind, is_listener_lost};
 
@@ -280,6 +281,13 @@ impl TcpStream {
         Ok(TcpStream { socket: stream, _handshake: None })
     }
 
+    /// Moves the socket to the current runtime.
+    fn register_again(&mut self) -> io::Result<()> {
+        let copy = socket2::SockRef::from(&self.socket).try_clone()?;
+        self.socket = tokio::net::TcpStream::from_std(copy.into())?;
+        Ok(())
+    }
+
     #[cfg(feature = "websocket")]
     pub(super) fn peer_address(&self) -> io::Result<SocketAddr> {
         self.socket.peer_addr()
@@ -288,6 +296,12 @@ impl TcpStream {
 
 impl AsyncRead for TcpStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        // Without a free file descriptor, the earlier runtime keeps reporting for this socket.
+        if ConnectionTask::take_has_left_socket() && self.register_again().is_ok() {
+            // A write may have been waiting at the earlier runtime.
+            cx.waker().wake_by_ref();
+        }
+
         let mut buffer = ReadBuf::new(buffer);
         ready!(Pin::new(&mut self.socket).poll_read(cx, &mut buffer))?;
         Poll::Ready(Ok(buffer.filled().len()))

@@ -1,7 +1,7 @@
 //! A task with a thread of its own, which a *guest* can also run for a moment. That saves waking the thread and being woken by it.
 //!
 //! Invariants:
-//! - One thread at a time polls the task, always in the runtime of its own thread.
+//! - One thread at a time polls the task, always in the runtime of its own thread. That is the one which has last polled `run`.
 //! - No wake-up is lost: one that arrives during the poll of a guest reaches the thread afterwards.
 //! - A simulation has no guests, since nothing may block there.
 
@@ -10,6 +10,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, ThreadId};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -18,6 +19,9 @@ use tokio::runtime::Handle;
 use tokio::task::coop;
 
 use crate::sync::lock;
+
+/// The parts of a task may wake each other. After this many polls, its own thread continues.
+const GUEST_POLLS_MAX: usize = 3;
 
 #[derive(Default)]
 pub struct SharedTask {
@@ -31,6 +35,17 @@ pub struct SharedTask {
 struct Running {
     task: BoxFuture<'static, ()>,
     runtime: Handle,
+    thread: ThreadId,
+}
+
+/// Ends the task with its `run`. Its wakers refer to it, so it would never be dropped otherwise.
+struct EndOnDrop<'t>(&'t SharedTask);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        let running = lock(&self.0.running).take();
+        drop(running);
+    }
 }
 
 impl SharedTask {
@@ -42,11 +57,16 @@ impl SharedTask {
         }
 
         // A panic ends the task, and not its guest.
-        let task = AssertUnwindSafe(coop::unconstrained(task)).catch_unwind().map(drop).boxed();
-        *lock(&self.running) = Some(Running { task, runtime: Handle::current() });
+        let task = AssertUnwindSafe(task).catch_unwind().map(drop).boxed();
+        *lock(&self.running) = Some(Running { task, runtime: Handle::current(), thread: thread::current().id() });
+        let _ends = EndOnDrop(&self);
         poll_fn(|cx| {
             self.thread.register(cx.waker());
-            self.poll(&mut lock(&self.running))
+            let mut running = lock(&self.running);
+            if let Some(running) = &mut *running {
+                running.follow_thread();
+            }
+            self.poll(&mut running)
         })
         .await;
     }
@@ -54,9 +74,15 @@ impl SharedTask {
     /// Calls `wake`, which gives the task some work. Does that work here, unless the thread of the task is busy anyway.
     pub fn as_guest<T>(self: &Arc<Self>, wake: impl FnOnce() -> T) -> T {
         let Ok(mut running) = self.running.try_lock() else { return wake() };
+        // Its own thread is awake, and may collect more work first.
+        if running.as_ref().is_none_or(|running| running.thread == thread::current().id()) {
+            drop(running);
+            return wake();
+        }
+
         self.has_guest.store(true, SeqCst);
         let result = wake();
-        let has_ended = self.poll(&mut running).is_ready();
+        let has_ended = self.poll_as_guest(&mut running).is_ready();
         self.has_guest.store(false, SeqCst);
         drop(running);
 
@@ -78,14 +104,40 @@ impl SharedTask {
         .await;
     }
 
+    fn poll_as_guest(self: &Arc<Self>, running: &mut Option<Running>) -> Poll<()> {
+        // Otherwise tokio could hold a wake-up back until the guest yields.
+        let without_budget = coop::unconstrained(poll_fn(|_| {
+            for _ in 0..GUEST_POLLS_MAX {
+                if self.poll(running).is_ready() {
+                    return Poll::Ready(());
+                }
+                if !self.is_woken.load(SeqCst) {
+                    break;
+                }
+            }
+            Poll::Pending
+        }));
+        without_budget.now_or_never().map_or(Poll::Pending, Poll::Ready)
+    }
+
     fn poll(self: &Arc<Self>, running: &mut Option<Running>) -> Poll<()> {
         self.is_woken.store(false, SeqCst);
         let waker = Waker::from(Arc::clone(self));
-        running.take_if(|Running { task, runtime }| {
+        running.take_if(|Running { task, runtime, .. }| {
             let _entered = runtime.enter();
             task.poll_unpin(&mut Context::from_waker(&waker)).is_ready()
         });
         if running.is_some() { Poll::Pending } else { Poll::Ready(()) }
+    }
+}
+
+impl Running {
+    fn follow_thread(&mut self) {
+        let current = thread::current().id();
+        if self.thread != current {
+            self.thread = current;
+            self.runtime = Handle::current();
+        }
     }
 }
 
