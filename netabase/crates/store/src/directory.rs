@@ -10,6 +10,7 @@ use self::compaction_files::DirectoryCompactionFiles;
 use self::lock::lock;
 pub use self::lock::{LOCK, wait_until_unlocked};
 pub use self::reserve_file::ReserveFile;
+use self::space::FreeSpace;
 pub use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
 pub use self::spill_file::CHANGES;
 pub use self::store_directories::stores_in;
@@ -24,12 +25,14 @@ use crate::system;
 use crate::system::access::create_private_directories;
 use crate::system::space::free_bytes;
 use crate::tasks;
+use crate::tasks::time::Instant;
 
 mod compaction_files;
 mod files;
 mod lock;
 mod reserve_file;
 mod space;
+
 mod spill_file;
 mod store_directories;
 mod watched_files;
@@ -73,6 +76,7 @@ pub struct Directory {
     /// The replicated records. Their compaction must end before another store replaces them.
     pub store: Arc<CurrentEngine>,
     pub watched: Arc<WatchedFiles>,
+    free_space: FreeSpace,
     _open: OpenFileGuard,
 }
 
@@ -121,6 +125,7 @@ impl Directory {
             compact_limits: CompactLimits::default(),
             store: Arc::default(),
             watched,
+            free_space: FreeSpace::default(),
         })
     }
 
@@ -197,7 +202,7 @@ impl Disk for Directory {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        free_bytes(&self.path)
+        self.free_space.bytes(Instant::now(), || free_bytes(&self.path))
     }
 
     fn reserve_file(&self) -> Option<ReserveFile> {

@@ -4,6 +4,7 @@
 mod pruner;
 mod read_wait;
 mod thread;
+mod unsent;
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::pruner::{FreeBytes, Pruner};
 pub(super) use self::read_wait::OtherNodes;
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
+pub(super) use self::unsent::Unsent;
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
 use super::layout::{self, WriteKind};
@@ -39,9 +41,6 @@ use crate::tasks::{self, Thread, time};
 use crate::timing::Histogram;
 
 const LOG_TARGET: &str = "netabase::eventual::committer";
-
-/// The maximum number of own batches that wait for the exchange. If there are more, the other nodes fetch them.
-const UNSENT_MAX: usize = 256;
 
 /// The copy, for the handle and the exchange. Cheap to clone.
 #[derive(Clone)]
@@ -429,19 +428,19 @@ pub(super) struct Committer {
 }
 
 impl Committer {
-    /// Opens the copy and starts the thread. The receiver gets the writes of this copy, once they are durable.
+    /// Opens the copy and starts the thread.
     pub(super) fn open(
         copy: LocalCopy,
         refusal: DiskRefusal,
         free_bytes: FreeBytes,
+        unsent: Unsent,
         catalog: Catalog,
-    ) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
+    ) -> Result<Committer> {
         let (views, id) = (copy.views(), copy.id());
         let scrubbed = copy.scrubbed();
         let durable = Views::new(copy.durable_view());
         let (durable_round, durable_rounds) = watch::channel(durable.view().applied());
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
-        let (unsent, own_rows) = mpsc::channel(UNSENT_MAX);
         let (open, closed) = oneshot::channel();
         let hub = Hub::new(durable.clone(), durable_rounds.clone());
         let waiters = Arc::<Waiters>::default();
@@ -475,7 +474,7 @@ impl Committer {
             pauses: Arc::default(),
             writes: Arc::default(),
         };
-        Ok((Committer { records, _open: open, thread }, own_rows))
+        Ok(Committer { records, _open: open, thread })
     }
 
     pub(super) fn records(&self) -> &EventualRecords {

@@ -86,9 +86,15 @@ impl Peers {
 
     /// Returns the interval for regular work with peers. The only node of a cluster has none of that while nobody is connected.
     pub(super) fn interval(&self, usual: Duration, network: &Network) -> Duration {
+        if self.is_alone(network) && self.started.elapsed() >= ALONE_INTERVAL { ALONE_INTERVAL } else { usual }
+    }
+
+    /// Whether this is the only node of a cluster, and has no connection to another one or to a client with a copy.
+    pub(super) fn is_alone(&self, network: &Network) -> bool {
         let is_only_node = |cluster: &Arc<dyn ClusterNodes>| cluster.list().iter().all(|it| *it == network.peer_id());
-        let is_alone = self.cluster.as_ref().is_some_and(is_only_node) && network.connected_peers().is_empty();
-        if is_alone && self.started.elapsed() >= ALONE_INTERVAL { ALONE_INTERVAL } else { usual }
+        self.cluster.as_ref().is_some_and(is_only_node)
+            && network.connected_peers().is_empty()
+            && lock(&self.clients).is_empty()
     }
 
     /// Whether this peer may exchange records with this node.

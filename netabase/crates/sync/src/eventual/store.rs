@@ -12,7 +12,7 @@ use libp2p::PeerId;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::audit::{Audit, AuditQueue, AuditedRevivals};
-use super::committer::{Committer, EventualRecords, OtherNodes};
+use super::committer::{Committer, EventualRecords, OtherNodes, Unsent};
 use super::exchange::{Exchange, ExchangeParts};
 use super::local_copy::{CopyRole, LocalCopy, load_vector, revived_records};
 use super::peers::Peers;
@@ -228,9 +228,15 @@ impl EventualStore {
         let mut copy = copy.with_role(role).with_read_rules(read_rules);
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
-        let (committer, own_rows) = Committer::open(copy, refusal, free_bytes, catalog)?;
 
         let peers = Arc::new(peers);
+        let (unsent, own_rows) = {
+            let peers = Arc::clone(&peers);
+            let network = parts.network.clone();
+            Unsent::channel(move || peers.is_alone(&network))
+        };
+        let committer = Committer::open(copy, refusal, free_bytes, unsent, catalog)?;
+
         let mut records = committer.records().clone();
         records.other_nodes = Some(OtherNodes { peers: Arc::downgrade(&peers), own_id: parts.network.peer_id() });
         let mut exchanged = ExchangedRecords {

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pruner::Pruner;
+use super::unsent::Unsent;
 use crate::error::{Error, Result};
 use crate::eventual::local_copy::{Batch, LocalCopy, tombstones_kept};
 use crate::eventual::row::Row;
@@ -70,7 +71,7 @@ pub(super) struct CommitterThread {
     durable: Views,
     durable_round: watch::Sender<u64>,
     waiters: Arc<Waiters>,
-    unsent: mpsc::Sender<Vec<Row>>,
+    unsent: Unsent,
     /// The flush that runs in the background.
     flushing: Option<BoxFuture<'static, Result<FlushDone>>>,
 }
@@ -83,7 +84,7 @@ impl CommitterThread {
         durable: Views,
         durable_round: watch::Sender<u64>,
         waiters: Arc<Waiters>,
-        unsent: mpsc::Sender<Vec<Row>>,
+        unsent: Unsent,
     ) -> Self {
         CommitterThread { copy, refusal, pruner, durable, durable_round, waiters, unsent, flushing: None }
     }
@@ -219,10 +220,7 @@ impl CommitterThread {
         tasks::wait_for_disk().await;
         self.copy.flush()?;
         self.publish();
-        if !own_rows.is_empty() {
-            // If the queue is full, the other nodes fetch these rows.
-            let _ = self.unsent.try_send(own_rows);
-        }
+        self.unsent.add(own_rows);
         Ok(())
     }
 

@@ -7,19 +7,16 @@ use tokio::sync::mpsc;
 use super::{RECORD_BYTES_MAX, catalog, put};
 use crate::command::RequestId;
 use crate::error::Result;
-use crate::eventual::committer::Committer;
+use crate::eventual::committer::{Committer, Unsent};
 use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::row::Row;
 use crate::storage::{Engine, MemoryEngine};
 
 /// Opens the copy on this disk. Also returns the receiver of its own writes.
 fn open(disk: &Arc<dyn Engine>) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)> {
-    Committer::open(
-        LocalCopy::open(Arc::clone(disk), &catalog(), RECORD_BYTES_MAX)?,
-        Box::new(|_| None),
-        Box::new(|| None),
-        catalog(),
-    )
+    let copy = LocalCopy::open(Arc::clone(disk), &catalog(), RECORD_BYTES_MAX)?;
+    let (unsent, own_rows) = Unsent::channel(|| false);
+    Ok((Committer::open(copy, Box::new(|_| None), Box::new(|| None), unsent, catalog())?, own_rows))
 }
 
 #[tokio::test]

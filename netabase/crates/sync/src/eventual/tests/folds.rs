@@ -12,7 +12,7 @@ use super::merged::exchange;
 use super::{Node, fetch};
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::committer::Committer;
+use crate::eventual::committer::{Committer, Unsent};
 use crate::eventual::layout;
 use crate::eventual::local_copy::LocalCopy;
 use crate::schema::{Catalog, Key, Record, RecordId, Set};
@@ -180,10 +180,11 @@ async fn folds_are_stored_in_a_pause_and_at_the_end() -> Result<()> {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let has_fold = || disk.snapshot().and_then(|rows| rows.get(&fold_key())).expect("a row").is_some();
     let catalog = Catalog::of::<Diary>()?;
-    let (committer, _rows) = Committer::open(
+    let committer = Committer::open(
         LocalCopy::open(disk.clone(), &catalog, usize::MAX)?,
         Box::new(|_| None),
         Box::new(|| None),
+        Unsent::channel(|| true).0,
         catalog,
     )?;
     let value = Diary { opened: 1.into(), ..Diary::default() }.__encode()?.into();
