@@ -16,6 +16,7 @@
 
 mod answer;
 pub(crate) mod backend;
+mod bulk;
 mod change;
 mod content_hash;
 mod create;

@@ -1,9 +1,11 @@
 //! Sends one request to a member, cancels it there if its caller stops waiting, and classifies its failure.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::Either;
 use serde::de::DeserializeOwned;
 
 use super::failure::{ReadFailure, RequestFailure};
@@ -47,9 +49,9 @@ impl Shared {
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
-        let plan = self.plan_for(member, request).await;
-        self.leave_if_failed(member, &plan);
-        let translated = plan?.map(|plan| Box::new(request.clone().with_plan(Some(plan))));
+        // In a box, so that the future of a get stays small.
+        let translated =
+            if request.plan().is_some() { Box::pin(self.adapt_plan(member, request)).await? } else { None };
         let answer = self.ask_unchanged(member, translated.as_deref().unwrap_or(request), timeout).await;
 
         // After a quick restart with another program, the member is connected again before this client has left it. The next
@@ -63,6 +65,17 @@ impl Shared {
         answer
     }
 
+    /// Returns `None` if the member understands the plan of this request as it is.
+    async fn adapt_plan(
+        &self,
+        member: CurrentMember,
+        request: &Request,
+    ) -> Result<Option<Box<Request>>, RequestFailure> {
+        let plan = self.plan_for(member, request).await;
+        self.leave_if_failed(member, &plan);
+        Ok(plan?.map(|plan| Box::new(request.clone().with_plan(Some(plan)))))
+    }
+
     /// Like `ask`, but does not adapt a plan to the member.
     pub(super) async fn ask_unchanged<T: DeserializeOwned>(
         &self,
@@ -72,25 +85,24 @@ impl Shared {
     ) -> Result<T, RequestFailure> {
         let is_cancellable = request.may_take_long() && self.network().level_with(member.peer) >= Some(Level::SECOND);
         let id = is_cancellable.then(|| u64::from_be_bytes(entropy::bytes()));
-        let cancellable =
-            id.map(|id| codec::encode(request).map(|request| Request::Cancellable { id, request: request.into() }));
-        let cancellable = cancellable.transpose().map_err(|_| RequestFailure::NotSent)?;
+        let mut payload = encode(request)?;
+        if let Some(id) = id {
+            payload = encode(&Request::Cancellable { id, request: payload })?;
+        }
+
         let mut unanswered = Unanswered { shared: self, member, id };
-        let sent = cancellable.as_ref().unwrap_or(request);
         let answer = async {
-            match request {
-                // These wait all the time, and so also behind large records.
-                Request::Scopes { .. } | Request::Rest { .. } => {
-                    self.ask_until_silent(member.peer, sent, timeout).await
-                }
-                Request::Watch { .. } | Request::Follow { .. } => {
-                    self.send_until_silent(member.peer, sent, timeout).await
-                }
-                _ if self.submitter.patience.is_strict() => {
-                    self.expect(request, self.ask_peer(member.peer, sent, timeout)).await
-                }
-                _ => self.expect(request, self.send_until_silent(member.peer, sent, timeout)).await,
-            }
+            let network = self.network();
+            let is_watch = matches!(request, Request::Watch { .. } | Request::Follow { .. });
+            // These wait all the time, and so also behind large records.
+            let is_long_poll = is_watch || matches!(request, Request::Scopes { .. } | Request::Rest { .. });
+            let answer = pin!(if is_long_poll || !self.submitter.patience.is_strict() {
+                Either::Left(network.request_until_silent(member.peer, Channel::Client, payload, timeout))
+            } else {
+                Either::Right(network.request(member.peer, Channel::Client, payload, timeout))
+            });
+            let may_be_late = is_watch || (is_long_poll && id.is_some());
+            decode(if may_be_late { answer.await } else { self.expect(request, answer).await })
         };
         let answer = tokio::select! {
             biased;
@@ -154,17 +166,8 @@ impl Shared {
         request: &Request,
         silence_max: Duration,
     ) -> Result<T, RequestFailure> {
-        self.expect(request, self.send_until_silent(peer, request, silence_max)).await
-    }
-
-    async fn send_until_silent<T: DeserializeOwned>(
-        &self,
-        peer: libp2p::PeerId,
-        request: &Request,
-        silence_max: Duration,
-    ) -> Result<T, RequestFailure> {
-        let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
-        decode(self.network().request_until_silent(peer, Channel::Client, payload.into(), silence_max).await)
+        let answer = pin!(self.network().request_until_silent(peer, Channel::Client, encode(request)?, silence_max));
+        decode(self.expect(request, answer).await)
     }
 
     /// Returns whether parts of a large message have crossed the link to the current member within this time.
@@ -253,8 +256,11 @@ pub(super) async fn ask_node<T: DeserializeOwned>(
     request: &Request,
     timeout: Duration,
 ) -> Result<T, RequestFailure> {
-    let payload = codec::encode(request).map_err(|_| RequestFailure::NotSent)?;
-    decode(network.request(peer, Channel::Client, payload.into(), timeout).await)
+    decode(network.request(peer, Channel::Client, encode(request)?, timeout).await)
+}
+
+fn encode(request: &Request) -> Result<Bytes, RequestFailure> {
+    codec::encode(request).map(Bytes::from).map_err(|_| RequestFailure::NotSent)
 }
 
 fn decode<T: DeserializeOwned>(answer: Result<Bytes, RequestError>) -> Result<T, RequestFailure> {

@@ -130,7 +130,9 @@ impl CommandSender {
             let command_sender = Rc::clone(self);
             tasks::spawn_local(async move {
                 let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
-                let request = Request::Submit { commands };
+                let leases = command_sender.shared.ended_leases.take_at(member.peer);
+                let request =
+                    if leases.is_empty() { Request::Submit { commands } } else { Request::Commit { leases, commands } };
                 let mut answer = pin!(command_sender.shared.ask_until_silent(member.peer, &request, SUBMIT_TIMEOUT));
                 let answered = tokio::select! {
                     biased;

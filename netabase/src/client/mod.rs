@@ -23,6 +23,7 @@ mod closed_connections;
 mod command_sender;
 mod copy;
 mod device_link;
+mod ended_leases;
 mod erase;
 mod failure;
 mod full_members;

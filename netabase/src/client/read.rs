@@ -90,7 +90,8 @@ impl MemberReader {
             while self.shared.is_transferring(GET_AGAIN) {
                 time::sleep(GET_AGAIN).await;
             }
-            read().await
+            // In a box, so that the future of a get stays small.
+            Box::pin(read()).await
         };
         let Values { applied, values } = tokio::select! {
             biased;

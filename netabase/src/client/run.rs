@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A write returns immediately, so its refusal is only predicted. The member reports the real result with the next step
-//! or with the last one.
+//! or with the last one. If a run ends with puts and inserts, and has the notes of all its reads, it skips that last step: the log
+//! checks those writes, too. After a refusal there, the closure runs again, and does not skip the step.
 //!
 //! Invariants:
 //! - No result that depends on a wrong prediction is returned or committed: the closure runs again with the right one.
@@ -14,29 +15,27 @@
 
 mod known_values;
 mod predicted_refusals;
+mod steps;
 mod waiting_reads;
 
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join, join_all};
-use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::known_values::KnownValues;
 pub(crate) use self::predicted_refusals::PredictedRefusals;
 use self::predicted_refusals::WriteNames;
+use self::steps::SentWrites;
 use self::waiting_reads::{Bundle, Found, WaitingRead, WaitingReads, Wanted};
-use super::ask::{RETRY_DELAY, into_error};
-use super::failure::RequestFailure;
 use super::nesting::is_nested;
 use super::older_member::select_among;
 use super::read::{first_keys, rest};
-use super::shared::{CurrentMember, Shared};
-use crate::cluster::client_message::{LeaseRef, Page, Request, ServerError, Step, StepResult};
-use crate::command::{Refusal, Transaction, Write};
+use super::shared::Shared;
+use crate::cluster::client_message::{Noted, Page, Step, TRANSACTION_LIFETIME};
+use crate::command::{Read, Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::level::Level;
@@ -44,10 +43,8 @@ use crate::machine::explain_changed_index;
 use crate::memory::Part;
 use crate::schema::{Catalog, Plan, RecordId};
 use crate::sync::lock;
-use crate::tasks::time;
+use crate::tasks::time::{self, Instant};
 
-/// How long a run waits for a lease. It is less than the time limit of a run, so that the caller learns the real cause.
-const LEASE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Requests that are sent together may arrive in any order, so each has the unsent writes. With more of them, a read goes alone.
 const REPEATED_BYTES_MAX: usize = 16 << 10;
 
@@ -65,6 +62,7 @@ pub(crate) struct Run {
     id: u64,
     /// The view at the member has at least this round.
     seen_round: u64,
+    began: Instant,
     state: Mutex<State>,
     waiting_reads: WaitingReads,
     /// One step at a time, since each continues where the previous one ended.
@@ -91,28 +89,6 @@ struct KeptWrite {
     predicted: Option<Refusal>,
 }
 
-/// The writes that go with the next step.
-struct UnsentWrites {
-    member: CurrentMember,
-    /// The number of the first one.
-    first: usize,
-    writes: Vec<KeptWrite>,
-    encoded: Bytes,
-}
-
-type Answered<T> = Result<StepResult<T>, RequestFailure>;
-
-/// The part of this run that the member has received.
-#[derive(Debug, Default)]
-struct SentWrites {
-    /// The member that holds the lease; `None` before the first step and after the end.
-    member: Option<CurrentMember>,
-    /// The number of writes that the member has.
-    sent: usize,
-    /// Whether a step has succeeded. One that has failed may not have reached the member.
-    has_lease: bool,
-}
-
 impl Run {
     pub(crate) async fn begin(shared: Arc<Shared>, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> Result<Run> {
         let place = if is_nested() {
@@ -126,6 +102,7 @@ impl Run {
         let known_values = KnownValues::new(shared.submitter.memory.budget().bytes_of(Part::Queries));
         Ok(Run {
             seen_round: shared.seen(),
+            began: time::now(),
             shared,
             predicted_refusals,
             id: u64::from_be_bytes(entropy::bytes()),
@@ -150,8 +127,9 @@ impl Run {
     pub(crate) fn abandon(&self) {
         let mut state = lock(&self.state);
         (state.over, state.place) = (true, None);
-        if let Some(member) = self.sent_writes.try_lock().ok().and_then(|mut sent_writes| sent_writes.member.take()) {
-            self.shared.release(member.peer, self.id);
+        let holder = self.sent_writes.try_lock().ok().and_then(|mut sent_writes| sent_writes.member.take());
+        if let Some(member) = holder.map(|member| member.peer).or_else(|| self.shared.ended_leases.take(self.id)) {
+            self.shared.release(member, self.id);
         }
     }
 
@@ -225,6 +203,15 @@ impl Run {
         };
         let needed = !has_sent_all || (returned_ok && (named || !writes.is_empty()));
         let mut transaction = Transaction { writes, ..Transaction::default() };
+        if returned_ok
+            && !named
+            && !transaction.writes.is_empty()
+            && let Some(reads) = self.end_with_commit().await
+        {
+            transaction.reads = reads;
+            return Ok(RunResult { transaction, again: false });
+        }
+
         if needed && !lock(&self.state).again {
             match self.step::<Bytes>(Step::Conclude).await {
                 Ok(notes) => {
@@ -243,6 +230,28 @@ impl Run {
         Ok(RunResult { transaction, again: lock(&self.state).again })
     }
 
+    /// Returns the reads of the run, unless the member must see its last writes first. The lease then ends with the commit.
+    async fn end_with_commit(&self) -> Option<Vec<Read>> {
+        let mut sent_writes = self.sent_writes.lock().await;
+        let mut state = lock(&self.state);
+        let is_plain = |kept: &KeptWrite| {
+            kept.predicted.is_none() && matches!(kept.write, Write::Put { .. } | Write::Insert { .. })
+        };
+        let is_late = state.released || self.began.elapsed() >= TRANSACTION_LIFETIME;
+        if state.again || is_late || !state.writes[sent_writes.sent..].iter().all(is_plain) {
+            return None;
+        }
+
+        let reads = Transaction::decode(sent_writes.notes.take()?).ok()?.reads;
+        if !lock(&self.predicted_refusals).leave_check_to_log() {
+            return None;
+        }
+
+        self.shared.ended_leases.add(sent_writes.member.take()?.peer, self.id);
+        state.place = None;
+        Some(reads)
+    }
+
     /// Takes the step for one read, and at the same time those for the reads that wait behind it.
     async fn read(&self, wanted: Wanted) -> Result<Found> {
         lock(&self.state).check_running()?;
@@ -259,13 +268,19 @@ impl Run {
         let has_company = unsent.encoded.len() <= REPEATED_BYTES_MAX;
         let others = if has_company { self.waiting_reads.accompany(&mut own) } else { Vec::new() };
 
+        let is_alone = others.is_empty();
+
         let early = join_all(others.into_iter().map(|bundle| self.fetch_early(unsent, bundle)));
         let (answer, early) = join(self.fetch(unsent, !sent_writes.has_lease, &own), early).await;
 
-        let found = self.check(&mut sent_writes, unsent, answer)?;
+        let Noted { found, notes } = self.check(&mut sent_writes, unsent, answer)?;
+        // The member may have taken the other steps later.
+        if is_alone {
+            sent_writes.notes = notes;
+        }
         own.distribute(found, sent_writes.sent, &self.waiting_reads);
         for (answer, bundle) in early.into_iter().flatten() {
-            bundle.distribute(answer.result, sent_writes.sent, &self.waiting_reads);
+            bundle.distribute(answer.result.found, sent_writes.sent, &self.waiting_reads);
         }
 
         let found = read.take_answer(&[]).ok_or_else(|| self.run_again())?;
@@ -274,116 +289,6 @@ impl Run {
             state.known_values.on_answer(&read.wanted, &found);
         }
         Ok(found)
-    }
-
-    /// After a failure, each read of the bundle asks again in its turn, and gets its own error.
-    async fn fetch_early(&self, unsent: &UnsentWrites, bundle: Bundle) -> Option<(StepResult<Found>, Bundle)> {
-        if let Ok(_turn) = self.shared.asks.try_acquire() {
-            // Only one request may create the lease. A second lease would lack the notes of the first.
-            let answer = self.fetch(unsent, false, &bundle).await;
-            if !matches!(answer, Err(RequestFailure::ServerError(ServerError::NoLease))) {
-                return Some((answer.ok()?, bundle));
-            }
-        }
-        bundle.postpone(&self.waiting_reads);
-        None
-    }
-
-    async fn fetch(&self, unsent: &UnsentWrites, is_new: bool, bundle: &Bundle) -> Answered<Found> {
-        Ok(match bundle.wanted() {
-            Wanted::Page(plan) => {
-                self.ask(unsent, is_new, Step::Page { plan: Plan::clone(plan) }).await?.map(Found::Page)
-            }
-            Wanted::Values { .. } if self.shared.network().level_with(unsent.member.peer) >= Some(Level::FIFTH) => {
-                self.ask(unsent, is_new, Step::GetAll { keys: bundle.keys() }).await?.map(Found::Values)
-            }
-            Wanted::Values { record, keys } => {
-                let step = Step::Get { record: *record, key: keys[0].clone() };
-                self.ask(unsent, is_new, step).await?.map(|value| Found::Values(vec![value]))
-            }
-        })
-    }
-
-    /// Sends the writes since the last step to the member, then takes a step.
-    async fn step<T: DeserializeOwned>(&self, step: Step) -> Result<T> {
-        let mut sent_writes = self.sent_writes.lock().await;
-        let unsent = self.unsent_writes(&mut sent_writes).await?;
-        let answer = self.ask(&unsent, !sent_writes.has_lease, step).await;
-        self.check(&mut sent_writes, &unsent, answer)
-    }
-
-    async fn unsent_writes(&self, sent_writes: &mut SentWrites) -> Result<UnsentWrites> {
-        let member = match sent_writes.member {
-            Some(member) => member,
-            None => self.shared.member_until(time::now() + self.shared.timeout).await?,
-        };
-        sent_writes.member = Some(member);
-
-        let first = sent_writes.sent;
-        let writes = lock(&self.state).writes.get(first..).unwrap_or_default().to_vec();
-        let unsent =
-            Transaction { writes: writes.iter().map(|kept| kept.write.clone()).collect(), ..Transaction::default() };
-        Ok(UnsentWrites { member, first, writes, encoded: unsent.to_bytes() })
-    }
-
-    /// Compares the results of the writes with their predictions. If the run cannot continue, the closure must run again, and the
-    /// caller does not get this error.
-    fn check<T>(&self, sent_writes: &mut SentWrites, unsent: &UnsentWrites, answer: Answered<T>) -> Result<T> {
-        let &UnsentWrites { member, first, ref writes, .. } = unsent;
-        match answer {
-            Ok(StepResult { blocked_by_expired: true, .. })
-                if lock(&self.predicted_refusals).awaits_expiry_removal() =>
-            {
-                Err(self.run_again())
-            }
-            Ok(StepResult { refusals, result, .. }) if refusals.len() == writes.len() => {
-                sent_writes.sent += writes.len();
-                sent_writes.has_lease = true;
-                if writes.iter().map(|kept| &kept.predicted).eq(&refusals) {
-                    return Ok(result);
-                }
-                let all = lock(&self.state).writes.clone();
-                lock(&self.predicted_refusals).learn(&all, first, refusals, &self.shared.catalog);
-                Err(self.run_again())
-            }
-            Ok(_) => Err(self.run_again()),
-            Err(RequestFailure::ServerError(ServerError::NoLease)) => Err(self.run_again()),
-            Err(failure) if self.shared.is_retryable(member, &failure) => Err(self.run_again()),
-            Err(failure) => Err(into_error(failure)),
-        }
-    }
-
-    /// Sends a step, and again while the member has no room for its lease.
-    async fn ask<T: DeserializeOwned>(&self, unsent: &UnsentWrites, is_new: bool, step: Step) -> Answered<T> {
-        let request = Request::Transact {
-            seen: self.shared.seen(),
-            lease: LeaseRef { id: self.id, new: is_new },
-            first: u32::try_from(unsent.first).unwrap_or(u32::MAX),
-            writes: unsent.encoded.clone(),
-            step,
-        };
-        let deadline = time::now() + LEASE_TIMEOUT;
-        loop {
-            let answer: Answered<T> = self.shared.ask(unsent.member, &request, self.shared.timeout).await;
-            if let Ok(StepResult { refusals, .. }) = &answer {
-                self.follow_switch(refusals).await;
-            }
-            let is_full = matches!(answer, Err(RequestFailure::ServerError(ServerError::Overloaded { .. })));
-            if !is_full || time::now() >= deadline {
-                return answer;
-            }
-            time::sleep(RETRY_DELAY).await;
-        }
-    }
-
-    /// A member refuses the old version of a record with a moved field. The next run must write the new one.
-    async fn follow_switch(&self, refusals: &[Option<Refusal>]) {
-        if refusals.iter().any(|refusal| matches!(refusal, Some(Refusal::Undecodable { .. })))
-            && self.shared.awaits_upgrade()
-            && let Ok(welcome) = self.shared.greet().await
-        {
-            self.shared.on_welcome(&welcome);
-        }
     }
 
     fn run_again(&self) -> Error {

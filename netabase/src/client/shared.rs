@@ -11,6 +11,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
 use super::closed_connections::ClosedConnections;
 use super::copy::KnownCluster;
+use super::ended_leases::EndedLeases;
 use super::failure::ReadFailure;
 use super::link::Link;
 use super::older_member::OlderMembers;
@@ -92,6 +93,7 @@ pub(crate) struct Shared {
     pub(super) gets: GetQueues,
     pub(super) asks: Semaphore,
     pub(super) runs: Arc<Semaphore>,
+    pub(super) ended_leases: EndedLeases,
     pub(super) read_snapshots: Semaphore,
     pub(super) watches: Arc<Semaphore>,
     pub(super) write_slots: WriteSlots,
@@ -136,6 +138,7 @@ impl Shared {
             gets,
             asks: Semaphore::new(ASKS_MAX),
             runs: Arc::new(Semaphore::new(RUNS_MAX)),
+            ended_leases: EndedLeases::default(),
             read_snapshots: Semaphore::new(READ_SNAPSHOTS_MAX),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             write_slots: WriteSlots::new(),

@@ -39,6 +39,10 @@ impl Authorizer<'_> {
             return Err(ServerError::Behind);
         }
 
+        let is_bulk = matches!(&command, Command::Execute { action: Action::Transact(it), .. } if it.is_bulk);
+        if is_bulk && self.parts.replica.versions().level() < Level::SIXTH {
+            return Err(ServerError::Behind);
+        }
         let notes_bytes = if has_notes { Transaction::NOTES_BYTES_MAX } else { 0 };
         let is_too_large = |command: &EncodedCommand, bytes_max: usize| {
             single_command_body_bytes(command.as_bytes().len()) > bytes_max + notes_bytes

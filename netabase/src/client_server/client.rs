@@ -21,6 +21,14 @@ pub(super) struct Client {
     pub(super) older_versions: Option<OlderVersions>,
 }
 
+impl Client {
+    /// Whether its writes go into the log as they are: no rule can refuse them, and they lack no later fields.
+    pub(super) fn writes_unchanged(&self) -> bool {
+        let is_current = self.older_versions.as_ref().is_none_or(|older| older.is_empty());
+        is_current && self.access.is_unlimited() && self.permission != Permission::Read
+    }
+}
+
 /// Returns an id for one of the clients that share an identity. No peer has its key.
 pub(super) fn derived_id(shared: PeerId, number: u64) -> PeerId {
     let hash = blake3::Hasher::new().update(&shared.to_bytes()).update(&number.to_be_bytes()).finalize();

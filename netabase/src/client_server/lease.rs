@@ -10,7 +10,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::transaction_run::TransactionRun;
-use crate::cluster::client_message::{LEASES_MAX, LeaseRef, ServerError};
+use crate::cluster::client_message::{LEASES_MAX, LeaseRef, ServerError, TRANSACTION_LIFETIME};
 use crate::collections::HashMap;
 use crate::command::OwnerId;
 use crate::rights::Reader;
@@ -18,8 +18,6 @@ use crate::tasks::time::Instant;
 
 /// The most leases of all clients together.
 const ALL_MAX: usize = 1_024;
-/// How long a transaction may read from its view.
-const TRANSACTION_LIFETIME: Duration = Duration::from_secs(5);
 /// How long a read snapshot is kept after its last use, and in total.
 const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_LIFETIME: Duration = Duration::from_secs(60);

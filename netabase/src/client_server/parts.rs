@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{FutureExt, LocalBoxFuture};
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -77,7 +78,8 @@ impl ClientServerParts {
         seen: Round,
     ) -> Result<Reader, ServerError> {
         if vtable.eventual {
-            self.gate.eventual(access)?.confirmed(vtable, self.confirm()).await
+            // In a box, so that the future of an agreed get stays small.
+            Box::pin(self.gate.eventual(access)?.confirmed(vtable, self.confirm())).await
         } else {
             self.reader_since(access, seen).await
         }
@@ -110,6 +112,13 @@ impl ClientServerParts {
         let reason = vtable.check_foreign(vtable.plain(value)).err()?;
         Some(Refusal::undecodable(*record, format!("update the nodes first, which do not read it whole: {reason}")))
     }
+}
+
+pub(super) fn send_later<'r, T: Serialize>(
+    reply: Reply,
+    answer: impl Future<Output = Result<T, ServerError>> + 'r,
+) -> LocalBoxFuture<'r, ()> {
+    Box::pin(answer.map(|answer| send(reply, answer)))
 }
 
 pub(super) fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {

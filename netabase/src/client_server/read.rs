@@ -5,11 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{LocalBoxFuture, ready};
+use serde::Serialize;
 
 use super::client::Client;
 use super::greeting::Clients;
 use super::lease::{Lease, Leases};
-use super::parts::{ClientServerParts, send};
+use super::parts::{ClientServerParts, send, send_later};
 use super::upgrading::{convert_answer, convert_selected, hide_stamp};
 use super::vtables::{record_vtable, vtable};
 use super::watch::Watches;
@@ -62,45 +65,54 @@ impl Reads {
         read: Read,
         reply: Reply,
     ) {
-        if linearizable && let Err(error) = self.parts.confirm().await {
+        if linearizable && let Err(error) = Box::pin(self.parts.confirm()).await {
             return send::<()>(reply, Err(error));
         }
+
+        self.answer_confirmed(client, seen, view, read, reply).await;
+    }
+
+    /// Each kind has a future of its own, so that the one of a get is small.
+    fn answer_confirmed<'r>(
+        &'r self,
+        client: &'r Client,
+        seen: Round,
+        view: Option<LeaseRef>,
+        read: Read,
+        reply: Reply,
+    ) -> LocalBoxFuture<'r, ()> {
         match read {
             Read::Get { record, keys } => {
-                send(reply, self.measure(self.get(client, seen, view, record, &keys, ValueForm::Converted)).await);
+                self.send_counted(reply, self.get(client, seen, view, record, keys, ValueForm::Converted))
             }
             Read::GetAsWritten { record, keys } => {
-                send(reply, self.measure(self.get(client, seen, view, record, &keys, ValueForm::AsWritten)).await);
+                self.send_counted(reply, self.get(client, seen, view, record, keys, ValueForm::AsWritten))
             }
-            Read::Page { plan } => send(reply, self.measure(self.page(client, seen, view, plan)).await),
-            Read::Count { plan } => send(reply, self.measure(self.count(client, seen, plan)).await),
-            Read::Keys { plan } => send(reply, self.measure(self.keys(client, seen, plan)).await),
-            Read::Groups { plan, form } => {
-                send(reply, self.measure(self.groups(client, seen, plan, form)).await);
-            }
-            Read::Removable { plan } => send(reply, self.read_plan(client, seen, plan, Reader::is_removable).await),
-            Read::Load { plan, links } => {
-                send(reply, self.measure(self.page_with_targets(client, seen, plan, &links)).await)
-            }
-            Read::Explain { plan } => send(reply, self.read_plan(client, seen, plan, Reader::explain).await),
-            Read::Totals { plan } => {
-                send(reply, self.measure(self.read_plan(client, seen, plan, Reader::totals)).await)
-            }
-            Read::Version { record } => send(reply, self.newest_version(record)),
-            Read::LastNumber { record } => send(reply, self.last_number(client, seen, record).await),
-            Read::LaterFields { record, key } => send(reply, self.later_fields(client, seen, record, &key).await),
-            Read::Hash => send(reply, self.measure(self.hash(client, seen)).await),
-            Read::Recorded { id } => send(reply, self.measure(self.recorded(client, seen, id, None)).await),
-            Read::RecordedFor { id, call } => {
-                send(reply, self.measure(self.recorded(client, seen, id, Some(call))).await)
-            }
+            Read::Page { plan } => self.send_counted(reply, self.page(client, seen, view, plan)),
+            Read::Count { plan } => self.send_counted(reply, self.count(client, seen, plan)),
+            Read::Keys { plan } => self.send_counted(reply, self.keys(client, seen, plan)),
+            Read::Groups { plan, form } => self.send_counted(reply, self.groups(client, seen, plan, form)),
+            Read::Removable { plan } => send_later(reply, self.read_plan(client, seen, plan, Reader::is_removable)),
+            Read::Load { plan, links } => self.send_counted(reply, self.page_with_targets(client, seen, plan, links)),
+            Read::Explain { plan } => send_later(reply, self.read_plan(client, seen, plan, Reader::explain)),
+            Read::Totals { plan } => self.send_counted(reply, self.read_plan(client, seen, plan, Reader::totals)),
+            Read::Version { record } => send_later(reply, ready(self.newest_version(record))),
+            Read::LastNumber { record } => send_later(reply, self.last_number(client, seen, record)),
+            Read::LaterFields { record, key } => send_later(reply, self.later_fields(client, seen, record, key)),
+            Read::Hash => self.send_counted(reply, self.hash(client, seen)),
+            Read::Recorded { id } => self.send_counted(reply, self.recorded(client, seen, id, None)),
+            Read::RecordedFor { id, call } => self.send_counted(reply, self.recorded(client, seen, id, Some(call))),
         }
     }
 
     /// Counts the read in the metrics before the client can have its answer.
-    async fn measure<T>(&self, read: impl Future<Output = T>) -> T {
-        let _timer = self.parts.reads.timings().reads.start();
-        read.await
+    fn send_counted<'r, T: Serialize>(
+        &'r self,
+        reply: Reply,
+        read: impl Future<Output = Result<T, ServerError>> + 'r,
+    ) -> LocalBoxFuture<'r, ()> {
+        let timer = self.parts.reads.timings().reads.start();
+        send_later(reply, read.inspect(move |_| drop(timer)))
     }
 
     /// Returns the view from which to read records of this type.
@@ -126,12 +138,12 @@ impl Reads {
         seen: Round,
         lease_ref: Option<LeaseRef>,
         record: RecordId,
-        keys: &[Bytes],
+        keys: Vec<Bytes>,
         form: ValueForm,
     ) -> Result<Values, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let view = self.view(client, seen, lease_ref, vtable).await?;
-        self.get_in(&view, client, record, keys, form)
+        self.get_in(&view, client, record, &keys, form)
     }
 
     async fn later_fields(
@@ -139,12 +151,12 @@ impl Reads {
         client: &Client,
         seen: Round,
         record: RecordId,
-        key: &Bytes,
+        key: Bytes,
     ) -> Result<Option<Bytes>, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let Some(version) = client.older_version(record, vtable)? else { return Ok(None) };
 
-        let written = self.view(client, seen, None, vtable).await?.get(record, vtable, key, ValueForm::AsWritten)?;
+        let written = self.view(client, seen, None, vtable).await?.get(record, vtable, &key, ValueForm::AsWritten)?;
         let later = written.filter(|value| ValueVersion::of(value) > version);
         Ok(later.map(|value| value.slice_ref(vtable.plain(&value))))
     }
@@ -218,7 +230,7 @@ impl Reads {
         client: &Client,
         seen: Round,
         plan: Plan,
-        links: &[(IndexId, RecordId)],
+        links: Vec<(IndexId, RecordId)>,
     ) -> Result<PageWithTargets, ServerError> {
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
         if newest.eventual || links.len() > newest.indexes.len() {
@@ -230,7 +242,7 @@ impl Reads {
         // The client gets the others itself, also those of an index that has another name here.
         let mut targets = Vec::new();
         let mut bytes = page.values.iter().map(Bytes::len).sum::<usize>();
-        for &(index, record) in links {
+        for (index, record) in links {
             let Ok(keys) = LoadPlan::keys_in(&plan, newest, index, &page.values) else { break };
             bytes += keys.iter().map(Vec::len).sum::<usize>();
             if page.next.is_some() || bytes >= PAGE_BYTES || record_vtable(&self.parts.catalog, record)?.eventual {

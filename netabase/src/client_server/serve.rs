@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{FutureExt, LocalBoxFuture};
 use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot};
 
@@ -13,7 +14,7 @@ use super::client::{Client, derived_id};
 use super::greeting::{Clients, Greeting};
 use super::lease::Leases;
 use super::older_clients::with_version;
-use super::parts::{ClientServerParts, send};
+use super::parts::{ClientServerParts, send, send_later};
 use super::quota::Quota;
 use super::read::Reads;
 use super::scopes::Devices;
@@ -67,6 +68,7 @@ impl ClientServer {
 }
 
 async fn serve(router: Rc<Router>, mut requests: mpsc::Receiver<NetworkEvent>, mut closed: oneshot::Receiver<()>) {
+    router.parts.network.adopt_clients();
     let reporter = Rc::clone(&router);
     tasks::spawn_local(async move { reporter.clients.in_use.report(&reporter.parts).await });
 
@@ -194,7 +196,7 @@ impl Router {
         }
 
         // Before the limit below, since this is how a client gets under it again.
-        if let Request::Release { leases } = &request {
+        if let Request::Release { leases } | Request::Commit { leases, .. } = &request {
             leases.iter().for_each(|id| self.release(peer, *id));
         }
         let Ok(in_progress) = self.requests.take(peer, 1) else {
@@ -210,7 +212,7 @@ impl Router {
             let is_lasting = matches!(request, Request::LastingHello(_));
             if let Request::Hello(hello) | Request::LastingHello(hello) = request {
                 let greeting = Greeting { hello, from, level: reply.level(), permission, is_lasting };
-                let welcome = router.clients.greet(peer, greeting).await;
+                let welcome = Box::pin(router.clients.greet(peer, greeting)).await;
                 send(reply, welcome.map(|welcome| Welcome { delayed_requests, ..welcome }));
             } else {
                 let access = router.clients.logins.borrow().access(Instant::now(), peer, permission);
@@ -264,54 +266,72 @@ impl Router {
         }
     }
 
-    async fn answer(&self, client: &Client, request: Request, reply: Reply) {
+    /// Each kind has a future of its own. Otherwise a get would allocate and move as much as the largest request.
+    fn answer<'r>(&'r self, client: &'r Client, request: Request, reply: Reply) -> LocalBoxFuture<'r, ()> {
         match request {
-            Request::Hello(_) | Request::LastingHello(_) | Request::Cancellable { .. } => {}
-            Request::Tool(request) => self.tools.answer_tool(client, request, reply).await,
+            Request::Hello(_) | Request::LastingHello(_) | Request::Cancellable { .. } => Box::pin(async {}),
+            Request::Tool(request) => Box::pin(self.tools.answer_tool(client, request, reply)),
             Request::Read { seen, linearizable, view, read } => {
-                self.reads.answer(client, seen, linearizable, view, read, reply).await
+                Box::pin(self.reads.answer(client, seen, linearizable, view, read, reply))
             }
             Request::Rest { news, wait_ms } => {
-                send(reply, Ok(self.clients.rest(client, news, Duration::from_millis(wait_ms.into())).await))
+                send_later(reply, self.clients.rest(client, news, Duration::from_millis(wait_ms.into())).map(Ok))
             }
-            Request::Confirm => send(reply, self.parts.confirm().await),
-            Request::Submit { commands } => send(reply, self.commands.submit(client, commands).await),
-            Request::Outcomes { ticket } => send(reply, self.commands.outcomes(client, ticket).await),
+            Request::Confirm => send_later(reply, self.parts.confirm()),
+            Request::Submit { commands } | Request::Commit { commands, .. } => {
+                send_later(reply, self.commands.submit(client, commands))
+            }
+            Request::Outcomes { ticket } => send_later(reply, self.commands.outcomes(client, ticket)),
             Request::Watch { seen, plan, log, start, wait_ms } => {
-                send(reply, self.watches.watch(client, WatchRequest { seen, plan, log, start, wait_ms }, None).await);
+                send_later(reply, self.watches.watch(client, WatchRequest { seen, plan, log, start, wait_ms }, None))
             }
-            Request::Follow { watch, follower } => send(reply, self.watches.watch(client, watch, Some(follower)).await),
+            Request::Follow { watch, follower } => send_later(reply, self.watches.watch(client, watch, Some(follower))),
             Request::Transact { seen, lease, first, writes, step } => {
-                let writes = Writes { seen, lease, first, bytes: writes };
-                match step {
-                    Step::Get { record, key } => {
-                        send(reply, self.transactions.transact_get(client, writes, record, key).await)
-                    }
-                    Step::GetAll { keys } => {
-                        send(reply, self.transactions.transact_get_all(client, writes, keys).await)
-                    }
-                    Step::Page { plan } => send(reply, self.transactions.transact_page(client, writes, plan).await),
-                    Step::DependOnType { record } => {
-                        send(reply, self.transactions.depend_on_type(client, writes, record).await)
-                    }
-                    Step::Conclude => send(reply, self.transactions.conclude(client, writes).await),
-                }
+                self.take_step(client, Writes { seen, lease, first, bytes: writes }, step, reply)
             }
-            Request::Release { .. } => send(reply, Ok(())),
+            Request::Release { .. } => send_later(reply, async { Ok(()) }),
             Request::Write { id, replaces, write } => {
-                send(reply, self.writes.write(client, id, None, replaces, write).await)
+                send_later(reply, self.writes.write(client, id, None, replaces, write))
             }
             Request::WriteOnce { id, request, replaces, write } => {
-                send(reply, self.writes.write(client, id, Some(request), replaces, write).await);
+                send_later(reply, self.writes.write(client, id, Some(request), replaces, write))
             }
-            Request::Remove { id, plan, keys } => send(reply, self.writes.remove(client, id, plan, keys).await),
-            Request::MarkRemoval { roots } => send(reply, self.commands.mark_removal(client, roots).await),
-            Request::EndRemoval { seen, ticket } => send(reply, self.commands.end_removal(client, seen, ticket).await),
-            Request::Scopes { request, .. } => send(reply, self.devices.scopes(client, &request).await),
+            Request::Remove { id, plan, keys } => send_later(reply, self.writes.remove(client, id, plan, keys)),
+            Request::MarkRemoval { roots } => send_later(reply, self.commands.mark_removal(client, roots)),
+            Request::EndRemoval { seen, ticket } => send_later(reply, self.commands.end_removal(client, seen, ticket)),
+            Request::Scopes { request, .. } => {
+                send_later(reply, async move { self.devices.scopes(client, &request).await })
+            }
             Request::Close => {
                 self.commands.close_sessions(client);
-                send(reply, Ok(()));
+                send_later(reply, async { Ok(()) })
             }
+        }
+    }
+
+    fn take_step<'r>(&'r self, client: &'r Client, writes: Writes, step: Step, reply: Reply) -> LocalBoxFuture<'r, ()> {
+        let transactions = &self.transactions;
+        match step {
+            Step::Get { record, key } => send_later(
+                reply,
+                transactions.step(client, writes, move |run| transactions.get(client, run, record, &key)),
+            ),
+            Step::GetAll { keys } => send_later(
+                reply,
+                transactions.step(client, writes, move |run| transactions.get_all(client, run, &keys)),
+            ),
+            Step::Page { plan } => {
+                send_later(reply, transactions.step(client, writes, move |run| transactions.page(client, run, &plan)))
+            }
+            Step::NotedGetAll { keys } => send_later(
+                reply,
+                transactions.noted(client, writes, move |run| transactions.get_all(client, run, &keys)),
+            ),
+            Step::NotedPage { plan } => {
+                send_later(reply, transactions.noted(client, writes, move |run| transactions.page(client, run, &plan)))
+            }
+            Step::DependOnType { record } => send_later(reply, transactions.depend_on_type(client, writes, record)),
+            Step::Conclude => send_later(reply, transactions.conclude(client, writes)),
         }
     }
 }

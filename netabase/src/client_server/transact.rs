@@ -15,7 +15,7 @@ use super::parts::ClientServerParts;
 use super::transaction_run::{TransactionRun, Writes};
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
-use crate::cluster::client_message::{PAGE_BYTES, Page, ServerError, StepResult};
+use crate::cluster::client_message::{Noted, PAGE_BYTES, Page, ServerError, StepResult};
 use crate::command::{RecordKey, Refusal, Transaction, Write, entry_bytes_max};
 use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::{Plan, RecordId};
@@ -23,6 +23,8 @@ use crate::tasks::time::{self, Instant};
 
 /// How much a read takes in an entry, in addition to its key.
 const READ_BYTES: usize = 24;
+/// Each step repeats all notes so far, so with more reads a further round trip is cheaper.
+const NOTED_READS_MAX: usize = 48;
 /// How long a step waits for the one that creates its lease.
 const LEASE_WAIT: Duration = Duration::from_millis(100);
 
@@ -46,7 +48,7 @@ impl Transactions {
     }
 
     /// Applies the writes to the transaction, then takes the step.
-    async fn step<T>(
+    pub(super) async fn step<T>(
         &self,
         client: &Client,
         writes: Writes,
@@ -106,44 +108,48 @@ impl Transactions {
         Ok(StepResult { refusals, blocked_by_expired, result: step(run)? })
     }
 
-    pub(super) async fn transact_get(
+    /// Takes a step after which the client may commit without concluding.
+    pub(super) async fn noted<T>(
         &self,
         client: &Client,
         writes: Writes,
-        record: RecordId,
-        key: Bytes,
-    ) -> Result<StepResult<Option<Bytes>>, ServerError> {
-        self.step(client, writes, |run| self.get(client, run, record, &key)).await
-    }
-
-    /// Ends before a key that causes an error, since the keys may belong to different calls.
-    pub(super) async fn transact_get_all(
-        &self,
-        client: &Client,
-        writes: Writes,
-        keys: Vec<RecordKey>,
-    ) -> Result<StepResult<Vec<Option<Bytes>>>, ServerError> {
+        step: impl FnOnce(&mut TransactionRun) -> Result<T, ServerError>,
+    ) -> Result<StepResult<Noted<T>>, ServerError> {
         self.step(client, writes, |run| {
-            let mut values = Vec::new();
-            let mut bytes = 0;
-            for (record, key) in &keys {
-                let value = match self.get(client, run, *record, key) {
-                    Ok(value) => value,
-                    Err(error) if values.is_empty() => return Err(error),
-                    Err(_) => break,
-                };
-                bytes += READ_BYTES + value.as_ref().map_or(0, Bytes::len);
-                values.push(value);
-                if bytes >= PAGE_BYTES {
-                    break;
-                }
-            }
-            Ok(values)
+            let found = step(run)?;
+            let has_few_reads = run.open_transaction.visible_read_count() <= NOTED_READS_MAX;
+            let notes = (has_few_reads && client.writes_unchanged()).then(|| run.notes());
+            Ok(Noted { found, notes })
         })
         .await
     }
 
-    fn get(
+    /// Ends before a key that causes an error, since the keys may belong to different calls.
+    pub(super) fn get_all(
+        &self,
+        client: &Client,
+        run: &mut TransactionRun,
+        keys: &[RecordKey],
+    ) -> Result<Vec<Option<Bytes>>, ServerError> {
+        let mut values = Vec::new();
+        let mut bytes = 0;
+        for (record, key) in keys {
+            let value = match self.get(client, run, *record, key) {
+                Ok(value) => value,
+                Err(error) if values.is_empty() => return Err(error),
+                Err(_) => break,
+            };
+
+            bytes += READ_BYTES + value.as_ref().map_or(0, Bytes::len);
+            values.push(value);
+            if bytes >= PAGE_BYTES {
+                break;
+            }
+        }
+        Ok(values)
+    }
+
+    pub(super) fn get(
         &self,
         client: &Client,
         run: &mut TransactionRun,
@@ -157,21 +163,14 @@ impl Transactions {
         Ok(value)
     }
 
-    pub(super) async fn transact_page(
-        &self,
-        client: &Client,
-        writes: Writes,
-        plan: Plan,
-    ) -> Result<StepResult<Page>, ServerError> {
-        self.step(client, writes, |run| {
-            let vtable = vtable(&self.parts.catalog, run.open_transaction.versions(), &plan, client)?;
-            let (mut values, next) = run.open_transaction.page(&plan, vtable)?;
-            convert_selected(run.open_transaction.versions(), client, (&plan, vtable), &mut values)?;
-            let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
-            run.add_bytes(range_bytes, entry_bytes_max(self.parts.record_bytes_max))?;
-            Ok(Page { applied: 0, values, next })
-        })
-        .await
+    pub(super) fn page(&self, client: &Client, run: &mut TransactionRun, plan: &Plan) -> Result<Page, ServerError> {
+        let vtable = vtable(&self.parts.catalog, run.open_transaction.versions(), plan, client)?;
+        let (mut values, next) = run.open_transaction.page(plan, vtable)?;
+        convert_selected(run.open_transaction.versions(), client, (plan, vtable), &mut values)?;
+
+        let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
+        run.add_bytes(range_bytes, entry_bytes_max(self.parts.record_bytes_max))?;
+        Ok(Page { applied: 0, values, next })
     }
 
     pub(super) async fn depend_on_type(
@@ -186,14 +185,9 @@ impl Transactions {
 
     pub(super) async fn conclude(&self, client: &Client, writes: Writes) -> Result<StepResult<Bytes>, ServerError> {
         let id = writes.lease.id;
-        let StepResult { refusals, blocked_by_expired, result: () } = self.step(client, writes, |_| Ok(())).await?;
-        match self.leases.borrow_mut().take(client.peer, id) {
-            Some(Lease::TransactionRun(run)) => {
-                let notes = Transaction { reads: run.open_transaction.into_visible_reads(), ..Transaction::default() };
-                Ok(StepResult { refusals, blocked_by_expired, result: notes.to_bytes() })
-            }
-            _ => Err(ServerError::NoLease),
-        }
+        let concluded = self.step(client, writes, |run| Ok(run.notes())).await?;
+        self.leases.borrow_mut().take(client.peer, id);
+        Ok(concluded)
     }
 }
 

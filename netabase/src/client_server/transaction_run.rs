@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::cluster::Round;
 use crate::cluster::client_message::{LeaseRef, ServerError};
-use crate::command::Refusal;
+use crate::command::{Refusal, Transaction};
 use crate::rights::GuardedTransaction;
 
 /// One run of a closure that executes at the client.
@@ -22,6 +22,11 @@ pub(super) struct TransactionRun {
 impl TransactionRun {
     pub(super) fn new(open_transaction: GuardedTransaction) -> Self {
         TransactionRun { open_transaction, refusals: Vec::new(), blocked_by_expired: false, bytes: 0 }
+    }
+
+    /// Returns what the run has read so far, as an encoded transaction.
+    pub(super) fn notes(&self) -> Bytes {
+        Transaction { reads: self.open_transaction.visible_reads(), ..Transaction::default() }.to_bytes()
     }
 
     /// Fails once the transaction does not fit into an entry any more, which also bounds its memory.

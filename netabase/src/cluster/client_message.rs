@@ -34,6 +34,8 @@ pub(crate) const fn frame_bytes_max(value_bytes_max: usize) -> usize {
 
 /// The most leases of one client.
 pub(crate) const LEASES_MAX: usize = 64;
+/// How long a transaction may read from the view of its lease.
+pub(crate) const TRANSACTION_LIFETIME: Duration = Duration::from_secs(5);
 /// The most writes to eventually consistent records that one client may have in progress.
 pub(crate) const WRITES_MAX: usize = 64;
 /// The most commands of one client that may be in progress at a member.
@@ -107,6 +109,8 @@ pub(crate) enum Request {
     /// Continues to wait for the commands that were [in progress](CommandStatus::InProgress) under this ticket: [`Submitted`], only
     /// for those. From protocol level 5 on.
     Outcomes { ticket: u64 },
+    /// `Release` and `Submit` in one, for transactions that end without [`Step::Conclude`]: [`Submitted`]. From protocol level 6 on.
+    Commit { leases: Vec<u64>, commands: Vec<Bytes> },
 }
 
 impl Request {
@@ -251,6 +255,28 @@ pub(crate) enum Step {
     DependOnType { record: RecordId },
     /// The values under the first of these keys, at least one: `StepResult<Vec<Option<Bytes>>>`. From protocol level 5 on.
     GetAll { keys: Vec<(RecordId, Bytes)> },
+    /// Like `GetAll`: `StepResult<Noted<Vec<Option<Bytes>>>>`. From protocol level 6 on.
+    NotedGetAll { keys: Vec<(RecordId, Bytes)> },
+    /// Like `Page`: `StepResult<Noted<Page>>`. From protocol level 6 on.
+    NotedPage { plan: Plan },
+}
+
+/// The result of a step, with what [`Step::Conclude`] would return after it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Noted<T> {
+    pub(crate) found: T,
+    /// `None` if they are many, or if the member must see each write of this client before its commit.
+    pub(crate) notes: Option<Bytes>,
+}
+
+impl<T> Noted<T> {
+    pub(crate) fn without_notes(found: T) -> Self {
+        Noted { found, notes: None }
+    }
+
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Noted<U> {
+        Noted { found: convert(self.found), notes: self.notes }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

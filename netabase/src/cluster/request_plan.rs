@@ -14,7 +14,7 @@ macro_rules! with_plan {
             | Request::Read { read: Read::Explain { plan: $plan } | Read::Totals { plan: $plan }, .. }
             | Request::Watch { plan: $plan, .. }
             | Request::Follow { watch: WatchRequest { plan: $plan, .. }, .. }
-            | Request::Transact { step: Step::Page { plan: $plan }, .. }
+            | Request::Transact { step: Step::Page { plan: $plan } | Step::NotedPage { plan: $plan }, .. }
             | Request::Remove { plan: $plan, .. }
             | Request::MarkRemoval { roots: Roots::Query($plan) }
             | Request::Tool(ToolRequest::Entries { plan: $plan, .. })

@@ -8,7 +8,7 @@
 
 mod session;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -63,6 +63,8 @@ pub(crate) struct Submitter {
     pub(crate) next_numbers: NextNumbers,
     /// When a call first waited for a new cluster to activate its protocol level.
     pub(crate) level_awaited_at: OnceLock<Instant>,
+    /// Whether a call has seen that the cluster is beyond the first level.
+    pub(crate) has_later_level: AtomicBool,
     /// The durations of the commands of this node and of its clients.
     pub(crate) writes: Histogram,
     /// The commands among them that were refused or got no outcome.
@@ -139,6 +141,7 @@ impl Submitter {
             locks: LockWatch::default(),
             next_numbers: NextNumbers::default(),
             level_awaited_at: OnceLock::new(),
+            has_later_level: AtomicBool::new(false),
             writes: Histogram::default(),
             failed_writes: AtomicU64::new(0),
         }
@@ -327,12 +330,22 @@ impl Submitter {
         }
     }
 
+    /// Returns the transaction of this node that a command carries.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn own_transaction(&self, id: SessionId, number: u64) -> Option<Arc<crate::command::Transaction>> {
+        let session = &lock(&self.state).session;
+        match session.action(number)? {
+            Action::Transact(transaction) if session.id() == Some(id) => Some(Arc::clone(transaction)),
+            _ => None,
+        }
+    }
+
     /// Returns whether a caller of this handle still waits for this command.
     pub(crate) fn awaits(&self, outgoing: &OutgoingCommand) -> bool {
         let session = &lock(&self.state).session;
         match outgoing.source {
             CommandSource::Opening => session.id().is_none() && session.waiting() > 0,
-            CommandSource::ThisNode(number) => session.awaits(number),
+            CommandSource::ThisNode(number) => session.action(number).is_some(),
             CommandSource::Client(_) | CommandSource::Closing => false,
         }
     }

@@ -17,7 +17,7 @@ use super::guard::WINDOW;
 use super::instance::AppendOutcome;
 use crate::cluster::BatchDelay;
 use crate::collections::HashMap;
-use crate::command::{BATCH_BYTES, BatchBuilder, EncodedCommand, Entry};
+use crate::command::{BATCH_BYTES, BatchBuilder, COMMANDS_MAX, EncodedCommand, Entry};
 use crate::memory::{Memory, Part, Share};
 use crate::tasks::time::Instant;
 
@@ -127,6 +127,8 @@ impl Proposer {
         let mut batch = BatchBuilder::new();
         let mut commands = Vec::new();
         if !closing {
+            batch = BatchBuilder::with_room(self.queue.len(), self.queued.used_bytes().min(self.entry_bytes()));
+            commands.reserve(self.queue.len().min(COMMANDS_MAX));
             let stop_at_bytes = self.queued.used_bytes().saturating_sub(self.entry_bytes());
             while let Some(command) = self.queue.front() {
                 if self.queued.used_bytes() <= stop_at_bytes || !batch.push(command) {

@@ -148,7 +148,9 @@ impl Replica {
                 return Ok(());
             }
             let _span = tracing::debug_span!("apply", round).entered();
-            let answers = machine.apply(round, entry).map_err(|error| ReplicaFailed(Arc::new(error)))?;
+            let own_transaction = |session, number| self.submitter.own_transaction(session, number);
+            let answers =
+                machine.apply_with(round, entry, own_transaction).map_err(|error| ReplicaFailed(Arc::new(error)))?;
             self.lock_checkpoints().on_applied(round, || machine.sum());
             self.submitter.turns.on_attempts(machine.attempts());
             self.submitter.locks.on_applied(machine.locks());

@@ -144,15 +144,17 @@ fn request(bytes: &[u8]) {
         Request::Read { read: Read::LastNumber { record } | Read::Version { record }, .. } => {
             crate::machine::last_number(&view, record).expect("reads cannot fail");
         }
-        Request::Submit { commands } => commands.into_iter().for_each(|bytes| drop(command(bytes))),
+        Request::Submit { commands } | Request::Commit { commands, .. } => {
+            commands.into_iter().for_each(|bytes| drop(command(bytes)))
+        }
         Request::Watch { plan, start, .. } => watch(&plan, start),
         Request::Follow { watch: request, .. } => watch(&request.plan, request.start),
         Request::Transact { writes, step, .. } => {
             let _ = transaction(writes);
             match step {
-                Step::Page { plan } => page(&view, plan),
+                Step::Page { plan } | Step::NotedPage { plan } => page(&view, plan),
                 Step::Get { record, key } => get_in_transaction(view, &[(record, key)]),
-                Step::GetAll { keys } => get_in_transaction(view, &keys),
+                Step::GetAll { keys } | Step::NotedGetAll { keys } => get_in_transaction(view, &keys),
                 Step::DependOnType { record } => {
                     OpenTransaction::new(view).depend_on_whole_type(record).expect("reads cannot fail");
                 }

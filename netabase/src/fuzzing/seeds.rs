@@ -279,6 +279,8 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         read(Ask::LastNumber { record: page }),
         read(Ask::GetAsWritten { record: record_id::<Person>(), keys: vec![Bytes::new()] }),
         transact(Step::DependOnType { record: record_id::<Person>() }),
+        transact(Step::NotedPage { plan: plan(Some("city")) }),
+        Request::Commit { leases: vec![1], commands: commands[..4].to_vec() },
     ]
 }
 

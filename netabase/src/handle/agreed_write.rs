@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Receipt;
 use super::origin::Origin;
+use super::pipeline::Outcomes;
 use super::removal::{CONFLICTS_MAX, with_cascade};
 use super::request::Request;
 use super::transaction::{Run, TransactOptions, transact};
@@ -39,6 +40,36 @@ pub(super) async fn submit(
             submit(write).await
         }
     }
+}
+
+/// Submits several puts or inserts of one type in one command. Returns `None` if none of them has happened, and each must be sent alone.
+pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writes: &[Write]) -> Option<Outcomes> {
+    if origin.level().ok()? < Level::SIXTH {
+        return None;
+    }
+    if vtable.generated
+        && let Write::Put { record, .. } = writes.first()?
+    {
+        origin.in_cluster("write").ok()?.number_pool().end_series(*record);
+    }
+
+    let transaction = Transaction { writes: writes.to_vec(), is_bulk: true, ..Transaction::default() };
+    let error = match origin.submit(Action::Transact(Arc::new(transaction))).await {
+        Ok(applied) => {
+            return Some((0..writes.len()).map(|position| Ok(Receipt::of(applied.of_write(position)))).collect());
+        }
+        Err(error) => error,
+    };
+
+    // After these errors, a write of its own could happen twice, or would only wait once more.
+    let for_others = || match &error {
+        Error::NoQuorum => Some(Error::NoQuorum),
+        Error::Network { reason } => Some(Error::Network { reason: reason.clone() }),
+        Error::ConnectionLost => Some(Error::ConnectionLost),
+        other => other.may_have_happened().then_some(Error::Timeout),
+    };
+    let others: Outcomes = writes[1..].iter().map(|_| for_others().map(Err)).collect::<Option<_>>()?;
+    Some(std::iter::once(Err(error)).chain(others).collect())
 }
 
 /// Submits a write. Makes it in a transaction if an expired record is in the way, which no read returns, if it must clear

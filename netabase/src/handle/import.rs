@@ -3,12 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::FutureExt;
+
+use super::bulk::{Writes, encode_all, write_all};
 use super::encode::encode_unmarked;
 use super::origin::Origin;
 use super::pipeline::{IN_FLIGHT_MAX, run_all};
 use super::{Answer, Netabase, Receipt};
+use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::schema::{Key, RecordId, RecordOf, Schema};
+use crate::read::StoredType;
+use crate::schema::{Key, RecordOf, Schema};
 
 impl<S: Schema> Netabase<S> {
     /// Stores those of these records whose key has none, and returns their number. You can repeat the call.
@@ -46,36 +51,55 @@ impl<S: Schema> Netabase<S> {
     {
         let db = self.clone();
         let records = records.into_iter();
+        let stored = StoredType::of::<S, R>();
+        if const { R::__VTABLE.merged.is_none() } {
+            let insert = move |value| Write::Insert { record: stored.id, value };
+            let inserts = encode_all::<S, R>(db.origin.clone(), records, insert);
+            return Answer::pending(insert_missing(db.origin.clone(), stored, inserts));
+        }
+
         Answer::pending(async move {
             let origin = &db.origin;
+            origin.sync_copy_of(stored.id).await?;
+
+            let new = NewRecords::default();
             let sized = records
                 .map(|record| Ok((record.key().to_bytes(), encode_unmarked::<S, R>(origin, &record)?.len(), record)));
-            insert_missing(origin, RecordId::of_member::<S, R>(), sized, |record| db.insert_record(record)).await
+            let insert = |record| FutureExt::map(db.insert_record(record), new.counter());
+            run_all(sized, IN_FLIGHT_MAX, origin.window(), insert).await?;
+            Ok(new.count())
         })
     }
 }
 
-/// Runs `insert` for each value, which comes with its key and its size in bytes. Returns the number of new records.
-pub(super) async fn insert_missing<V>(
-    origin: &Origin,
-    record: RecordId,
-    values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
-    insert: impl Fn(V) -> Answer<Receipt>,
-) -> Result<u64> {
-    origin.sync_copy_of(record).await?;
+/// Makes the inserts, and returns the number of new records.
+pub(super) async fn insert_missing(origin: Origin, stored: StoredType, inserts: Writes<'_>) -> Result<u64> {
+    origin.sync_copy_of(stored.id).await?;
 
-    let count = Arc::new(AtomicU64::new(0));
-    run_all(values, IN_FLIGHT_MAX, origin.window(), |value| counted(insert(value), Arc::clone(&count))).await?;
-    Ok(count.load(Ordering::Relaxed))
+    let new = NewRecords::default();
+    let count = new.counter();
+    write_all(origin, stored.vtable, inserts, move |_, outcome| count(outcome)).await?;
+    Ok(new.count())
 }
 
-async fn counted(insert: Answer<Receipt>, count: Arc<AtomicU64>) -> Result<Receipt> {
-    match insert.await {
-        Ok(receipt) => {
-            count.fetch_add(1, Ordering::Relaxed);
-            Ok(receipt)
+#[derive(Default)]
+struct NewRecords(Arc<AtomicU64>);
+
+impl NewRecords {
+    /// Returns a function for the outcome of each insert. A record that exists is no failure.
+    fn counter(&self) -> impl Fn(Result<Receipt>) -> Result<Receipt> + use<> {
+        let count = Arc::clone(&self.0);
+        move |outcome| match outcome {
+            Ok(receipt) => {
+                count.fetch_add(1, Ordering::Relaxed);
+                Ok(receipt)
+            }
+            Err(Error::AlreadyExists { .. }) => Ok(Receipt::nothing()),
+            Err(error) => Err(error),
         }
-        Err(Error::AlreadyExists { .. }) => Ok(Receipt::nothing()),
-        Err(error) => Err(error),
+    }
+
+    fn count(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
     }
 }

@@ -1,29 +1,27 @@
-//! `put_records`: keeps many writes in flight.
+//! Keeps many writes of one call in flight, and reports the first one that fails.
+//!
+//! ```text
+//! caller: reads records, and paces them ─▶ outbox ─▶ its task: sends groups of them ─▶ outcomes, in order ─▶ caller
+//! ```
+//! Invariant: only one write to a key is in flight, since the commands of one session may be applied in any order.
+
+mod outbox;
 
 use std::collections::VecDeque;
+use std::hash::BuildHasher;
 
-use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::FuturesOrdered;
-use tokio::sync::mpsc;
-use tokio::task::coop;
 
-use super::encode::{encode, encode_unmarked};
-use super::origin::Origin;
-use super::save::{IfExists, save};
-use super::write::submit;
-use super::{Answer, Receipt};
+use self::outbox::Outbox;
+pub(super) use self::outbox::{Grouping, Outcomes};
+use super::Receipt;
 use crate::batch_size::batch_size;
 use crate::cluster::Window;
 use crate::collections::HashSet;
-use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::read::StoredType;
-use crate::schema::{Key, RecordOf, Schema};
-use crate::tasks::{self, time::Instant};
+use crate::tasks::time::{self, Instant};
 
-/// The maximum number of writes of one call that are in flight.
+/// The maximum number of writes of one call that are in flight, if each has a command of its own.
 pub(super) const IN_FLIGHT_MAX: usize = 896;
 
 #[cfg(feature = "client")]
@@ -32,90 +30,52 @@ const _: () = assert!(
     "the rest of the session's limit is for other writes of the handle"
 );
 
-/// Stores the records one after the other, without waiting for each one.
-pub(super) fn put_all<S: Schema, R: RecordOf<S>>(
-    origin: Origin,
-    mut records: Box<dyn Iterator<Item = R> + Send>,
-) -> Answer<Receipt> {
-    if const { R::__VTABLE.merged.is_some() } {
-        let encoding = origin.clone();
-        let sized = std::iter::from_fn(move || {
-            let record = records.next()?;
-            Some(
-                encode_unmarked::<S, R>(&encoding, &record).map(|value| (record.key().to_bytes(), value.len(), record)),
-            )
-        });
-        let window = origin.window();
-        let put = move |record| save::<S, R>(origin.clone(), record, IfExists::Merge);
-        return Answer::pending(run_all(sized, IN_FLIGHT_MAX, window, put));
-    }
+/// A value with the key of its record and its size in bytes.
+pub(super) type Keyed<V> = (Vec<u8>, usize, V);
 
-    let next: EncodeNext = Box::new(move |origin| {
-        let record = records.next()?;
-        Some(encode::<S, R>(origin, &record).map(|value| (record.key().to_bytes(), value.len(), value)))
-    });
-    put_encoded(origin, StoredType::of::<S, R>(), next)
-}
-
-/// Returns the key, the size and the value of the next record.
-type EncodeNext = Box<dyn FnMut(&Origin) -> Option<Result<(Vec<u8>, usize, Bytes)>> + Send>;
-
-fn put_encoded(origin: Origin, stored: StoredType, mut next: EncodeNext) -> Answer<Receipt> {
-    let encoding = origin.clone();
-    let writes = std::iter::from_fn(move || next(&encoding));
-    let window = origin.window();
-    let put = move |value| submit(origin.clone(), stored.vtable, None, Write::Put { record: stored.id, value });
-    Answer::pending(run_all(writes, IN_FLIGHT_MAX, window, put))
-}
-
-/// Runs `put` for each value, which comes with its key and its size in bytes. Values with the same key are stored in their order.
+/// Runs `put` for each value. Values with the same key are stored in their order.
 pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
-    keys_and_values: impl Iterator<Item = Result<(Vec<u8>, usize, V)>>,
+    values: impl Iterator<Item = Result<Keyed<V>>>,
     in_flight_max: usize,
     window: Window,
     put: impl Fn(V) -> F,
 ) -> Result<Receipt> {
-    let mut pipeline = Pipeline::start(in_flight_max, window);
-    for (index, next) in (0..).zip(keys_and_values) {
-        let (key, bytes, value) = match next {
-            Ok(next) => next,
-            Err(source) => {
-                pipeline.fail(index, source);
-                break;
-            }
-        };
-        let bytes = Window::weight(bytes);
-        // Commands of one session may be applied in any order, so only one write to a key may be in flight.
-        while !pipeline.can_start(bytes) || pipeline.keys.contains(&key) {
-            pipeline.finish_one().await;
-        }
-        if pipeline.failed.is_some() {
-            break;
-        }
-        pipeline.push(index, key, bytes, put(value));
-    }
-    pipeline.finish().await
+    let outbox = Outbox::open(Grouping::ALONE, in_flight_max, await_each);
+    Pipeline::new(outbox, in_flight_max, window).run(values, |value| Box::pin(put(value)) as _).await
 }
 
-type PendingWrite = BoxFuture<'static, Result<Receipt>>;
+fn await_each(writes: Vec<BoxFuture<'static, Result<Receipt>>>) -> BoxFuture<'static, Outcomes> {
+    Box::pin(futures::future::join_all(writes))
+}
+
+/// Like [`run_all`], but `send` gets several values at once. It returns an outcome for each of them.
+pub(super) async fn run_in_groups<V: Send + 'static>(
+    values: impl Iterator<Item = Result<Keyed<V>>>,
+    in_flight_max: usize,
+    window: Window,
+    grouping: Grouping,
+    send: impl Fn(Vec<V>) -> BoxFuture<'static, Outcomes> + Send + 'static,
+) -> Result<Receipt> {
+    let outbox = Outbox::open(grouping, in_flight_max, send);
+    Pipeline::new(outbox, in_flight_max, window).run(values, |value| value).await
+}
 
 struct RunningWrite {
     index: u64,
-    key: Vec<u8>,
-    bytes: usize,
+    key_hash: u64,
+    weight: usize,
     began: Instant,
 }
 
-/// The writes of one `put_records` call that are in flight, in the order of their records.
-struct Pipeline {
-    /// Dropping this ends the writes.
-    writes: mpsc::Sender<PendingWrite>,
-    outcomes: mpsc::Receiver<Result<Receipt>>,
+/// The writes of one call that are in flight, in the order of their records.
+struct Pipeline<W> {
+    outbox: Outbox<W>,
     running: VecDeque<RunningWrite>,
     in_flight_max: usize,
-    running_bytes: usize,
+    running_weight: usize,
     window: Window,
-    keys: HashSet<Vec<u8>>,
+    /// Two keys with the same hash only wait for each other.
+    key_hashes: HashSet<u64>,
     applied: u64,
     receipt: Receipt,
     /// The first record that is known to have failed, by its position in the input.
@@ -124,36 +84,15 @@ struct Pipeline {
     unknown: u64,
 }
 
-/// Runs the writes of one call. They hold permits that other calls need, so they must continue while the caller is not polled.
-async fn run_writes(mut writes: mpsc::Receiver<PendingWrite>, outcomes: mpsc::Sender<Result<Receipt>>) {
-    let mut running = FuturesOrdered::new();
-    loop {
-        tokio::select! {
-            biased;
-            write = writes.recv() => match write {
-                // `recv` yields to other tasks for the writes. With a budget, hundreds of them would be polled in vain.
-                Some(write) => running.push_back(coop::unconstrained(write)),
-                None => return,
-            },
-            // There is room for the outcomes of all writes in flight.
-            Some(outcome) = running.next() => drop(outcomes.try_send(outcome)),
-        }
-    }
-}
-
-impl Pipeline {
-    fn start(in_flight_max: usize, window: Window) -> Self {
-        let (writes, queued) = mpsc::channel(in_flight_max);
-        let (finished, outcomes) = mpsc::channel(in_flight_max);
-        drop(tasks::spawn(run_writes(queued, finished)));
+impl<W> Pipeline<W> {
+    fn new(outbox: Outbox<W>, in_flight_max: usize, window: Window) -> Self {
         Pipeline {
-            writes,
-            outcomes,
+            outbox,
             running: VecDeque::new(),
             in_flight_max,
-            running_bytes: 0,
+            running_weight: 0,
             window,
-            keys: HashSet::default(),
+            key_hashes: HashSet::default(),
             applied: 0,
             receipt: Receipt::nothing(),
             failed: None,
@@ -161,24 +100,40 @@ impl Pipeline {
         }
     }
 
-    fn can_start(&self, bytes: usize) -> bool {
-        self.running.is_empty()
-            || (self.running.len() < batch_size(self.in_flight_max)
-                && self.running_bytes + bytes <= self.window.bytes())
+    async fn run<V>(
+        mut self,
+        values: impl Iterator<Item = Result<Keyed<V>>>,
+        begin: impl Fn(V) -> W,
+    ) -> Result<Receipt> {
+        for (index, next) in (0..).zip(values) {
+            let (key, bytes, value) = match next {
+                Ok(next) => next,
+                Err(source) => {
+                    self.fail(index, source);
+                    break;
+                }
+            };
+
+            let weight = Window::weight(bytes);
+            let key_hash = self.key_hashes.hasher().hash_one(key);
+            while !self.has_room_for(weight) || !self.key_hashes.insert(key_hash) {
+                self.finish_group().await;
+            }
+            if self.failed.is_some() {
+                break;
+            }
+
+            self.outbox.push(begin(value), bytes);
+            self.running_weight += weight;
+            self.running.push_back(RunningWrite { index, key_hash, weight, began: time::now() });
+        }
+        self.finish().await
     }
 
-    fn push(
-        &mut self,
-        index: u64,
-        key: Vec<u8>,
-        bytes: usize,
-        write: impl Future<Output = Result<Receipt>> + Send + 'static,
-    ) {
-        // This fails only if the task has ended, which `finish_one` reports.
-        let _ = self.writes.try_send(Box::pin(write));
-        self.keys.insert(key.clone());
-        self.running_bytes += bytes;
-        self.running.push_back(RunningWrite { index, key, bytes, began: Instant::now() });
+    fn has_room_for(&self, weight: usize) -> bool {
+        self.running.is_empty()
+            || (self.running.len() < batch_size(self.in_flight_max)
+                && self.running_weight + weight <= self.window.bytes())
     }
 
     fn fail(&mut self, index: u64, source: Error) {
@@ -189,27 +144,31 @@ impl Pipeline {
         }
     }
 
-    /// Waits for the oldest write.
-    async fn finish_one(&mut self) {
-        let Some(RunningWrite { index, key, bytes, began }) = self.running.pop_front() else { return };
-        // A task that panicked or was cancelled may have sent its write.
-        let result = self.outcomes.recv().await.unwrap_or(Err(Error::ConnectionLost));
-        self.window.on_done(bytes, self.running_bytes, began.elapsed());
-        self.running_bytes -= bytes;
-        self.keys.remove(&key);
-        match result {
-            Ok(receipt) => {
-                self.applied += 1;
-                self.receipt = self.receipt.and(receipt);
+    /// Waits for the oldest group.
+    async fn finish_group(&mut self) {
+        // A task that panicked or was cancelled may have sent its writes.
+        let outcomes = self.outbox.next_outcomes().await.unwrap_or_else(|| vec![Err(Error::ConnectionLost)]);
+        let now = time::now();
+        for outcome in outcomes {
+            let Some(RunningWrite { index, key_hash, weight, began }) = self.running.pop_front() else { return };
+            self.window.on_done(weight, self.running_weight, now - began);
+            self.running_weight -= weight;
+            self.key_hashes.remove(&key_hash);
+
+            match outcome {
+                Ok(receipt) => {
+                    self.applied += 1;
+                    self.receipt = self.receipt.and(receipt);
+                }
+                Err(source) => self.fail(index, source),
             }
-            Err(source) => self.fail(index, source),
         }
     }
 
     /// Waits for all writes.
     async fn finish(mut self) -> Result<Receipt> {
         while !self.running.is_empty() {
-            self.finish_one().await;
+            self.finish_group().await;
         }
         match self.failed {
             None => Ok(self.receipt),
@@ -224,32 +183,59 @@ impl Pipeline {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
     use super::*;
+    use crate::memory::Budget;
+
+    fn receipt(round: u64, existed: bool) -> Receipt {
+        Receipt::of(crate::command::Applied::new(round, existed))
+    }
+
+    fn keyed<V>(values: impl IntoIterator<Item = V>) -> impl Iterator<Item = Result<Keyed<V>>> {
+        (0_u32..).zip(values).map(|(key, value)| Ok((key.to_be_bytes().to_vec(), 1, value)))
+    }
+
+    async fn run_outcomes(outcomes: Vec<Result<Receipt>>) -> Result<Receipt> {
+        run_all(keyed(outcomes), IN_FLIGHT_MAX, Window::new(Budget::default()), std::future::ready).await
+    }
 
     #[tokio::test]
     async fn the_receipt_covers_writes_that_were_applied_out_of_order() {
-        let receipt = |round, existed| Receipt::of(crate::command::Applied::new(round, existed));
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new(crate::memory::Budget::default()));
-        pipeline.push(0, vec![0], 1, async move { Ok(receipt(9, true)) });
-        pipeline.push(1, vec![1], 1, async move { Ok(receipt(8, false)) });
-        assert_eq!(pipeline.finish().await.unwrap(), receipt(9, true));
+        let all = run_outcomes(vec![Ok(receipt(9, true)), Ok(receipt(8, false))]).await;
+        assert_eq!(all.unwrap(), receipt(9, true));
     }
 
     #[tokio::test]
     async fn a_write_whose_task_panicked_may_have_happened() {
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new(crate::memory::Budget::default()));
-        pipeline.push(0, Vec::new(), 1, async { panic!("a bug after the write was sent") });
-        let error = pipeline.finish().await.unwrap_err();
+        let put = |()| async { panic!("a bug after the write was sent") };
+        let error = run_all(keyed([()]), IN_FLIGHT_MAX, Window::new(Budget::default()), put).await.unwrap_err();
         assert!(error.may_have_happened(), "{error}");
     }
 
     #[tokio::test]
     async fn an_unknown_outcome_after_the_first_failure_is_reported() {
-        let mut pipeline = Pipeline::start(IN_FLIGHT_MAX, Window::new(crate::memory::Budget::default()));
-        pipeline.push(0, vec![0], 1, async { Err(Error::NoQuorum) });
-        pipeline.push(1, vec![1], 1, async { Err(Error::Timeout) });
-        let error = pipeline.finish().await.unwrap_err();
+        let error = run_outcomes(vec![Err(Error::NoQuorum), Err(Error::Timeout)]).await.unwrap_err();
         assert!(matches!(error, Error::Batch { applied: 0, index: 0, unknown: 1, .. }), "{error:?}");
         assert!(error.may_have_happened());
+    }
+
+    /// The iterator may be the end of a channel, whose sender waits until it can read the last record.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_record_does_not_wait_for_the_next_one() {
+        let (sent, received) = mpsc::sync_channel(3);
+        let after_the_last_one = (0..3).inspect(move |value| {
+            if *value > 0 {
+                assert_eq!(received.recv_timeout(Duration::from_secs(30)), Ok(vec![value - 1]));
+            }
+        });
+        let send = move |values: Vec<i32>| {
+            let _ = sent.send(values);
+            Box::pin(async { vec![Ok(receipt(1, false))] }) as _
+        };
+
+        let grouping = Grouping { writes_max: 64, bytes_max: 1 << 20 };
+        run_in_groups(keyed(after_the_last_one), 64, Window::new(Budget::default()), grouping, send).await.unwrap();
     }
 }

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
+use super::bulk::put_all;
 use super::encode::{check_size, encode, encode_update};
 use super::origin::Origin;
-use super::pipeline::put_all;
 use super::save::{IfExists, save};
 use super::{Answer, Netabase, Receipt};
 use crate::command::{RequestId, Write};
@@ -174,7 +174,7 @@ impl<S: Schema> Netabase<S> {
 
     /// Stores many records, much faster than one call for each of them.
     ///
-    /// The records are read from the iterator as they are sent, so they need not fit into memory: at most 896 records and
+    /// The records are read from the iterator as they are sent, so they need not fit into memory: at most 2,048 records and
     /// 8 MiB of them (less on a slow link) are in flight, or a single larger one. Records with the same key are stored in their
     /// order. This is not a transaction: other callers may see some of the records before the rest is stored. Returns one
     /// receipt for all: as of its round, all records are stored.

@@ -111,8 +111,12 @@ impl GuardedTransaction {
     }
 
     /// Returns the reads for the client.
-    pub(crate) fn into_visible_reads(self) -> Vec<Read> {
-        self.open.into_visible_reads()
+    pub(crate) fn visible_reads(&self) -> Vec<Read> {
+        self.open.visible_reads()
+    }
+
+    pub(crate) fn visible_read_count(&self) -> usize {
+        self.open.visible_read_count()
     }
 
     /// Adds the fields that a client with this version cannot see to its write. The transaction then depends on the stored record, so

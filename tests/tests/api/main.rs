@@ -4,6 +4,7 @@
 mod advice;
 mod bad_input;
 mod batches;
+mod bulk_writes;
 mod connecting;
 mod contention;
 mod damage;
@@ -19,6 +20,7 @@ mod http;
 mod identity;
 mod key_files;
 mod lagging_transactions;
+mod last_writes;
 mod linearizable;
 mod membership;
 mod memory;

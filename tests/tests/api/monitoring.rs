@@ -68,13 +68,13 @@ enum Both {
     Memo(Memo),
 }
 
-fn scrape(registry: &Registry) -> String {
+pub(super) fn scrape(registry: &Registry) -> String {
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, registry).expect("a string takes any text");
     text
 }
 
-fn value(scrape: &str, name: &str) -> u64 {
+pub(super) fn value(scrape: &str, name: &str) -> u64 {
     let value = scrape.lines().find_map(|line| line.strip_prefix(&format!("netabase_{name} "))?.parse().ok());
     value.unwrap_or_else(|| panic!("no `{name}` in {scrape}"))
 }

@@ -29,7 +29,15 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("schema", &["entropy"]),
     (
         "command",
-        &["clock", "schema", "storage::Mark", "storage::Ticket", "storage::UpgradePlan", "storage::Violations"],
+        &[
+            "clock",
+            "schema",
+            "storage::Mark",
+            "storage::Ticket",
+            "storage::UpgradePlan",
+            "storage::Violations",
+            "storage::WriteSet",
+        ],
     ),
     ("storage", &["clock", "entropy", "schema", "system"]),
     ("machine", &["entropy", "schema", "command", "storage"]),

@@ -81,6 +81,18 @@ pub(crate) struct PredictedRefusals {
     /// Until when to wait for the removal of expired records; `None` if none has prevented a write.
     expiry_removal_deadline: Option<Instant>,
     awaits_expiry_removal: bool,
+    last_writes: LastWrites,
+}
+
+/// Who checks the predictions for the writes after the last read of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LastWrites {
+    #[default]
+    Undecided,
+    /// The log does, in the present run.
+    AtLog,
+    /// The member does, since the log has refused a run.
+    AtMember,
 }
 
 impl PredictedRefusals {
@@ -116,6 +128,20 @@ impl PredictedRefusals {
             }
             self.by_name.extend(names.next(&kept.write, catalog).into_iter().map(|name| (name, refusal.clone())));
         }
+    }
+
+    /// Returns whether a run may be committed although the member has not seen its last writes.
+    pub(super) fn leave_check_to_log(&mut self) -> bool {
+        if self.last_writes == LastWrites::AtMember {
+            return false;
+        }
+        self.last_writes = LastWrites::AtLog;
+        true
+    }
+
+    /// Notes that the log has refused a run. Returns whether the closure must run again to get that refusal.
+    pub(crate) fn on_refused_commit(&mut self) -> bool {
+        std::mem::replace(&mut self.last_writes, LastWrites::AtMember) == LastWrites::AtLog
     }
 
     /// Returns whether the last run has met an unknown refusal, and has come further than all before it.

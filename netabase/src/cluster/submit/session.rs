@@ -25,6 +25,8 @@ pub(super) struct Session {
     phase: Phase,
     next: u64,
     pending: BTreeMap<u64, Pending>,
+    /// All commands with a lower number are under way.
+    first_unsent: u64,
 }
 
 #[derive(Default)]
@@ -65,8 +67,9 @@ impl Session {
         self.pending.keys().next().copied()
     }
 
-    pub(super) fn awaits(&self, number: u64) -> bool {
-        self.pending.contains_key(&number)
+    /// Returns `None` if no caller waits for this command.
+    pub(super) fn action(&self, number: u64) -> Option<&Action> {
+        Some(&self.pending.get(&number)?.action)
     }
 
     /// Adds a command, and returns its number.
@@ -93,7 +96,7 @@ impl Session {
         let Some(floor) = self.floor() else { return Vec::new() };
         let Some(session) = self.id() else { return self.take_opening(now).into_iter().collect() };
         let (mut outgoing, mut bytes) = (Vec::new(), 0);
-        for (&number, pending) in &mut self.pending {
+        for (&number, pending) in self.pending.range_mut(self.first_unsent..) {
             if outgoing.len() >= commands_max || bytes >= bytes_max {
                 more.notify_one();
                 break;
@@ -102,6 +105,7 @@ impl Session {
             if number - floor >= OUTSTANDING_MAX as u64 {
                 break;
             }
+            self.first_unsent = number + 1;
             if pending.is_under_way {
                 continue;
             }
@@ -134,20 +138,22 @@ impl Session {
     /// Sends a command again that was definitely not taken.
     pub(super) fn requeue(&mut self, number: u64) {
         if let Some(pending) = self.pending.get_mut(&number) {
-            pending.is_under_way = false;
             pending.uncertain_sends = pending.uncertain_sends.saturating_sub(1);
         }
+        self.resend(number);
     }
 
     /// Sends a command again that may have been taken.
     pub(super) fn resend(&mut self, number: u64) {
         if let Some(pending) = self.pending.get_mut(&number) {
             pending.is_under_way = false;
+            self.first_unsent = self.first_unsent.min(number);
         }
     }
 
     pub(super) fn resend_all(&mut self) {
         self.requeue_opening();
+        self.first_unsent = 0;
         self.pending.values_mut().for_each(|pending| pending.is_under_way = false);
     }
 

@@ -31,7 +31,7 @@ pub(crate) fn row(bytes: &[u8]) {
     assert_eq!(format.decode(1, bytes).is_some(), head.is_some());
     for row in [1, 2].into_iter().filter_map(|round| format.decode(round, bytes)) {
         assert_eq!(head, Some((row.ballot, row.entry.id)));
-        assert_eq!(format.encode(&row), bytes);
+        assert_eq!(format.encode(&row, &mut Vec::new()), bytes);
     }
     if let Ok(row) = codec::decode::<CountedVotes>(bytes) {
         let update = CountedVotes { epoch: Epoch(3), incarnation: Incarnation([3; 16]), counted: 9 };
@@ -83,6 +83,7 @@ fn peer() -> Vec<u8> {
 /// Valid rows as seeds for the fuzzer.
 pub(crate) fn seeds(entry: &crate::command::Entry) -> Vec<Vec<u8>> {
     let peer_row = CountedVotes { epoch: Epoch(3), incarnation: Incarnation([3; 16]), counted: 9 };
-    let row = RowFormat { unchecked_through: 1 }.encode(&Accepted { round: 1, ballot: 9, entry: entry.clone() });
+    let mut row = Vec::new();
+    RowFormat { unchecked_through: 1 }.encode(&Accepted { round: 1, ballot: 9, entry: entry.clone() }, &mut row);
     vec![row, codec::encode(&peer_row).expect("the row can be encoded"), peer()]
 }

@@ -47,13 +47,13 @@ pub(super) struct JournalGroup {
 }
 
 impl JournalGroup {
-    /// Returns the payload for the journal. A group without records needs none.
-    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
-        if self.records.is_empty() {
-            return Ok(Vec::new());
+    /// Returns the payload for the journal, in place of the last one. A group without records needs none.
+    pub(super) fn encode<'p>(&self, payload: &'p mut Vec<u8>) -> io::Result<&'p [u8]> {
+        payload.clear();
+        if !self.records.is_empty() {
+            payload.reserve_exact(self.body_bytes() + BLOCK_BYTES);
+            codec::encode_into(self, payload).map_err(io::Error::other)?;
         }
-        let mut payload = Vec::with_capacity(self.body_bytes() + BLOCK_BYTES);
-        codec::encode_into(self, &mut payload).map_err(io::Error::other)?;
         Ok(payload)
     }
 
@@ -167,13 +167,15 @@ impl RowFormat {
         round > self.unchecked_through
     }
 
-    pub(super) fn encode(self, Accepted { round, ballot, entry }: &Accepted) -> Vec<u8> {
-        let mut row = Vec::with_capacity(BALLOT_BYTES + ID_BYTES + entry.body.len() + CHECKSUM_BYTES);
+    /// Replaces the contents of `row`, and returns them.
+    pub(super) fn encode<'r>(self, Accepted { round, ballot, entry }: &Accepted, row: &'r mut Vec<u8>) -> &'r [u8] {
+        row.clear();
+        row.reserve(BALLOT_BYTES + ID_BYTES + entry.body.len() + CHECKSUM_BYTES);
         row.extend_from_slice(&ballot.to_be_bytes());
         row.extend_from_slice(entry.id.as_bytes());
         row.extend_from_slice(&entry.body);
         if self.has_checksum(*round) {
-            row.extend_from_slice(&checksum(*round, &row));
+            row.extend_from_slice(&checksum(*round, row));
         }
         row
     }

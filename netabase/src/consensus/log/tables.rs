@@ -92,11 +92,12 @@ fn write<'g>(
     raise(&mut chosen, mirror.epoch, mirror.chosen)?;
     raise(&mut transaction.open_table(BALLOTS)?, mirror.epoch, mirror.ballot)?;
     let mut entries = transaction.open_table(ENTRIES)?;
+    let mut buffer = Vec::new();
     let journaled = std::mem::take(&mut mirror.journaled);
     for row in journaled.into_iter().chain(mirror.accepted_from(0)) {
         let stored = entries.get((mirror.epoch, row.round))?.and_then(|stored| read_entry_head(stored.value()));
         if stored != Some((row.ballot, row.entry.id)) {
-            entries.insert((mirror.epoch, row.round), mirror.row_format.encode(&row).as_slice())?;
+            entries.insert((mirror.epoch, row.round), mirror.row_format.encode(&row, &mut buffer))?;
         }
     }
     if let Some(through) = removed_through {

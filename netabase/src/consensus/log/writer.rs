@@ -41,7 +41,7 @@ pub(super) fn spawn(
     let (queue, mut inbox, status, alive) = Queue::new();
     let copier = Copier::new(queue.downgrade());
     let epoch = lock(&mirror).epoch;
-    let writer = Writer { copier, journal, file, mirror, size, epoch, status };
+    let writer = Writer { copier, journal, payload: Vec::new(), file, mirror, size, epoch, status };
     let shared = Arc::clone(&writer.status.task);
     let task = async move {
         writer.run(&mut inbox).await;
@@ -51,13 +51,15 @@ pub(super) fn spawn(
         while inbox.requests.recv().await.is_some() {}
         drop(alive);
     };
-    tasks::spawn_thread("netabase-log", || shared.run(task))?;
+    tasks::spawn_thread("netabase-log", || shared.run(tokio::task::coop::unconstrained(task)))?;
     Ok(queue)
 }
 
 pub(super) struct Writer {
     copier: Copier,
     pub(super) journal: Journal,
+    /// That of the last group in the journal. The next one reuses its memory.
+    payload: Vec<u8>,
     pub(super) file: LogFile,
     pub(super) mirror: Arc<Mutex<Mirror>>,
     pub(super) size: Arc<Mutex<LogSize>>,
@@ -158,7 +160,7 @@ impl Writer {
         // After a copy, few rows remain, so restart the ring now.
         if !(has_copied && self.journal.is_half_full())
             && let Some(journaled) = self.journal_group(group)
-            && self.journal.append(&journaled.encode()?)?
+            && self.journal.append(journaled.encode(&mut self.payload)?)?
         {
             self.copy_if_due(group.iter().filter_map(|request| request.op.pruned_round()).max())?;
             return Ok(Committed::InJournal(journaled.records));

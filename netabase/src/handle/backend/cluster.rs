@@ -1,5 +1,6 @@
 //! The calls that need a cluster, on a member and on a client.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -79,11 +80,22 @@ impl Origin {
 
     /// Submits a write or a transaction, and waits until it is applied.
     pub(crate) async fn submit(&self, action: Action) -> Result<Applied> {
-        let is_new_cluster = self.level().is_ok_and(|level| level == Level::FIRST);
-        if is_new_cluster && action.writes().iter().any(|write| self.has_embedded_json(write)) {
+        if self.is_new_cluster()? && action.writes().iter().any(|write| self.has_embedded_json(write)) {
             Box::pin(self.settled_level()).await?;
         }
         Arc::clone(self.submitter()?).submit_writes(action, Some(self.record_bytes_max())).await
+    }
+
+    /// Looks the level up only until it has risen.
+    fn is_new_cluster(&self) -> Result<bool> {
+        let has_later_level = &self.submitter()?.has_later_level;
+        if has_later_level.load(Ordering::Relaxed) {
+            return Ok(false);
+        }
+
+        let Ok(level) = self.level() else { return Ok(false) };
+        has_later_level.store(level > Level::FIRST, Ordering::Relaxed);
+        Ok(level == Level::FIRST)
     }
 
     fn has_embedded_json(&self, write: &Write) -> bool {

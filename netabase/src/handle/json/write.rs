@@ -29,6 +29,7 @@ use crate::Netabase;
 use crate::command::{Applied, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
+use crate::handle::bulk::write_all;
 use crate::handle::create::new_key;
 use crate::handle::encode::check_size;
 use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
@@ -128,6 +129,14 @@ impl JsonRecords {
         if self.is_in_copy(record_type) && !record_type.newest()?.has_merged_fields() {
             drop(records);
             return self.put_all_in_copy(record_type.id, checked).await;
+        }
+
+        if !record_type.newest()?.has_merged_fields() {
+            drop(records);
+            let record = record_type.id;
+            let put = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Put { record, value });
+            let puts = Box::new(checked.into_iter().map(move |checked| checked.map(put)));
+            return write_all(self.origin()?, record_type.vtable, puts, |_, outcome| outcome).await;
         }
 
         let mut writes = Vec::with_capacity(checked.len());

@@ -318,9 +318,25 @@ impl<'c> TransactionCall<'c> {
         match attempt {
             Ok(RunEnd::Done(_)) => self.open_turn.on_committed(),
             Ok(RunEnd::Again(Again::Lost)) => self.contender.on_conflict(began.elapsed()),
+            Ok(RunEnd::Again(Again::Disturbed)) | Err(_) if self.must_learn_refusal(&attempt) => {
+                return Ok(RunEnd::Again(Again::NewRefusal));
+            }
             _ => {}
         }
         attempt
+    }
+
+    /// Returns whether the log may have refused a write that the closure of a client took for accepted.
+    fn must_learn_refusal(&self, attempt: &Result<RunEnd>) -> bool {
+        let is_refusal = matches!(
+            attempt,
+            Ok(_)
+                | Err(Error::SchemaMismatch { .. }
+                    | Error::UpgradePending { .. }
+                    | Error::Codec { .. }
+                    | Error::NotAuthorized { .. })
+        );
+        is_refusal && lock(&self.predicted_refusals).on_refused_commit()
     }
 
     fn why_unfinished(&self, duration: Duration) -> Again {

@@ -18,15 +18,18 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    pub(super) fn of(Transaction { reads, writes, .. }: &Transaction, catalog: &Catalog) -> Claims {
+    pub(super) fn of(Transaction { reads, writes, computed, .. }: &Transaction, catalog: &Catalog) -> Claims {
         // A key costs the decoding of its record, so skip the types of which no record was read.
         let read_types = BTreeSet::from_iter(reads.iter().filter_map(|read| match read {
             Read::Record { record, .. } | Read::Hidden { record, .. } => Some(*record),
             _ => None,
         }));
-        let candidates = writes.iter().filter(|write| read_types.contains(&write.record())).take(CLAIMS_MAX);
-        let changed_keys =
-            BTreeSet::from_iter(candidates.filter_map(|write| Some((write.record(), write.key(catalog)?))));
+        let candidates = writes.iter().enumerate().filter(|(_, write)| read_types.contains(&write.record()));
+        let key_of = |(position, write): (usize, &Write)| {
+            let known = computed.as_ref().and_then(|computed| computed.key_of(position));
+            Some((write.record(), known.or_else(|| write.key(catalog))?))
+        };
+        let changed_keys = BTreeSet::from_iter(candidates.take(CLAIMS_MAX).filter_map(key_of));
         let changed_types = BTreeSet::from_iter(writes.iter().map(Write::record));
 
         let mut claims = Claims::default();

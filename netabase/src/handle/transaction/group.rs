@@ -15,7 +15,7 @@ use futures::future::{BoxFuture, Shared};
 use tokio::sync::Notify;
 
 use super::run::Sequel;
-use crate::command::{Action, RANGE_ROWS_MAX, Read, Transaction};
+use crate::command::{Action, Computed, RANGE_ROWS_MAX, Read, Transaction};
 use crate::error::Error;
 use crate::handle::Origin;
 use crate::sync::lock;
@@ -98,6 +98,11 @@ impl Basis {
         if transaction.writes.len() != self.writes || !fit_together(&[transaction, &run]) {
             return None;
         }
+
+        // A run that only reads may have writes that it has given up.
+        let computed = if sequel.is_some() { run.computed } else { run.computed.map(Computed::without_writes) };
+        transaction.computed =
+            transaction.computed.take().zip(computed).and_then(|(first, next)| first.followed_by(next));
 
         run.reads.retain(|read| !transaction.reads.contains(read));
         transaction.reads.append(&mut run.reads);

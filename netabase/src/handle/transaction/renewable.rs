@@ -77,7 +77,9 @@ impl RenewableReads {
         // After an error, the closure runs again, and gets the error itself.
         let renewed = self.read_again(origin).await.unwrap_or_default();
         let mut has_changed = false;
-        for read in &mut Arc::make_mut(transaction).reads {
+        let transaction = Arc::make_mut(transaction);
+        transaction.computed = None;
+        for read in &mut transaction.reads {
             let Read::Record { record, key, round } = read else { continue };
             let new_round = renewed.iter().find_map(|new| match new {
                 Read::Record { record: of, key: at, round } if (*of, at) == (*record, &*key) => Some(*round),

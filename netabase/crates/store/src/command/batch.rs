@@ -55,7 +55,7 @@ impl Batch {
         if version != VERSION {
             return Err(Undecodable("an unknown version"));
         }
-        let mut commands = Vec::new();
+        let mut commands = Vec::with_capacity(count_commands(&rest));
         while !rest.is_empty() {
             if commands.len() == COMMANDS_MAX {
                 return Err(Undecodable("too many commands"));
@@ -90,6 +90,18 @@ impl Batch {
     }
 }
 
+/// Only follows their lengths, so the result is a guess for invalid bytes.
+fn count_commands(mut bytes: &[u8]) -> usize {
+    let mut count = 0;
+    while count < COMMANDS_MAX
+        && let Some((length, rest)) = bytes.split_first_chunk()
+    {
+        bytes = rest.get(u32::from_be_bytes(*length) as usize..).unwrap_or_default();
+        count += 1;
+    }
+    count
+}
+
 /// Collects commands in a body.
 #[derive(Debug)]
 pub struct BatchBuilder {
@@ -98,9 +110,14 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    #[expect(clippy::new_without_default, reason = "one constructor is enough")]
+    #[expect(clippy::new_without_default, reason = "a body begins with its version")]
     pub fn new() -> Self {
-        let mut body = BytesMut::new();
+        BatchBuilder::with_room(0, 0)
+    }
+
+    /// Has room for this many commands with this size in total.
+    pub fn with_room(commands: usize, bytes: usize) -> Self {
+        let mut body = BytesMut::with_capacity((1 + 4 * commands + bytes).min(BATCH_BYTES));
         body.put_u8(VERSION);
         BatchBuilder { body, commands: 0 }
     }

@@ -10,7 +10,7 @@
 //!         [0 | 1, request id 16 | 2, request id 16, bytes returned value (not empty)]
 //!         3 and 4 are 1 and 2 of a trusted handle. 5 and 6 are those of a user, with [user 16][token 16][client 16] before the id
 //!         9 to 14 are 1 to 6, followed by a call
-//!         [reads BE4][read ...][writes BE4][write ...][turn, optional][grouped ...]
+//!         [reads BE4][read ...][writes BE4][write ...][turn, optional][grouped ...][4 if it is bulk]
 //!   call  [0: transaction, 1: put, 2: insert, 3: remove, 4: update, 5: create][RecordId or 0 BE4][0 | 1, fingerprint 16]
 //!   turn  [1][queue BE8][milliseconds to hold BE2][0 | 1, RecordId BE4]
 //!   grouped [2 | 3: its record existed][a request id with its tag, as above]
@@ -291,11 +291,15 @@ mod tests {
         ];
         let value = prop::collection::vec(any::<u8>(), 0..9);
         let name = (any::<[u8; 16]>(), value).prop_map(|(id, value)| RequestId(id).returning(value));
-        let transaction =
-            (prop::option::of(name), prop::collection::vec(read, 0..4), prop::collection::vec(write.clone(), 0..4))
-                .prop_map(|(name, reads, writes)| {
-                    Action::Transact(Arc::new(Transaction { name, reads, writes, ..Transaction::default() }))
-                });
+        let transaction = (
+            prop::option::of(name),
+            prop::collection::vec(read, 0..4),
+            prop::collection::vec(write.clone(), 0..4),
+            any::<bool>(),
+        )
+            .prop_map(|(name, reads, writes, is_bulk)| {
+                Action::Transact(Arc::new(Transaction { name, reads, writes, is_bulk, ..Transaction::default() }))
+            });
         let member = || prop::collection::vec(any::<u8>(), 1..64).prop_map(MemberId::new);
         let addresses = || prop::collection::vec("[ -~]{0,40}", 0..4);
         let membership = prop_oneof![

@@ -14,6 +14,7 @@ mod batch;
 mod call;
 #[expect(clippy::module_inception, reason = "the module of the command type itself")]
 mod command;
+mod computed;
 mod conversion;
 mod encoded;
 mod entry;
@@ -32,6 +33,7 @@ pub use self::batch::{
 };
 pub use self::call::{Call, CallKind, Fingerprint};
 pub use self::command::{Action, Command, ErasureStep, NODE_NUMBER_MIN, SessionId};
+pub use self::computed::Computed;
 pub use self::conversion::{Conversion, ConvertedValue};
 pub use self::encoded::EncodedCommand;
 pub use self::entry::{Entry, EntryId, EntryIds};
@@ -52,6 +54,7 @@ pub use self::transaction::{Digest, RangeRead, Read, Transaction};
 pub use self::turn::TurnRequest;
 pub use self::write::{RECORD_BYTES_CEILING, RequestId, Write};
 
+pub(crate) use self::computed::ComputedWrite;
 pub(crate) use self::prepare::{CheckedRecord, Claim};
 pub(crate) use self::transaction::HIDDEN_ROWS_MAX;
 pub use self::transaction::RANGE_ROWS_MAX;

@@ -17,8 +17,8 @@ pub struct Applied {
     pub round: u64,
     /// Whether there was a record with the same key before. For a transaction, this refers to its only write.
     pub existed: bool,
-    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), how many eventual records a step has removed, or the
-    /// `StampChange` of a write with merged fields.
+    /// The result of [`Action::TakeNumber`](super::Action::TakeNumber), how many eventual records a step has removed, the
+    /// bits for [`of_write`](Self::of_write), or the `StampChange` of a write with merged fields.
     pub number: Option<u64>,
     /// Whether this is the recorded outcome of an earlier command. Set only for a request id with a [`Call`](super::Call).
     pub is_repetition: bool,
@@ -27,6 +27,17 @@ pub struct Applied {
 impl Applied {
     pub fn new(round: u64, existed: bool) -> Applied {
         Applied { round, existed, number: None, is_repetition: false }
+    }
+
+    /// Returns the outcome of the write at this position in a bulk transaction.
+    pub fn of_write(self, position: usize) -> Applied {
+        let bit = Applied::bit_of_write(position);
+        Applied::new(self.round, self.number.is_some_and(|existed| existed & bit != 0))
+    }
+
+    /// Returns the bit of `number` that is set if the record of that write existed.
+    pub(crate) fn bit_of_write(position: usize) -> u64 {
+        u32::try_from(position).ok().and_then(|position| 1_u64.checked_shl(position)).unwrap_or(0)
     }
 }
 

@@ -12,6 +12,7 @@ use std::ops::Bound;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::call::Call;
+use super::computed::Computed;
 use super::request::{GroupedRequest, IdempotentRequest};
 use super::turn::TurnRequest;
 use super::wire::{Undecodable, put_bytes, take, take_bytes, write_from_tag, write_tag};
@@ -33,6 +34,10 @@ pub struct Transaction {
     pub turn: Option<TurnRequest>,
     /// In place of `name`. Recorded if the transaction commits. It is refused if one of them is known.
     pub grouped: Vec<GroupedRequest>,
+    /// Whether each write needs a receipt of its own: see [`Applied::of_write`](super::Applied::of_write). From protocol level 6 on.
+    pub is_bulk: bool,
+    /// Only on the node that has run the closure. Remove it when you change a read.
+    pub computed: Option<Computed>,
 }
 
 /// A read that must still be valid when the transaction is applied.
@@ -99,6 +104,7 @@ const READ_WHOLE_TYPE: u8 = 6;
 const TURN: u8 = 1;
 const GROUPED: u8 = 2;
 const GROUPED_EXISTED: u8 = 3;
+const BULK: u8 = 4;
 
 /// The most bytes of a transaction in a command, in addition to keys and values: the header, one read and one write.
 pub(super) const TRANSACTION_OVERHEAD_BYTES: usize = 21 + 4 + (1 + 4 + 4 + 8) + 4 + (1 + 4 + 4);
@@ -132,6 +138,9 @@ impl Read {
 impl Transaction {
     /// By how much its call and its request for a turn may take a transaction over the limit of an entry.
     pub const NOTES_BYTES_MAX: usize = Call::BYTES_MAX + TurnRequest::BYTES_MAX;
+
+    /// The outcome of a bulk transaction has a bit for each of this many writes.
+    pub const BULK_WRITES_MAX: usize = u64::BITS as usize;
 
     /// Returns its own request id, and those of its group.
     pub fn names(&self) -> impl Iterator<Item = &IdempotentRequest> {
@@ -173,7 +182,7 @@ impl Transaction {
         let name = 21 + self.name.as_ref().map_or(0, IdempotentRequest::variable_bytes);
         let turn = self.turn.map_or(0, |_| TurnRequest::BYTES_MAX);
         let grouped: usize = self.grouped.iter().map(|grouped| 1 + 21 + grouped.name.variable_bytes()).sum();
-        name + 4 + reads + 4 + writes + turn + grouped
+        name + 4 + reads + 4 + writes + turn + grouped + usize::from(self.is_bulk)
     }
 
     pub(super) fn encode_into(&self, out: &mut BytesMut) {
@@ -237,6 +246,9 @@ impl Transaction {
             out.put_u8(if *existed { GROUPED_EXISTED } else { GROUPED });
             name.encode_into(out);
         }
+        if self.is_bulk {
+            out.put_u8(BULK);
+        }
     }
 
     /// Returns the encoding of the transaction alone, as sent between clients and members.
@@ -289,8 +301,9 @@ impl Transaction {
                 _ => return Err(Undecodable("an unknown kind of read")),
             });
         }
-        let mut writes = Vec::new();
-        for _ in 0..u32::from_be_bytes(take(bytes)?) {
+        let count = u32::from_be_bytes(take(bytes)?) as usize;
+        let mut writes = Vec::with_capacity(count.min(Transaction::BULK_WRITES_MAX));
+        for _ in 0..count {
             let [tag] = take(bytes)?;
             let record = RecordId(u32::from_be_bytes(take(bytes)?));
             let payload = take_bytes(bytes)?;
@@ -299,6 +312,7 @@ impl Transaction {
 
         let mut turn = None;
         let mut grouped = Vec::new();
+        let mut is_bulk = false;
         while !bytes.is_empty() {
             match take(bytes)? {
                 [TURN] if turn.is_none() && grouped.is_empty() => turn = Some(TurnRequest::decode(bytes)?),
@@ -307,10 +321,11 @@ impl Transaction {
                     let name = IdempotentRequest::decode(tag, bytes)?;
                     grouped.push(GroupedRequest { name, existed: kind == GROUPED_EXISTED });
                 }
+                [BULK] if bytes.is_empty() => is_bulk = true,
                 _ => return Err(Undecodable("unexpected trailing bytes")),
             }
         }
-        Ok(Transaction { name, reads, writes, turn, grouped })
+        Ok(Transaction { name, reads, writes, turn, grouped, is_bulk, computed: None })
     }
 }
 

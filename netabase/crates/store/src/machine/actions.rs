@@ -16,8 +16,8 @@ use super::write_rules::{CascadeBudget, WriteRules};
 use super::{erasure, level, migration, numbers, prepare, quiet, read_set, removal};
 use crate::Error;
 use crate::command::{
-    Action, Applied, GroupedRequest, MembershipChange, NumbersCommand, NumbersStep, Outcome, RANGE_ROWS_MAX, Read,
-    RecordKey, Refusal, RequestOwner, Transaction, Write,
+    Action, Applied, ComputedWrite, GroupedRequest, MembershipChange, NumbersCommand, NumbersStep, Outcome,
+    RANGE_ROWS_MAX, Read, RecordKey, Refusal, RequestOwner, Transaction, Write,
 };
 use crate::level::Level;
 use crate::schema::{Catalog, RecordId};
@@ -33,6 +33,8 @@ pub(super) struct MutableState<'m, 'd> {
     pub(super) requests: &'m mut Requests,
     pub(super) roster: &'m mut Arc<Roster>,
     pub(super) draft: &'m mut Draft<'d>,
+    /// The writes of a transaction whose closure has run on exactly these rows.
+    pub(super) computed: Option<&'m [ComputedWrite]>,
 }
 
 impl MutableState<'_, '_> {
@@ -77,7 +79,7 @@ impl MutableState<'_, '_> {
             return Ok(outcome);
         }
         match action {
-            Action::Write(write) => return self.write(write, round, &mut CascadeBudget::per_command()),
+            Action::Write(write) => return self.write(write, None, round, &mut CascadeBudget::per_command()),
             Action::Transact(transaction) => return self.transact(transaction, log_position),
             Action::MembershipChange(change) => return self.change_membership(change, log_position),
             Action::Expire { now_ms } => {
@@ -152,7 +154,13 @@ impl MutableState<'_, '_> {
         Ok(())
     }
 
-    fn write(&mut self, write: &Write, round: u64, budget: &mut CascadeBudget) -> Result<Outcome, Error> {
+    fn write(
+        &mut self,
+        write: &Write,
+        computed: Option<&ComputedWrite>,
+        round: u64,
+        budget: &mut CascadeBudget,
+    ) -> Result<Outcome, Error> {
         let (write_rules, versions) = (self.write_rules, &*self.versions);
         if let Some(refusal) = migration::refusal_for(versions, write.record()) {
             return Ok(Err(refusal));
@@ -169,7 +177,14 @@ impl MutableState<'_, '_> {
             self.draft.write(swept);
         }
         loop {
-            let (changes, outcome) = write_rules.apply_within(self.draft, versions, (write, round), budget)?;
+            let mut compute = || write_rules.apply_within(self.draft, versions, (write, round), budget);
+            let (changes, outcome) = match computed {
+                Some(ComputedWrite { rows, applied, .. }) => {
+                    debug_assert_eq!(compute()?, (rows.clone(), Ok(*applied)), "other nodes compute other rows");
+                    (rows.clone(), Ok(*applied))
+                }
+                None => compute()?,
+            };
             if let Some(refusal) = changes.cascaded.iter().find_map(|it| migration::refusal_for(versions, it.record)) {
                 return Ok(Err(refusal));
             }
@@ -226,28 +241,14 @@ impl MutableState<'_, '_> {
                 return Ok(taken);
             }
         }
-        self.load_changed(transaction)?;
-        if !quiet::check(self.versions, self.draft, transaction, log_position.round)
-            || !read_set::are_unchanged(self.draft, &transaction.reads, |record| self.write_rules.vtable(record))?
-        {
+        if !quiet::check(self.versions, self.draft, transaction, log_position.round) || !self.reads_hold(transaction)? {
             return Ok(Err(Refusal::Conflict));
         }
         if self.versions.level() >= Level::FOURTH && removal::has_read_marked(self.draft, transaction)? {
             return Ok(Err(Refusal::Locked));
         }
         self.draft.begin();
-        let mut budget = CascadeBudget::per_command();
-        let mut outcome = Ok(Applied::new(log_position.round, false));
-        let own_writes = transaction.writes.iter().filter(|write| !matches!(write, Write::Clear { .. })).count();
-        for write in &transaction.writes {
-            match self.write(write, log_position.round, &mut budget)? {
-                Ok(applied) => outcome = Ok(Applied { existed: applied.existed && own_writes == 1, ..applied }),
-                Err(refusal) => {
-                    outcome = Err(refusal);
-                    break;
-                }
-            }
-        }
+        let outcome = self.write_all(transaction, log_position.round)?;
         if outcome.is_ok() {
             self.draft.commit()
         } else {
@@ -255,6 +256,41 @@ impl MutableState<'_, '_> {
         }
         self.record_requests(transaction, log_position, &outcome)?;
         Ok(outcome)
+    }
+
+    fn reads_hold(&mut self, transaction: &Transaction) -> Result<bool, Error> {
+        let write_rules = self.write_rules;
+        let check =
+            |draft: &Draft<'_>| read_set::are_unchanged(draft, &transaction.reads, |record| write_rules.vtable(record));
+        if self.computed.is_some() {
+            debug_assert!(check(self.draft)?, "other nodes find a conflict");
+            return Ok(true);
+        }
+
+        self.load_changed(transaction)?;
+        check(self.draft)
+    }
+
+    /// Stops at the first refusal.
+    fn write_all(&mut self, transaction: &Transaction, round: u64) -> Result<Outcome, Error> {
+        let own_writes = transaction.writes.iter().filter(|write| !matches!(write, Write::Clear { .. })).count();
+        let mut budget = CascadeBudget::per_command();
+        let mut last = Applied::new(round, false);
+        let mut existed_bits = 0;
+
+        for (position, write) in transaction.writes.iter().enumerate() {
+            let computed = self.computed.and_then(|writes| writes.get(position));
+            last = match self.write(write, computed, round, &mut budget)? {
+                Ok(applied) => applied,
+                refused => return Ok(refused),
+            };
+            if last.existed {
+                existed_bits |= Applied::bit_of_write(position);
+            }
+        }
+
+        let number = if transaction.is_bulk { Some(existed_bits) } else { last.number };
+        Ok(Ok(Applied { existed: last.existed && own_writes == 1, number, ..last }))
     }
 
     /// Loads the records that the check of the reads, and probably also a write, will need.

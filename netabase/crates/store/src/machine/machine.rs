@@ -289,6 +289,17 @@ impl Machine {
     /// Returns an error without changing anything if `round` is not the next round. After any other error this node
     /// cannot continue.
     pub fn apply(&mut self, round: u64, entry: &Entry) -> Result<Vec<CommandAnswer>, Error> {
+        self.apply_with(round, entry, |_, _| None)
+    }
+
+    /// Like [`apply`](Self::apply). `own_transaction` returns the original of a command of this node by its session and its
+    /// number, which may have been [computed](crate::command::Computed) already.
+    pub fn apply_with(
+        &mut self,
+        round: u64,
+        entry: &Entry,
+        own_transaction: impl FnOnce(SessionId, u64) -> Option<Arc<Transaction>>,
+    ) -> Result<Vec<CommandAnswer>, Error> {
         if self.failed {
             return Err(StoreError::Failed("an earlier round failed on this node: restart it".to_owned()).into_error());
         }
@@ -308,7 +319,19 @@ impl Machine {
         let mut answers = Vec::with_capacity(batch.commands.len());
         self.attempts.clear();
         self.store.keep_removed_numbers(self.versions.level() >= Level::THIRD);
+
+        // Only the first command meets the rows on which its closure has run.
+        let own = match batch.commands.first() {
+            Some(Command::Execute { session, number, action: Action::Transact(chosen), .. }) => {
+                own_transaction(*session, *number)
+                    .filter(|own| own.reads == chosen.reads && own.writes == chosen.writes)
+            }
+            _ => None,
+        };
+        let computed = own.as_ref().and_then(|own| own.computed.as_ref()?.writes_of(own, round));
+
         let mut draft = self.store.draft();
+        draft.reserve(batch.commands.iter().map(|command| command.writes().len()).sum());
         for (position, command) in (0_u32..).zip(batch.commands) {
             let log_position = LogPosition { round, position };
             match command {
@@ -334,6 +357,7 @@ impl Machine {
                                 requests: &mut self.requests,
                                 roster: &mut self.roster,
                                 draft: &mut draft,
+                                computed: if position == 0 { computed } else { None },
                             };
                             let outcome = state.execute(&action, log_position).inspect_err(|_| self.failed = true)?;
                             if let Action::Transact(transaction) = action {

@@ -19,7 +19,7 @@ use super::removal::doomed_in_the_way;
 use super::versions::Versions;
 use super::write_rules::{Affected, Cascade, CascadeBudget, WriteRules};
 use crate::Error;
-use crate::command::{Read, Refusal, Write};
+use crate::command::{Computed, ComputedWrite, Read, Refusal, Transaction, Write};
 use crate::schema::{After, Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{Lifetimes, Rows, RowsExt, TransactionView, View};
 
@@ -43,6 +43,8 @@ pub struct OpenTransaction {
     writes: Vec<Write>,
     /// Whether the last one has found a record.
     existed: bool,
+    /// `None` if `apply` could come to another result, even on the same rows.
+    computed: Option<Computed>,
 }
 
 /// A refused write.
@@ -61,11 +63,13 @@ impl OpenTransaction {
 
     /// Starts a transaction that sees the writes of this one. Both must be committed as one.
     pub fn sequel(&self) -> Self {
-        OpenTransaction::on(self.branch.clone(), self.versions.clone())
+        OpenTransaction::on(self.branch.fork(), self.versions.clone())
     }
 
     fn on(branch: TransactionView, versions: Option<Arc<Versions>>) -> Self {
+        let computed = (!branch.may_have_removal()).then(|| Computed::new(branch.below().applied()));
         OpenTransaction {
+            computed,
             branch,
             read_set: ReadSet::default(),
             versions,
@@ -95,7 +99,6 @@ impl OpenTransaction {
 
     /// Returns the stored value under `key`.
     pub fn get(&mut self, record: RecordId, vtable: &RecordVtable, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.branch.load(record, key)?;
         self.read_set.get(&self.branch, record, vtable, key)
     }
 
@@ -122,6 +125,7 @@ impl OpenTransaction {
     /// Makes the commit also depend on these reads, which may come from another view.
     pub fn set_conditions(&mut self, reads: Arc<[Read]>) {
         self.conditions = Some(reads);
+        self.computed = None;
     }
 
     /// Performs a write, which later reads of the transaction see, unless it is refused.
@@ -143,22 +147,25 @@ impl OpenTransaction {
         }
         let write = updated.as_ref().unwrap_or(write);
         while let Some(swept) = doomed_in_the_way(write_rules, versions, &self.branch, write, round)? {
-            self.branch.write(swept);
+            self.branch.write(&swept);
         }
         if let Some(cascade) = write_rules.cascade(&self.branch, versions, write, self.budget)? {
+            self.computed = None;
             return self.remove(write_rules, versions, write, &cascade);
         }
 
         let (rows, outcome) = write_rules.apply_within(&self.branch, versions, (write, round), &mut self.budget)?;
         if let Some(removal) = overdue_removal((write_rules, versions), &self.branch, (write, &outcome), round)? {
-            self.branch.write(removal);
+            self.branch.write(&removal);
+            self.computed = None;
             return self.write(write_rules, catalog, write);
         }
-        self.existed = outcome.as_ref().map_or(self.existed, |applied| applied.existed);
-        let Err(refusal) = outcome else {
-            self.branch.write(rows);
-            self.writes.push(write.clone());
-            return Ok(Ok(()));
+        let refusal = match outcome {
+            Ok(applied) => {
+                self.accept(ComputedWrite { write: write.clone(), rows, applied });
+                return Ok(Ok(()));
+            }
+            Err(refusal) => refusal,
         };
         let (record, active) = (write.record(), versions.active(write.record()));
         let newest = catalog.record(record);
@@ -182,6 +189,17 @@ impl OpenTransaction {
             None => false,
         };
         Ok(Err(RefusedWrite { refusal, blocked_by_expired }))
+    }
+
+    fn accept(&mut self, accepted: ComputedWrite) {
+        self.existed = accepted.applied.existed;
+        self.branch.write(&accepted.rows);
+        self.writes.push(accepted.write.clone());
+
+        let computed = self.computed.take();
+        if accepted.write.is_plain() {
+            self.computed = computed.and_then(|computed| computed.with(accepted));
+        }
     }
 
     fn remove(
@@ -214,7 +232,7 @@ impl OpenTransaction {
 
         self.existed = cascade.roots > 0;
         self.budget = cascade.left.clone().unwrap_or(self.budget);
-        self.branch.write(rows);
+        self.branch.write(&rows);
         self.writes.push(write.clone());
         Ok(Ok(()))
     }
@@ -256,20 +274,29 @@ impl OpenTransaction {
         std::mem::take(&mut self.writes)
     }
 
-    /// Returns everything that was read.
-    pub fn into_reads(mut self) -> Vec<Read> {
-        let concealed = std::mem::take(&mut self.concealed);
-        let conditions = self.conditions.take();
+    /// Returns the whole transaction for the commit on this node.
+    pub fn into_transaction(mut self) -> Transaction {
+        let writes = self.take_writes();
+        let computed = self.computed.take();
+        Transaction { reads: self.into_reads(), writes, computed, ..Transaction::default() }
+    }
 
-        let mut reads = self.into_visible_reads();
-        reads.extend(concealed.into_reads());
-        reads.extend_from_slice(conditions.as_deref().unwrap_or_default());
+    /// Returns everything that was read.
+    pub fn into_reads(self) -> Vec<Read> {
+        let mut reads = self.read_set.into_reads();
+        reads.extend(self.concealed.into_reads());
+        reads.extend_from_slice(self.conditions.as_deref().unwrap_or_default());
         reads
     }
 
     /// Returns the reads that a client may see.
-    pub fn into_visible_reads(self) -> Vec<Read> {
-        self.read_set.into_reads()
+    pub fn visible_reads(&self) -> Vec<Read> {
+        self.read_set.clone().into_reads()
+    }
+
+    /// Returns the number of the [visible reads](Self::visible_reads).
+    pub fn visible_read_count(&self) -> usize {
+        self.read_set.len()
     }
 
     fn versions(&mut self) -> Result<Arc<Versions>, Error> {

@@ -29,7 +29,7 @@ use crate::storage::{
 };
 
 /// The reads of a transaction so far.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ReadSet {
     records: BTreeMap<(RecordId, Bytes), SeenRecord>,
     ranges: Vec<RangeRead>,
@@ -229,6 +229,10 @@ impl ReadSet {
         Ok(())
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.records.len() + self.ranges.len() + self.whole_types.len()
+    }
+
     /// Returns everything that was read.
     pub(crate) fn into_reads(self) -> Vec<Read> {
         let records = self.records.into_iter().map(|((record, key), SeenRecord { round, hidden })| {
@@ -248,7 +252,7 @@ impl ReadSet {
         vtable: Option<&RecordVtable>,
         key: &[u8],
     ) -> Result<(), Error> {
-        let stored = branch.undoomed_below(record, key)?;
+        let stored = branch.below().undoomed(record, key)?;
         let mut seen = SeenRecord { round: stored.as_ref().map_or(0, |(round, _)| *round), hidden: false };
         if let Some(((_, value), now_ms)) = stored.zip(branch.read_at_ms())
             && let Some(vtable) = vtable.filter(|vtable| vtable.expires())
@@ -415,15 +419,19 @@ fn digest(rows: &dyn Rows, range: &Range<'_>, budget: &mut RowBudget) -> Result<
     let mut hasher = blake3::Hasher::new();
     let doomed = Doomed::of(rows)?;
     let mut count = 0;
-    for row in rows.scan(as_slice(lower), as_slice(upper), false)? {
-        let (row_key, row_value) = row?;
+    let mut scan = rows.scan(as_slice(lower), as_slice(upper), false)?;
+    while let Some((row_key, row_value)) = scan.advance()? {
         let key = match index {
-            None => layout::split_record_key(&row_key),
-            Some(_) => layout::split_index_row(&row_key, &row_value).map(|(_, key)| key),
+            None => row_key.get(layout::RECORD_PREFIX_BYTES..),
+            Some(_) => layout::index_row_parts(row_key, row_value).map(|(_, key)| key),
         };
-        let stored = match (index, &key) {
-            (None, _) => layout::split_record_value(&row_value),
-            (Some(_), Some(key)) => Some(rows.stored(*record, key)?.unwrap_or_default()),
+        let found;
+        let stored = match (index, key) {
+            (None, _) => layout::record_value_parts(row_value),
+            (Some(_), Some(key)) => {
+                found = rows.stored(*record, key)?.unwrap_or_default();
+                Some((found.0, &found.1[..]))
+            }
             (Some(_), None) => None,
         };
         let is_hidden = match (&key, &stored, &hides) {
@@ -440,7 +448,7 @@ fn digest(rows: &dyn Rows, range: &Range<'_>, budget: &mut RowBudget) -> Result<
             continue;
         }
         count += 1;
-        hasher.update(&(row_key.len() as u64).to_be_bytes()).update(&row_key);
+        hasher.update(&(row_key.len() as u64).to_be_bytes()).update(row_key);
         // A damaged row has no round. `u64::MAX` makes it count as changed.
         hasher.update(&stored.map_or(u64::MAX, |(round, _)| round).to_be_bytes());
     }

@@ -246,14 +246,14 @@ impl ChangeTable {
         let lower = self.floor.key();
         let upper = layout::change_key(ChangePosition::start_of(round));
         let mut last = None;
-        for row in Scan::over(None, below, Bound::Included(&lower), Bound::Excluded(&upper), false)? {
-            let (key, value) = row?;
-            let place = place_of(&key).map_err(StoreError::into_error)?;
+        let mut old_rows = Scan::over(None, below, Bound::Included(&lower), Bound::Excluded(&upper), false)?;
+        while let Some((key, value)) = old_rows.advance()? {
+            let place = place_of(key).map_err(StoreError::into_error)?;
             if self.floor.dropped >= goal && last != Some(place.round) {
                 break;
             }
             last = Some(place.round);
-            let dropped = written_before(&value).map_err(StoreError::into_error)?;
+            let dropped = written_before(value).map_err(StoreError::into_error)?;
             if dropped < self.floor.dropped || dropped > self.written {
                 return Err(damaged("the byte counters are inconsistent").into_error());
             }
@@ -303,6 +303,10 @@ impl RoundChanges {
         if self.bytes <= self.bytes_max {
             self.list.push(change);
         }
+    }
+
+    pub(super) fn reserve(&mut self, changes: usize) {
+        self.list.reserve_exact(changes);
     }
 
     pub(super) fn count(&self) -> usize {

@@ -222,12 +222,12 @@ impl Subject {
                         Some(value) => self.rows.insert(key.clone(), value.clone()),
                         None => self.rows.remove(key),
                     };
-                    draft.write(WriteSet { rows: vec![(key.clone(), value.clone())], ..WriteSet::default() });
+                    draft.write(WriteSet::of_rows([(key.clone(), value.clone())]));
                 }
                 draft.install(round).expect("memory reads");
                 assert_eq!(scan_all(&before.0, false), Vec::from_iter(before.1), "an older view changed");
             }
-            Step::DroppedRound(rows) => store.draft().write(WriteSet { rows: rows.clone(), ..WriteSet::default() }),
+            Step::DroppedRound(rows) => store.draft().write(WriteSet::of_rows(rows.clone())),
             Step::BeginFlush => {
                 if let Some(flush) = store.begin_flush() {
                     self.flushing = self.rows.clone();

@@ -21,23 +21,34 @@ use crate::sync::lock;
 
 /// How many records of each type some writes have added. Removals count as negative.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CountChanges(SortedMap<RecordId, i64>);
+pub struct CountChanges {
+    /// Most writes concern one type, and then need no allocation.
+    first: Option<(RecordId, i64)>,
+    others: SortedMap<RecordId, i64>,
+}
 
 impl CountChanges {
     pub(super) fn add(&mut self, record: RecordId, records: i64) {
-        *self.0.get_or_insert_with(record, || 0) += records;
+        match self.first.get_or_insert((record, 0)) {
+            (first, count) if *first == record => *count += records,
+            _ => *self.others.get_or_insert_with(record, || 0) += records,
+        }
     }
 
     pub(super) fn join(&mut self, other: &CountChanges) {
-        other.0.iter().for_each(|(record, records)| self.add(*record, *records));
+        other.iter().for_each(|(record, records)| self.add(record, records));
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.first.is_none()
     }
 
     fn of(&self, record: RecordId) -> i64 {
-        self.0.get(&record).copied().unwrap_or(0)
+        self.iter().find(|(counted, _)| *counted == record).map_or(0, |(_, records)| records)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (RecordId, i64)> {
+        self.first.into_iter().chain(self.others.iter().map(|(record, records)| (*record, *records)))
     }
 }
 
@@ -81,9 +92,9 @@ impl RecordCounts {
     /// Returns the row that stores the counts for the rows with this checksum.
     pub(super) fn row(&self, sum: Sum) -> (Bytes, Option<Bytes>) {
         let mut known = lock(&self.at_open).clone();
-        for (record, records) in &self.changes.0 {
-            if let Some(at_open) = known.count(*record) {
-                known.counts.insert(*record, at_open.wrapping_add_signed(*records));
+        for (record, records) in self.changes.iter() {
+            if let Some(at_open) = known.count(record) {
+                known.counts.insert(record, at_open.wrapping_add_signed(records));
             }
         }
         (

@@ -13,9 +13,10 @@ use super::inline_key::InlineKey;
 use super::kept_rows::KeptRows;
 use super::layout;
 use super::numbers::{RemovedNumbers, raise_counter};
+use super::overlay::Overlay;
 use super::scan::Scan;
 use super::sum::Sum;
-use super::view::{Overlay, Pending, Rows, View, Views};
+use super::view::{Pending, Rows, View, Views};
 use crate::Error;
 use crate::schema::RecordId;
 
@@ -36,21 +37,25 @@ pub struct Unflushed {
 }
 
 impl Unflushed {
-    pub(super) fn insert(&mut self, overlay: &mut Overlay, key: InlineKey, value: Option<Bytes>) {
-        let key_bytes = key.len() + ROW_OVERHEAD_BYTES;
-        let bytes = key_bytes + value.as_ref().map_or(0, Bytes::len);
-        self.memory += bytes;
-        self.written += bytes;
-        if let Some(before) = overlay.insert(key, value) {
-            self.memory -= key_bytes + before.map_or(0, |before| before.len());
-        }
+    pub(super) fn add(&mut self, overlay: &mut Overlay, rows: Pending) {
+        let bytes_of = |(key, value): &(InlineKey, Option<Bytes>)| {
+            key.len() + ROW_OVERHEAD_BYTES + value.as_ref().map_or(0, Bytes::len)
+        };
+
+        let mut added_bytes = 0;
+        let mut replaced_bytes = 0;
+        let rows = rows.into_iter().inspect(|row| added_bytes += bytes_of(row));
+        overlay.extend(rows, |replaced| replaced_bytes += bytes_of(&replaced));
+
+        self.memory = self.memory + added_bytes - replaced_bytes;
+        self.written += added_bytes;
     }
 }
 
 /// Rows that change together; `None` removes a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteSet {
-    pub rows: Vec<(Bytes, Option<Bytes>)>,
+    pub rows: Vec<(InlineKey, Option<Bytes>)>,
     /// The change of the record, for watchers.
     pub change: Option<Change>,
     /// The changes of the records that its removal takes with it. Watchers get them first.
@@ -61,8 +66,14 @@ pub struct WriteSet {
 }
 
 impl WriteSet {
+    /// Puts or removes rows that are not part of the checksum.
+    pub fn of_rows(rows: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> WriteSet {
+        WriteSet { rows: rows.into_iter().map(|(key, row)| (key.into(), row)).collect(), ..WriteSet::default() }
+    }
+
     /// Puts or removes one row, whose current value is in `rows`.
-    pub(crate) fn of_row(rows: &dyn Rows, key: Bytes, after: Option<Bytes>) -> Result<WriteSet, Error> {
+    pub(crate) fn of_row(rows: &dyn Rows, key: impl Into<InlineKey>, after: Option<Bytes>) -> Result<WriteSet, Error> {
+        let key = key.into();
         let before = rows.get(&key)?;
         let mut changes = WriteSet::default();
         changes.replace(key, before.as_deref(), after);
@@ -70,7 +81,8 @@ impl WriteSet {
     }
 
     /// Puts or removes a row. `before` must be its current value, because the checksum subtracts it.
-    pub fn replace(&mut self, key: Bytes, before: Option<&[u8]>, after: Option<Bytes>) {
+    pub fn replace(&mut self, key: impl Into<InlineKey>, before: Option<&[u8]>, after: Option<Bytes>) {
+        let key = key.into();
         if before.is_some() != after.is_some()
             && let Some(record) = layout::type_of_record_row(&key)
         {
@@ -87,12 +99,12 @@ impl WriteSet {
 
     /// Puts a row that is not part of the checksum.
     pub fn put(&mut self, key: Bytes, value: Bytes) {
-        self.rows.push((key, Some(value)));
+        self.rows.push((key.into(), Some(value)));
     }
 
     /// Removes a row that is not part of the checksum.
     pub fn remove(&mut self, key: Bytes) {
-        self.rows.push((key, None));
+        self.rows.push((key.into(), None));
     }
 }
 
@@ -165,7 +177,12 @@ impl<'s> Draft<'s> {
 
     /// Searches for a record once, for the reads that follow in this round.
     pub(crate) fn load(&mut self, record: RecordId, key: &[u8]) -> Result<(), Error> {
-        self.kept.load(&self.below.layers, layout::record_key(record, key))
+        self.kept.load(&self.below.layers, InlineKey::of_record(record, key)).map(drop)
+    }
+
+    /// Makes room for the changes of this many records.
+    pub(crate) fn reserve(&mut self, records: usize) {
+        self.changes.reserve(records);
     }
 
     /// Adds the rows to the round.
@@ -178,8 +195,8 @@ impl<'s> Draft<'s> {
             }
             self.changes.push(change);
         }
-        self.may_have_removal |= rows.rows.iter().any(|(key, _)| key == layout::REMOVAL_KEY);
-        let rows = rows.rows.into_iter().map(|(key, row)| (InlineKey::new(key), row));
+        self.may_have_removal |= rows.rows.iter().any(|(key, _)| **key == *layout::REMOVAL_KEY);
+        let rows = rows.rows;
         let Some(undo) = &mut self.undo else {
             self.pending.extend(rows);
             return;
@@ -239,14 +256,14 @@ impl<'s> Draft<'s> {
         }
         let mut samples = Vec::new();
         let written_before = unflushed.written;
-        for (key, value) in pending {
+        for (key, value) in &pending {
             if value.is_some() {
-                newest.layers.split_gap(&key);
-            } else if newest.layers.gaps.is_sample(&key) {
+                newest.layers.split_gap(key);
+            } else if newest.layers.gaps.is_sample(key) {
                 samples.push(key.clone());
             }
-            unflushed.insert(&mut newest.layers.active, key, value);
         }
+        unflushed.add(&mut newest.layers.active, pending);
         let memory = Arc::clone(&newest.memory);
         let searched = (!samples.is_empty()).then(|| newest.layers.clone());
         drop(newest);
@@ -281,7 +298,11 @@ impl Rows for Draft<'_> {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.kept.get(&self.below.layers, &self.pending, key)
+        let key = InlineKey::new(key);
+        match self.pending.get(&key).or_else(|| self.kept.get(&key)) {
+            Some(row) => Ok(row.clone()),
+            None => self.below.layers.find(&key),
+        }
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {

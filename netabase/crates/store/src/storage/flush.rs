@@ -14,8 +14,9 @@ use super::engine::{Engine, Snapshot, StoreError, Usage};
 use super::inline_key::InlineKey;
 use super::layout;
 use super::layout::applied_row;
+use super::overlay::Overlay;
 use super::sum::Sum;
-use super::view::{Overlay, View};
+use super::view::View;
 use crate::Error;
 
 const LOG_TARGET: &str = "netabase::storage::flush";
@@ -46,9 +47,9 @@ impl Flush {
         let _span = tracing::debug_span!(target: LOG_TARGET, "flush", last_round = self.round, rows = self.rows.len())
             .entered();
         let between = [layout::SPACE_SESSION];
-        let owned = |(key, value): (&InlineKey, &Option<Bytes>)| (key.to_bytes(), value.clone());
-        let below = self.rows.range::<_, [u8]>((Bound::Unbounded, Bound::Excluded(&between[..]))).map(owned);
-        let above = self.rows.range::<_, [u8]>((Bound::Included(&between[..]), Bound::Unbounded)).map(owned);
+        let owned = |(key, value): &(InlineKey, Option<Bytes>)| (key.to_bytes(), value.clone());
+        let below = self.rows.range(Bound::Unbounded, Bound::Excluded(&between), false).map(owned);
+        let above = self.rows.range(Bound::Included(&between), Bound::Unbounded, false).map(owned);
         let mut rows =
             below.chain(extra).chain(above).chain([applied_row(self.round), self.counts.row(self.sum), self.sum.row()]);
         self.engine.write(&mut rows, true).map_err(StoreError::into_error)?;

@@ -12,7 +12,8 @@ use bytes::Bytes;
 use imbl::OrdMap;
 
 use super::layout::SPACE_SESSION;
-use super::view::{Layers, Overlay, Rows};
+use super::overlay::Overlay;
+use super::view::{Layers, Rows};
 use crate::Error;
 
 /// A gap with fewer removed rows is not worth a jump.
@@ -44,7 +45,7 @@ impl Gaps {
     }
 
     fn add_if_long(&mut self, active: &Overlay, start: Bytes, end: Bytes) {
-        if active.range::<_, [u8]>((Excluded(&start[..]), Excluded(&end[..]))).nth(GAP_ROWS_MIN).is_some() {
+        if active.range(Excluded(&start), Excluded(&end), false).nth(GAP_ROWS_MIN).is_some() {
             while let Some((inner, _)) = self.ends_by_start.get_next(&start).filter(|(inner, _)| **inner < end) {
                 self.ends_by_start.remove(&inner.clone());
             }
@@ -108,7 +109,7 @@ mod tests {
         for round in 1..1_000 {
             let (mut rows, start, puts) = (WriteSet::default(), random.index(1_000), random.happens(600));
             for key in (start..start + [1, 5, 200][random.index(3)]).map(key) {
-                rows.rows.push((key.clone(), puts.then(Bytes::new)));
+                rows.rows.push((key.clone().into(), puts.then(Bytes::new)));
                 _ = if puts { expected.insert(key) } else { expected.remove(&key) };
             }
             let mut draft = store.draft();

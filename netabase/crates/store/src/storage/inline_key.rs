@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::layout;
+use crate::schema::{IndexId, RecordId};
+
 /// Enough for a record with a UUID, and for an index row with two numbers.
 const SHORT_BYTES_MAX: usize = 31;
 
@@ -29,6 +32,32 @@ impl InlineKey {
         InlineKey { head, long: (key.len() > length).then(|| key.into()) }
     }
 
+    /// Returns [`layout::record_key`] without its allocation.
+    pub(crate) fn of_record(record: RecordId, key: &[u8]) -> Self {
+        InlineKey::joined([&layout::record_prefix(record), key])
+    }
+
+    /// The same for [`layout::index_key`].
+    pub(crate) fn of_index(record: RecordId, index: IndexId, index_key: &[u8], key: &[u8]) -> Self {
+        InlineKey::joined([&layout::index_prefix(record, index), index_key, key])
+    }
+
+    #[inline]
+    pub(super) fn joined<const PARTS: usize>(parts: [&[u8]; PARTS]) -> Self {
+        if parts.iter().map(|part| part.len()).sum::<usize>() > SHORT_BYTES_MAX {
+            return InlineKey::new(parts.concat());
+        }
+
+        let mut head = [0; SHORT_BYTES_MAX + 1];
+        let mut length = 0;
+        for part in parts {
+            head[length..length + part.len()].copy_from_slice(part);
+            length += part.len();
+        }
+        head[SHORT_BYTES_MAX] = length as u8;
+        InlineKey { head, long: None }
+    }
+
     pub(super) fn to_bytes(&self) -> Bytes {
         Bytes::copy_from_slice(self)
     }
@@ -37,6 +66,12 @@ impl InlineKey {
     fn head_numbers(&self) -> (u128, u128) {
         let (halves, _) = self.head.as_chunks();
         (u128::from_be_bytes(halves[0]), u128::from_be_bytes(halves[1]))
+    }
+}
+
+impl From<Bytes> for InlineKey {
+    fn from(key: Bytes) -> Self {
+        InlineKey::new(key)
     }
 }
 
@@ -79,6 +114,7 @@ mod tests {
         for one in &keys {
             assert_eq!(InlineKey::new(one)[..], one[..]);
             for other in &keys {
+                assert_eq!(InlineKey::joined([one, other]), InlineKey::new([&one[..], other].concat()));
                 assert_eq!(InlineKey::new(one).cmp(&InlineKey::new(other)), one.cmp(other), "{one:?}, {other:?}");
             }
         }

@@ -39,6 +39,8 @@ const LOG_TARGET: &str = "netabase::storage::journal";
 pub const RING_BYTES: usize = 4 << 20;
 /// Blank sectors need a sync of their own, so they are written in steps of this size.
 const GROWTH_BYTES: usize = 64 << 10;
+/// A larger buffer is freed after its group.
+const REUSED_BYTES_MAX: usize = 256 << 10;
 
 /// The redb file to which a journal belongs.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +81,8 @@ pub struct Journal {
     end: Option<usize>,
     /// Up to here, this process has written and synced every sector.
     valid_bytes: usize,
+    /// The sectors of the last group. The next one reuses their memory.
+    sectors: Vec<u8>,
 }
 
 impl Journal {
@@ -119,7 +123,15 @@ impl Journal {
     }
 
     fn new(file: RandomAccessFile, owner: JournalOwner, mark: JournalMark, confirmed: u64) -> Self {
-        Journal { file, codec: SectorCodec::new(owner.salt), mark, confirmed, end: None, valid_bytes: BLOCK_BYTES }
+        Journal {
+            file,
+            codec: SectorCodec::new(owner.salt),
+            mark,
+            confirmed,
+            end: None,
+            valid_bytes: BLOCK_BYTES,
+            sectors: Vec::new(),
+        }
     }
 
     pub fn mark(&self) -> JournalMark {
@@ -147,7 +159,11 @@ impl Journal {
             grown => grown?,
         }
 
-        self.write(start, &self.codec.encode_group(self.mark, start, payload))?;
+        let sectors = self.codec.encode_group(self.mark, start, payload, std::mem::take(&mut self.sectors));
+        self.write(start, &sectors)?;
+        if sectors.capacity() <= REUSED_BYTES_MAX {
+            self.sectors = sectors;
+        }
         self.end = Some(end);
         Ok(true)
     }

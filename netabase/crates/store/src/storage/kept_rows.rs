@@ -1,36 +1,39 @@
-//! Saves the second search for a row. A transaction notes or checks a record, returns it, and then replaces it.
+//! Saves the second search for a row. A transaction finds a record, notes or checks it, and then replaces it.
 
 use bytes::Bytes;
 
 use super::inline_key::InlineKey;
-use super::view::{Layers, Pending, Rows};
+use super::view::{Layers, Pending};
 use crate::Error;
 
-/// Beyond this size, no further row is loaded.
-const BYTES_MAX: usize = 1 << 20;
+/// At either limit, the rows so far make room for later ones.
+const ROWS_MAX: usize = 2_048;
+const BYTES_MAX: usize = 256 << 10;
 
 /// Rows of one view, which never changes.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct KeptRows {
     rows: Pending,
     bytes: usize,
 }
 
 impl KeptRows {
-    pub(super) fn load(&mut self, layers: &Layers, key: Bytes) -> Result<(), Error> {
-        if self.bytes < BYTES_MAX {
-            let row = layers.get(&key)?;
-            self.bytes += key.len() + row.as_ref().map_or(0, Bytes::len);
-            self.rows.insert(InlineKey::new(key), row);
+    /// Returns a row of the view, and keeps it.
+    pub(super) fn load(&mut self, layers: &Layers, key: InlineKey) -> Result<Option<Bytes>, Error> {
+        if let Some(kept) = self.rows.get(&key) {
+            return Ok(kept.clone());
         }
-        Ok(())
+        if self.bytes >= BYTES_MAX || self.rows.len() >= ROWS_MAX {
+            *self = KeptRows::default();
+        }
+
+        let row = layers.find(&key)?;
+        self.bytes += key.len() + row.as_ref().map_or(0, Bytes::len);
+        self.rows.insert(key, row.clone());
+        Ok(row)
     }
 
-    /// Returns a row of `pending`, or else of the view.
-    pub(super) fn get(&self, layers: &Layers, pending: &Pending, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        match self.rows.get(key) {
-            Some(kept) => Ok(pending.get(key).unwrap_or(kept).clone()),
-            None => layers.get_below(pending, key),
-        }
+    pub(super) fn get(&self, key: &InlineKey) -> Option<&Option<Bytes>> {
+        self.rows.get(key)
     }
 }

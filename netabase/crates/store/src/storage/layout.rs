@@ -35,7 +35,7 @@ use std::array;
 use std::ops::Bound;
 use std::sync::LazyLock;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::change::ChangePosition;
 use crate::schema::{IndexId, RecordId};
@@ -88,7 +88,7 @@ pub(super) const META_SPILLED: &str = "spilled";
 pub(super) const META_CHANGE_AGES: &str = "change ages";
 
 pub(super) const ROUND_BYTES: usize = 8;
-pub(super) const RECORD_PREFIX_BYTES: usize = 1 + 4;
+pub(crate) const RECORD_PREFIX_BYTES: usize = 1 + 4;
 pub(super) const INDEX_PREFIX_BYTES: usize = 1 + 4 + 4;
 const SESSION_KEY_BYTES: usize = 1 + 8 + 4;
 
@@ -124,8 +124,15 @@ pub fn split_record_value(row: &Bytes) -> Option<(u64, Bytes)> {
     record_value_parts(row).map(|(round, _)| (round, row.slice(ROUND_BYTES..)))
 }
 
+/// Like [`split_record_value`]. Unlike the first slice of a row, this allocates nothing.
+pub(crate) fn into_record_value(mut row: Bytes) -> Option<(u64, Bytes)> {
+    let (round, _) = record_value_parts(&row)?;
+    row.advance(ROUND_BYTES);
+    Some((round, row))
+}
+
 #[inline]
-pub(super) fn record_value_parts(row: &[u8]) -> Option<(u64, &[u8])> {
+pub(crate) fn record_value_parts(row: &[u8]) -> Option<(u64, &[u8])> {
     row.split_first_chunk().map(|(round, value)| (u64::from_be_bytes(*round), value))
 }
 
@@ -170,7 +177,7 @@ pub fn split_index_row(row_key: &Bytes, row_value: &[u8]) -> Option<(Bytes, Byte
 }
 
 #[inline]
-pub(super) fn index_row_parts<'r>(row_key: &'r [u8], row_value: &[u8]) -> Option<(&'r [u8], &'r [u8])> {
+pub(crate) fn index_row_parts<'r>(row_key: &'r [u8], row_value: &[u8]) -> Option<(&'r [u8], &'r [u8])> {
     let index_key_bytes = u32::from_be_bytes(row_value.try_into().ok()?) as usize;
     row_key.get(INDEX_PREFIX_BYTES..)?.split_at_checked(index_key_bytes)
 }

@@ -48,6 +48,7 @@ mod named;
 mod numbers;
 #[cfg(target_family = "wasm")]
 pub mod opfs;
+mod overlay;
 mod pacer;
 mod patch;
 mod patched;
@@ -88,6 +89,7 @@ pub use self::file_lock::FileLock;
 #[cfg(feature = "fjall")]
 pub use self::fjall::FjallEngine;
 pub use self::flush::{Flush, FlushDone, RetiredRows, Spill, SpillDone};
+pub use self::inline_key::InlineKey;
 #[cfg(feature = "native")]
 pub use self::journaled::JournaledEngine;
 pub use self::kind::StoreKind;

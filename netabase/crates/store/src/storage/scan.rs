@@ -7,13 +7,13 @@ use std::collections::btree_map;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use imbl::shared_ptr::DefaultSharedPtr;
 
 use super::cursor::BoxedCursor;
 use super::engine::{StoreError, is_empty_range};
 use super::gaps::GAP_ROWS_MIN;
 use super::inline_key::InlineKey;
-use super::view::{Layers, Overlay, Pending};
+use super::overlay::{self, Overlay};
+use super::view::{Layers, Pending};
 use crate::Error;
 
 /// A key and a value.
@@ -58,7 +58,12 @@ impl<'a> Scan<'a> {
             return Ok(());
         }
 
-        let overlay = |rows: &'a Overlay| Cursor::new(Run::Overlay(rows.range::<_, [u8]>((lower, upper))), reverse);
+        let overlay = |rows: &'a Overlay| {
+            if rows.is_empty() {
+                return None;
+            }
+            Cursor::new(Run::Overlay(rows.range(lower, upper, reverse)), reverse)
+        };
         self.overlays[2] = layers.flushing.as_ref().and_then(overlay);
         self.overlays[1] = overlay(&layers.active);
         self.base = Some(layers.base.cursor(lower, upper, reverse).map_err(|error| self.end_with(error))?);
@@ -159,8 +164,8 @@ impl<'a> Scan<'a> {
 
     fn advance_overlays(&mut self, key: &[u8]) {
         for overlay in &mut self.overlays {
-            if overlay.as_ref().is_some_and(|cursor| cursor.head.0 == key) {
-                *overlay = overlay.take().and_then(Cursor::advanced);
+            if overlay.as_mut().is_some_and(|cursor| cursor.head.0 == key && cursor.advance().is_none()) {
+                *overlay = None;
             }
         }
     }
@@ -221,15 +226,14 @@ struct Cursor<'a> {
 }
 
 enum Run<'a> {
-    Overlay(imbl::ordmap::RangedIter<'a, InlineKey, Option<Bytes>, DefaultSharedPtr>),
+    Overlay(overlay::Range<'a>),
     Pending(btree_map::Range<'a, InlineKey, Option<Bytes>>),
 }
 
 impl<'a> Run<'a> {
     fn next(&mut self, reverse: bool) -> Option<(&'a [u8], &'a Option<Bytes>)> {
         let row = match (self, reverse) {
-            (Run::Overlay(rows), false) => rows.next(),
-            (Run::Overlay(rows), true) => rows.next_back(),
+            (Run::Overlay(rows), _) => rows.next().map(|(key, value)| (key, value)),
             (Run::Pending(rows), false) => rows.next(),
             (Run::Pending(rows), true) => rows.next_back(),
         };
@@ -242,8 +246,9 @@ impl<'a> Cursor<'a> {
         Some(Cursor { head: rest.next(reverse)?, rest, reverse })
     }
 
-    fn advanced(mut self) -> Option<Self> {
+    /// Returns `None` at the end.
+    fn advance(&mut self) -> Option<()> {
         self.head = self.rest.next(self.reverse)?;
-        Some(self)
+        Some(())
     }
 }

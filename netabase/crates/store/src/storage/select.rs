@@ -33,7 +33,7 @@ mod ties;
 mod totals;
 mod unsorted;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 
 pub use self::count::count;
 pub use self::explain::Explained;
@@ -53,6 +53,7 @@ pub use self::totals::{records_to_total, totals, totals_of_values};
 use super::as_written::{EarlierReader, as_written};
 use super::conversion_pass::ConversionPass;
 use super::engine::StoreError;
+use super::inline_key::InlineKey;
 use super::layout;
 use super::lifetimes::Lifetimes;
 use super::marks::Doomed;
@@ -116,7 +117,7 @@ pub trait RowsExt: Rows {
 
     /// Returns the record under `key`, even if it has expired or is doomed.
     fn stored(&self, record: RecordId, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
-        self.get(&layout::record_key(record, key))?.map(round_and_value).transpose()
+        self.get(&InlineKey::of_record(record, key))?.map(round_and_value).transpose()
     }
 
     /// Returns the expiry clock, in milliseconds since 1970: all records that had expired by then are removed.
@@ -233,11 +234,8 @@ pub trait RowsExt: Rows {
 impl<R: Rows + ?Sized> RowsExt for R {}
 
 #[inline]
-fn round_and_value(mut row: Bytes) -> Result<(u64, Bytes), Error> {
-    let (round, _) = layout::record_value_parts(&row).ok_or_else(|| damaged("a record row is too short"))?;
-    // Unlike a slice, this allocates nothing.
-    row.advance(layout::ROUND_BYTES);
-    Ok((round, row))
+fn round_and_value(row: Bytes) -> Result<(u64, Bytes), Error> {
+    layout::into_record_value(row).ok_or_else(|| damaged("a record row is too short"))
 }
 
 /// Returns the rows that a plan without an `order` names.

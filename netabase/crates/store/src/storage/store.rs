@@ -20,11 +20,12 @@ use super::flush::{Spill, SpillDone};
 use super::gaps::Gaps;
 use super::inline_key::InlineKey;
 use super::layout::{ROUND_MAX, applied_row};
+use super::overlay::Overlay;
 use super::pruning::{PruningRule, SharedRoom};
 use super::scrub::ScrubbedEngine;
 use super::store_memory::StoreMemory;
 use super::sum::Sum;
-use super::view::{EngineKeepAlive, Layers, Overlay, Pending, Rows, View, Views};
+use super::view::{EngineKeepAlive, Layers, Pending, Rows, View, Views};
 use super::{PatchedEngine, layout};
 use crate::Error;
 use crate::memory::Memory;
@@ -73,7 +74,7 @@ impl Store {
         let durable_counts = Arc::new(RecordCounts::load(&*base, sum).map_err(StoreError::into_error)?);
         let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
         let layers = Layers {
-            active: Overlay::new(),
+            active: Overlay::default(),
             flushing: None,
             gaps: Gaps::default(),
             base,
@@ -114,7 +115,7 @@ impl Store {
     /// Returns a view without the rounds that are not durable yet.
     pub fn durable_view(&self) -> View {
         let (base, keep_alive) = (Arc::clone(&self.durable_base), Arc::clone(&self.views.read().layers.keep_alive));
-        let layers = Layers { active: Overlay::new(), flushing: None, gaps: Gaps::default(), base, keep_alive };
+        let layers = Layers { active: Overlay::default(), flushing: None, gaps: Gaps::default(), base, keep_alive };
         let has_removal = !matches!(layers.get(layout::REMOVAL_KEY), Ok(None));
         let corrections = Arc::clone(&self.views.read().corrections);
         let memory = Arc::clone(&self.views.read().memory);
@@ -216,8 +217,7 @@ impl Store {
     }
 
     fn add_unflushed(&mut self, rows: Pending) {
-        let active = &mut self.views.write().layers.active;
-        rows.into_iter().for_each(|(key, row)| self.unflushed.insert(active, key, row));
+        self.unflushed.add(&mut self.views.write().layers.active, rows);
     }
 
     /// Whether a compaction has replaced a file, which takes space until the next flush.
@@ -291,7 +291,7 @@ impl Store {
             return None;
         }
         let (lower, upper) = layout::change_bounds();
-        let rows = newest.layers.active.range::<_, [u8]>((Bound::Included(&lower[..]), Bound::Excluded(&upper[..])));
+        let rows = newest.layers.active.range(Bound::Included(&lower), Bound::Excluded(&upper), false);
         let rows = rows.filter_map(|(key, row)| Some((key.to_bytes(), row.clone()?))).collect();
         self.unflushed.changes = 0;
         Some(Spill { engine: self.engine.clone(), rows })
@@ -320,7 +320,7 @@ impl Store {
     /// Call this after a failed flush: readers return to the last durable round.
     pub fn discard_flush(&mut self) {
         let mut newest = self.views.write();
-        (newest.layers.active, newest.layers.flushing) = (Overlay::new(), None);
+        (newest.layers.active, newest.layers.flushing) = (Overlay::default(), None);
         newest.layers.base = Arc::clone(&self.durable_base);
         (newest.applied, newest.sum) = (self.durable, self.durable_sum);
         newest.counts = Arc::clone(&self.durable_counts);

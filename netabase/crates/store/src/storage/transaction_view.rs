@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
@@ -11,43 +11,71 @@ use super::inline_key::InlineKey;
 use super::kept_rows::KeptRows;
 use super::scan::Scan;
 use super::view::{Pending, Rows, View};
-use super::{RowsExt, layout};
 use crate::Error;
-use crate::schema::RecordId;
+use crate::sync::lock;
 
 /// A view with private rows on top.
-#[derive(Clone)]
 pub(crate) struct TransactionView {
-    below: View,
+    below: KeepingView,
     pending: Arc<Pending>,
-    last_read: KeptRows,
+}
+
+/// A view that keeps the rows which it has found.
+pub(crate) struct KeepingView {
+    view: View,
+    kept: Mutex<KeptRows>,
 }
 
 impl TransactionView {
-    pub(crate) fn new(below: View) -> Self {
-        TransactionView { below, pending: Arc::default(), last_read: KeptRows::default() }
+    pub(crate) fn new(view: View) -> Self {
+        TransactionView { below: KeepingView { view, kept: Mutex::default() }, pending: Arc::default() }
+    }
+
+    /// Returns the same rows for another transaction.
+    pub(crate) fn fork(&self) -> Self {
+        TransactionView { pending: Arc::clone(&self.pending), ..TransactionView::new(self.below.view.clone()) }
     }
 
     /// The view below the private rows.
-    pub(crate) fn below(&self) -> &View {
+    pub(crate) fn below(&self) -> &KeepingView {
         &self.below
     }
 
-    /// Searches for a record once, for the reads and the write that follow.
-    pub(crate) fn load(&mut self, record: RecordId, key: &[u8]) -> Result<(), Error> {
-        self.last_read = KeptRows::default();
-        self.last_read.load(&self.below.layers, layout::record_key(record, key))
-    }
-
-    /// Returns [`RowsExt::undoomed`] of the view below.
-    pub(crate) fn undoomed_below(&self, record: RecordId, key: &[u8]) -> Result<Option<(u64, Bytes)>, Error> {
-        let may_differ = self.below.has_removal || self.pending.contains_key(&layout::record_key(record, key)[..]);
-        if may_differ { self.below.undoomed(record, key) } else { self.stored(record, key) }
-    }
-
     /// Adds private rows.
-    pub(crate) fn write(&mut self, rows: WriteSet) {
-        Arc::make_mut(&mut self.pending).extend(rows.rows.into_iter().map(|(key, row)| (InlineKey::new(key), row)));
+    pub(crate) fn write(&mut self, rows: &WriteSet) {
+        Arc::make_mut(&mut self.pending).extend(rows.rows.iter().cloned());
+    }
+}
+
+impl KeepingView {
+    pub(crate) fn applied(&self) -> u64 {
+        self.view.applied()
+    }
+
+    fn find(&self, key: InlineKey) -> Result<Option<Bytes>, Error> {
+        lock(&self.kept).load(&self.view.layers, key)
+    }
+}
+
+impl Rows for KeepingView {
+    fn read_at_ms(&self) -> Option<u64> {
+        self.view.read_at_ms()
+    }
+
+    fn may_have_removal(&self) -> bool {
+        self.view.has_removal
+    }
+
+    fn view_below(&self) -> Option<&View> {
+        Some(&self.view)
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.find(InlineKey::new(key))
+    }
+
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {
+        self.view.scan(lower, upper, reverse)
     }
 }
 
@@ -57,11 +85,11 @@ impl Rows for TransactionView {
     }
 
     fn may_have_removal(&self) -> bool {
-        self.below.has_removal
+        self.below.may_have_removal()
     }
 
     fn view_below(&self) -> Option<&View> {
-        Some(&self.below)
+        Some(&self.below.view)
     }
 
     fn pending(&self) -> Option<&Pending> {
@@ -69,16 +97,20 @@ impl Rows for TransactionView {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.last_read.get(&self.below.layers, &self.pending, key)
+        let key = InlineKey::new(key);
+        match self.pending.get(&key) {
+            Some(row) => Ok(row.clone()),
+            None => self.below.find(key),
+        }
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {
-        Scan::over(Some(&self.pending), &self.below.layers, lower, upper, reverse)
+        Scan::over(Some(&self.pending), &self.below.view.layers, lower, upper, reverse)
     }
 }
 
 impl fmt::Debug for TransactionView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Branch").field("below", &self.below).field("pending", &self.pending.len()).finish()
+        f.debug_struct("Branch").field("below", &self.below.view).field("pending", &self.pending.len()).finish()
     }
 }

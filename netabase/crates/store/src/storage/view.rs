@@ -9,7 +9,6 @@ use std::ops::Bound;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use imbl::OrdMap;
 
 use super::corrections::CorrectionCache;
 use super::counts::RecordCounts;
@@ -17,14 +16,12 @@ use super::engine::{Engine, Snapshot, StoreError};
 use super::gaps::Gaps;
 use super::inline_key::InlineKey;
 use super::layout;
+use super::overlay::Overlay;
 use super::scan::Scan;
 use super::store_memory::StoreMemory;
 use super::sum::Sum;
 use crate::memory::Memory;
 use crate::{Error, clock};
-
-/// Rows that are not in the engine yet. `None` is a removed row.
-pub(super) type Overlay = OrdMap<InlineKey, Option<Bytes>>;
 
 /// The rows of the round that is being applied. Changed in place, then moved into an overlay.
 pub(super) type Pending = BTreeMap<InlineKey, Option<Bytes>>;
@@ -79,11 +76,8 @@ pub(super) struct Layers {
 }
 
 impl Layers {
-    /// Reads a row that `pending` may have changed.
-    pub(super) fn get_below(&self, pending: &Pending, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let wanted = InlineKey::new(key);
-        let in_overlays = || self.active.get(&wanted).or_else(|| self.flushing.as_ref()?.get(&wanted));
-        match pending.get(&wanted).or_else(in_overlays) {
+    pub(super) fn find(&self, key: &InlineKey) -> Result<Option<Bytes>, Error> {
+        match self.active.get(key).or_else(|| self.flushing.as_ref()?.get(key)) {
             Some(row) => Ok(row.clone()),
             None => self.base.get(key).map_err(StoreError::into_error),
         }
@@ -97,7 +91,7 @@ pub(super) type EngineKeepAlive = Arc<OnceLock<Arc<dyn Engine>>>;
 
 impl Rows for Layers {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.get_below(&Pending::new(), key)
+        self.find(&InlineKey::new(key))
     }
 
     fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Scan<'a>, Error> {

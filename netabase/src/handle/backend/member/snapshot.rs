@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use crate::client::{PredictedRefusals, RunResult, used_after_return};
-use crate::command::{Read, Transaction, Write};
+use crate::command::{Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Answer;
 use crate::handle::backend::Reads;
@@ -38,11 +38,10 @@ impl LocalSnapshot {
     ) -> Self {
         let state = State {
             open_transaction: Some(transaction),
-            reads: Vec::new(),
+            transaction: Transaction::default(),
             has_returned: false,
             again: false,
             predicted_refusals,
-            writes: Vec::new(),
         };
         LocalSnapshot { node, round, state: Mutex::new(state) }
     }
@@ -90,10 +89,7 @@ impl Snapshot for LocalSnapshot {
         let mut state = lock(&self.state);
         state.end();
 
-        let reads = std::mem::take(&mut state.reads);
-        let writes = std::mem::take(&mut state.writes);
-        let result =
-            RunResult { transaction: Transaction { reads, writes, ..Transaction::default() }, again: state.again };
+        let result = RunResult { transaction: std::mem::take(&mut state.transaction), again: state.again };
         Box::pin(async { Ok(result) })
     }
 
@@ -129,23 +125,21 @@ impl Snapshot for LocalSnapshot {
 struct State {
     /// `None` once the view has been released or the closure has returned.
     open_transaction: Option<OpenTransaction>,
-    /// What was read from the view, after its release.
-    reads: Vec<Read>,
+    /// Its reads and writes, once the view is released.
+    transaction: Transaction,
     /// Whether the closure has returned.
     has_returned: bool,
     /// Whether the closure must run again: it needed the view after its release, or an expired record that is removed
     /// soon prevented a write.
     again: bool,
     predicted_refusals: Arc<Mutex<PredictedRefusals>>,
-    writes: Vec<Write>,
 }
 
 impl State {
     /// Releases the view. The reads stay, because the commit must check them.
     fn release(&mut self) {
-        if let Some(mut open_transaction) = self.open_transaction.take() {
-            self.writes = open_transaction.take_writes();
-            self.reads = open_transaction.into_reads();
+        if let Some(open_transaction) = self.open_transaction.take() {
+            self.transaction = open_transaction.into_transaction();
         }
     }
 

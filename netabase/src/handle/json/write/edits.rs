@@ -13,8 +13,8 @@ use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::save::explain_replaced;
 use crate::handle::save_changes::agreed_type;
 use crate::handle::undo::{Token, restore, take};
-use crate::handle::write::submit;
 use crate::handle::{Receipt, RemovedRecord};
+use crate::read::StoredType;
 use crate::schema::merge::{EditedFields, Merge as _, Text};
 
 impl JsonRecords {
@@ -104,15 +104,12 @@ impl JsonRecords {
     /// Those of [`Netabase::import_records`].
     pub async fn import_records(&self, record_type: &str, records: Vec<Value>) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
-        let mut sized = Vec::with_capacity(records.len());
-        for checked in self.check_all(record_type, &records, None).await? {
-            sized.push(checked.map(|(key, value)| (key, value.len(), value)));
-        }
-
-        let origin = self.origin()?;
         let RecordType { id: record, vtable, .. } = record_type;
-        let insert = |value| submit(origin.clone(), vtable, None, Write::Insert { record, value });
-        insert_missing(&origin, record, sized.into_iter(), insert).await
+        let checked = self.check_all(record_type, &records, None).await?;
+
+        let insert = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Insert { record, value });
+        let inserts = Box::new(checked.into_iter().map(move |checked| checked.map(insert)));
+        insert_missing(self.origin()?, StoredType { id: record, vtable }, inserts).await
     }
 
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {

@@ -10,7 +10,8 @@ use super::second_level::with_meanings;
 use crate::command::{Action, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
-use crate::handle::json::{JsonRecords, invalid};
+use crate::handle::bulk::write_all;
+use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
 use crate::schema::ValueType;
 use crate::sync::lock;
@@ -122,24 +123,47 @@ impl JsonRecords {
         records: Vec<CheckedRecord>,
         may_continue: fn(&Error) -> bool,
     ) -> Result<Vec<Result<Receipt>>> {
-        let (outcomes, has_ended) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-        let writes = records.into_iter().enumerate().take_while(|_| !has_ended.load(Ordering::Relaxed));
-        let writes =
-            writes.map(|(position, checked)| Ok((checked.key.clone(), checked.value.len(), (position, checked))));
-        let put = |(position, CheckedRecord { record_type, key, value, record, .. })| {
-            let (records, outcomes) = (JsonRecords { request: None, ..self.clone() }, Arc::clone(&outcomes));
+        let outcomes = Arc::new(Mutex::new(Vec::new()));
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let note = {
+            let outcomes = Arc::clone(&outcomes);
             let has_ended = Arc::clone(&has_ended);
-            async move {
-                let outcome = records.put(records.record_type(record_type)?, &record, key, value).await;
+            move |position, outcome: Result<Receipt>| {
                 has_ended.fetch_or(outcome.as_ref().is_err_and(|error| !may_continue(error)), Ordering::Relaxed);
                 lock(&outcomes).push((position, outcome));
                 Ok(Receipt::nothing())
             }
         };
-        run_all(writes, IN_FLIGHT_MAX, self.origin()?.window(), put).await?;
+
+        let plain_type = self.only_plain_type(&records)?;
+        let records = records.into_iter().take_while(|_| !has_ended.load(Ordering::Relaxed));
+        if let Some(RecordType { id: record, vtable, .. }) = plain_type {
+            let puts =
+                records.map(|CheckedRecord { key, value, .. }| Ok((key, value.len(), Write::Put { record, value })));
+            write_all(self.origin()?, vtable, Box::new(puts), note).await?;
+        } else {
+            let writes = records.enumerate();
+            let writes =
+                writes.map(|(position, checked)| Ok((checked.key.clone(), checked.value.len(), (position, checked))));
+            let put = |(position, CheckedRecord { record_type, key, value, record, .. })| {
+                let records = JsonRecords { request: None, ..self.clone() };
+                let note = note.clone();
+                async move { note(position, records.put(records.record_type(record_type)?, &record, key, value).await) }
+            };
+            run_all(writes, IN_FLIGHT_MAX, self.origin()?.window(), put).await?;
+        }
+
         let mut outcomes = std::mem::take(&mut *lock(&outcomes));
         outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+    }
+
+    /// Returns the type of these records, if they have only one, and that has no merged fields.
+    fn only_plain_type(&self, records: &[CheckedRecord]) -> Result<Option<RecordType<'_>>> {
+        let Some(first) = records.first() else { return Ok(None) };
+        let record_type = self.record_type(first.record_type)?;
+        let is_only = records.iter().all(|other| other.record_type == first.record_type);
+        Ok((is_only && !record_type.newest()?.has_merged_fields()).then_some(record_type))
     }
 
     /// Stores checked records of an agreed type in their order, all or none. The command line keeps them in a file until it has

@@ -89,6 +89,53 @@ fn all_writes_happen_or_none() {
     }
 }
 
+/// The fixture of protocol level 6.
+#[test]
+fn a_bulk_transaction_reports_which_records_existed() {
+    let stored = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 4]);
+    let empty = Transaction { is_bulk: true, ..Transaction::default() };
+    assert_eq!(empty.to_bytes(), stored);
+    assert_eq!(Transaction::decode(stored).as_ref(), Ok(&empty));
+
+    let mut machine = in_memory();
+    let session = open_session(&mut machine);
+    apply(&mut machine, &[transact(session, 1, writing(vec![put_note(1), put_note(63)]))]);
+
+    let bulk = Transaction { writes: (0..64).map(put_note).collect(), ..empty };
+    let WriteReply::Done(Ok(applied)) = reply(&apply(&mut machine, &[transact(session, 2, bulk)])) else {
+        panic!("no write is refused")
+    };
+    assert_eq!(applied.number, Some(1 << 1 | 1 << 63));
+    assert_eq!(Vec::from_iter((0..64).filter(|position| applied.of_write(*position).existed)), [1, 63]);
+}
+
+#[test]
+fn results_of_a_closure_are_reused_only_on_the_rows_that_it_has_seen() {
+    let other_put = |session| fixture::write(session, 2, 1, Person::new(1, 11).put());
+    for (has_round_between, is_first) in [(false, true), (true, true), (false, false)] {
+        let mut machine = in_memory();
+        let session = open_session(&mut machine);
+
+        let mut open = crate::machine::OpenTransaction::new(machine.store.view());
+        open.get(person_id(), &RECORDS[0], &[1]).expect("in-memory read");
+        let written = open.write(&machine.write_rules, &fixture::catalog(), &Person::new(1, 10).put());
+        assert!(matches!(written, Ok(Ok(()))));
+        let own = Arc::new(open.into_transaction());
+        assert!(own.computed.is_some());
+
+        if has_round_between {
+            apply(&mut machine, &[other_put(session)]);
+        }
+        let mut commands = Vec::from_iter((!is_first).then(|| other_put(session)));
+        commands.push(transact(session, 1, Transaction::clone(&own)));
+
+        let round = machine.applied() + 1;
+        let answers = machine.apply_with(round, &fixture::entry(&commands), |_, _| Some(own)).expect("in-memory read");
+        let expected = if is_first && !has_round_between { done(round, false) } else { conflict() };
+        assert_eq!(reply(&answers[commands.len() - 1..]), expected);
+    }
+}
+
 #[test]
 fn a_refused_transaction_creates_no_changes_for_watchers() {
     let mut machine = in_memory();
@@ -292,7 +339,7 @@ fn run(write_rules: &WriteRules, view: View, steps: &[Step]) -> (Vec<String>, Tr
                 let (rows, outcome) = write_rules.apply(&branch, &versions(), write, 99).expect("in-memory read");
                 match &outcome {
                     Ok(_) => {
-                        branch.write(rows);
+                        branch.write(&rows);
                         writes.push(write.clone());
                     }
                     Err(refusal) => {

@@ -225,12 +225,12 @@ impl StepBatch {
 
     fn set_note(&mut self, kind: NoteKind, change: &Change, value: Option<Bytes>) {
         let mut changes = WriteSet::default();
-        changes.rows.push((layout::note_key(change.record, kind as u8, &change.key), value.clone()));
+        changes.rows.push((layout::note_key(change.record, kind as u8, &change.key).into(), value.clone()));
         self.add(StepWrite::Note { kind, record: change.record, key: change.key.clone(), value }, changes);
     }
 
     fn add(&mut self, write: StepWrite, changes: WriteSet) {
-        self.rows.write(changes);
+        self.rows.write(&changes);
         self.migration.follow(&write);
         self.bytes += write.bytes();
         self.writes.push(write);

@@ -168,7 +168,7 @@ impl Values {
             return Ok(None);
         }
         let (changes, outcome) = self.rules.apply(rows, &self.versions, write, rows.below().applied() + 1)?;
-        rows.write(changes);
+        rows.write(&changes);
         Ok(outcome.err())
     }
 }

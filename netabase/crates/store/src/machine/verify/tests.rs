@@ -10,15 +10,15 @@ use crate::storage::{Engine, MemoryEngine, Store, TransactionView, WriteSet};
 fn people() -> TransactionView {
     let store = Store::open(Arc::new(MemoryEngine::default())).expect("the store opens");
     let mut branch = TransactionView::new(store.view());
-    let in_use = WriteSet { rows: versions().rows().expect("they encode"), ..WriteSet::default() };
-    branch.write(in_use);
+    let in_use = WriteSet::of_rows(versions().rows().expect("they encode"));
+    branch.write(&in_use);
     let write_rules = WriteRules::new(&catalog());
     for id in 1..=9 {
         let person = Person { city: (id % 2 == 0).then_some(id), ..Person::new(id, 10 + id) };
         for write in [person.put(), put_note(id)] {
             let (rows, outcome) = write_rules.apply(&branch, &versions(), &write, 1).expect("in-memory read");
             outcome.expect("it is not refused");
-            branch.write(rows);
+            branch.write(&rows);
         }
     }
     branch
@@ -34,7 +34,7 @@ fn complaint(change: impl FnOnce(&mut WriteSet)) -> String {
     let mut branch = people();
     let mut rows = WriteSet::default();
     change(&mut rows);
-    branch.write(rows);
+    branch.write(&rows);
     consistent(&branch, &catalog(), &|| true).expect_err("it is damaged").to_string()
 }
 

@@ -11,7 +11,7 @@ use crate::command::{Applied, Outcome, RecordKey, Refusal};
 use crate::machine::level;
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::schema::{Catalog, IndexId, IndexVtable, KeyForm, RecordId, RecordVtable, ValueVersion, expiry_of_key};
-use crate::storage::{Change, Lifetimes, Rows, RowsExt, WriteSet, layout};
+use crate::storage::{Change, InlineKey, Lifetimes, Rows, RowsExt, WriteSet, layout};
 
 #[derive(Debug)]
 pub(super) struct RecordType {
@@ -151,7 +151,7 @@ impl RecordType {
         if let Some(refusal) = level::refusal_of_value(rows, versions, self.vtable(), &value)? {
             return Ok(Err(refusal));
         }
-        let row_key = layout::record_key(record, &new.key);
+        let row_key = InlineKey::of_record(record, &new.key);
         let old_row = rows.get(&row_key)?;
         let existed = old_row.is_some();
         if existed && !may_replace {
@@ -180,8 +180,8 @@ impl RecordType {
             return Ok(Err(Refusal::MissingReference { record, index }));
         }
         let new_row = layout::record_value(round, &value);
-        changes.change = Some(self.change(&row_key, old_row.as_ref(), Some(value)));
         self.replace(changes, row_key, (&old, old_row.as_ref()), (&new, new_row));
+        changes.change = Some(self.change(new.key.into(), old_row, Some(value)));
         Ok(Ok(Applied::new(round, existed)))
     }
 
@@ -193,7 +193,7 @@ impl RecordType {
         round: u64,
         changes: &mut WriteSet,
     ) -> Result<Outcome, Error> {
-        let row_key = layout::record_key(self.id, key);
+        let row_key = InlineKey::of_record(self.id, key);
         let Some(row) = rows.get(&row_key)? else {
             return Ok(Ok(Applied::new(round, false)));
         };
@@ -201,10 +201,12 @@ impl RecordType {
             Ok(old) => old,
             Err(reason) => return Ok(Err(Refusal::undecodable(self.id, reason))),
         };
-        changes.change = Some(self.change(&row_key, Some(&row), None));
+        // A large removal adds the row of its mark.
+        changes.rows.reserve(2 + old.in_indexes.len());
         changes.replace(row_key, Some(&row), None);
+        changes.change = Some(self.change(Bytes::copy_from_slice(key), Some(row), None));
         for (index, index_key) in &old.in_indexes {
-            let row_key = layout::index_key(self.id, index.id, index_key, key);
+            let row_key = InlineKey::of_index(self.id, index.id, index_key, key);
             changes.replace(row_key, Some(&layout::index_value(index_key)), None);
         }
         Ok(Ok(Applied::new(round, true)))
@@ -252,7 +254,7 @@ impl RecordType {
         changes: &mut WriteSet,
     ) -> Result<Outcome, Error> {
         let Ok(new) = self.record_keys(value) else { return Ok(Err(Refusal::Conflict)) };
-        let row_key = layout::record_key(self.id, &new.key);
+        let row_key = InlineKey::of_record(self.id, &new.key);
         let old_row = rows.get(&row_key)?;
         let old_value = old_row.as_ref().and_then(layout::split_record_value).map(|(_, old_value)| old_value);
         let old_value = old_value.filter(|old_value| {
@@ -264,8 +266,8 @@ impl RecordType {
         };
 
         let new_row = layout::record_value(round, value);
-        changes.change = Some(self.change(&row_key, old_row.as_ref(), Some(value.clone())));
         self.replace(changes, row_key, (&old, old_row.as_ref()), (&new, new_row));
+        changes.change = Some(self.change(new.key.into(), old_row, Some(value.clone())));
         Ok(Ok(Applied::new(round, true)))
     }
 
@@ -325,7 +327,7 @@ impl RecordType {
         taken.extend(gained.into_iter().map(|(index, index_key)| ((index.id, index_key.clone()), key.clone())));
         let mut changes = WriteSet::default();
         let new_row = layout::record_value(round, value);
-        self.replace(&mut changes, layout::record_key(self.id, key), (&old, Some(row)), (&new, new_row));
+        self.replace(&mut changes, InlineKey::of_record(self.id, key), (&old, Some(row)), (&new, new_row));
         Ok(Ok(changes))
     }
 
@@ -372,33 +374,31 @@ impl RecordType {
     fn replace(
         &self,
         changes: &mut WriteSet,
-        row_key: Bytes,
+        row_key: InlineKey,
         (old, old_row): (&RecordKeys, Option<&Bytes>),
         (new, new_row): (&RecordKeys, Bytes),
     ) {
-        changes.rows.reserve(1 + old.in_indexes.len() + new.in_indexes.len());
+        if changes.rows.is_empty() {
+            changes.rows.reserve_exact(1 + old.in_indexes.len() + new.in_indexes.len());
+        }
         changes.replace(row_key, old_row.map(|row| &row[..]), Some(new_row));
         for index_entry in old.in_indexes.iter().filter(|index_entry| !new.contains(index_entry)) {
             let (index, index_key) = index_entry;
-            let row_key = layout::index_key(self.id, index.id, index_key, &new.key);
+            let row_key = InlineKey::of_index(self.id, index.id, index_key, &new.key);
             changes.replace(row_key, Some(&layout::index_value(index_key)), None);
         }
         for index_entry in new.in_indexes.iter().filter(|index_entry| !old.contains(index_entry)) {
             let (index, index_key) = index_entry;
-            let row_key = layout::index_key(self.id, index.id, index_key, &new.key);
+            let row_key = InlineKey::of_index(self.id, index.id, index_key, &new.key);
             changes.replace(row_key, None, Some(layout::index_value(index_key)));
         }
     }
 
     /// Returns the change for the watchers of the record. It shares the memory of the rows.
-    fn change(&self, row_key: &Bytes, old_row: Option<&Bytes>, after: Option<Bytes>) -> Change {
-        Change {
-            record: self.id,
-            key: layout::split_record_key(row_key).unwrap_or_default(),
-            // `None` also for a damaged row that is too short to hold a record.
-            before: old_row.and_then(layout::split_record_value),
-            after,
-        }
+    fn change(&self, key: Bytes, old_row: Option<Bytes>, after: Option<Bytes>) -> Change {
+        // `None` also for a damaged row that is too short to hold a record.
+        let before = old_row.and_then(layout::into_record_value);
+        Change { record: self.id, key, before, after }
     }
 
     /// Returns the index keys of the record in `row`, which is stored under `key`.
@@ -410,8 +410,8 @@ impl RecordType {
         if (stored.floor..=stored.active).all(has_no_index) {
             return Ok(RecordKeys::default());
         }
-        let (_, value) = layout::split_record_value(row).ok_or("the stored record's row is too short")?;
-        let stored = self.record_keys(&value).map_err(|reason| format!("the stored record: {reason}"))?;
+        let (_, value) = layout::record_value_parts(row).ok_or("the stored record's row is too short")?;
+        let stored = self.record_keys(value).map_err(|reason| format!("the stored record: {reason}"))?;
         if stored.key != key {
             // Its index rows would be searched under the wrong key and remain.
             return Err("the key of the stored record differs from the key of its row".to_owned());

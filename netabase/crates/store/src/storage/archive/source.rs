@@ -9,9 +9,8 @@ use std::sync::{Arc, Mutex, Weak};
 use bytes::Bytes;
 
 use crate::Error;
-use crate::storage::inline_key::InlineKey;
 use crate::storage::sum::Sum;
-use crate::storage::view::{Layers, Rows, View};
+use crate::storage::view::{Layers, Pending, Rows, View};
 use crate::sync::lock;
 
 /// The rows of a store as of one round.
@@ -33,9 +32,8 @@ impl View {
     pub(crate) fn with_space(mut self, space: u8, rows: Vec<(Bytes, Option<Bytes>)>) -> Result<View, Error> {
         debug_assert!(!Sum::covers(&[space]));
         let removals = self.scan_prefix(&[space])?.map(|row| Ok((row?.0, None))).collect::<Result<Vec<_>, Error>>()?;
-        for (key, value) in removals.into_iter().chain(rows) {
-            self.layers.active.insert(InlineKey::new(key), value);
-        }
+        let sorted = Pending::from_iter(removals.into_iter().chain(rows).map(|(key, value)| (key.into(), value)));
+        self.layers.active.extend(sorted, drop);
         Ok(self)
     }
 }

@@ -72,21 +72,33 @@ impl SectorCodec {
         SectorCodec { salt }
     }
 
-    pub(super) fn encode_group(self, mark: JournalMark, start: usize, payload: &[u8]) -> Vec<u8> {
+    /// Reuses the memory of `buffer`.
+    pub(super) fn encode_group(self, mark: JournalMark, start: usize, payload: &[u8], buffer: Vec<u8>) -> Vec<u8> {
         let label = Label { id: mark.id, generation: mark.generation, start, payload_bytes: payload.len() };
-        self.encode(label, start..start + group_bytes(payload.len()), payload.chunks(PAYLOAD_BYTES))
+        self.encode(label, start..start + group_bytes(payload.len()), payload.chunks(PAYLOAD_BYTES), buffer)
     }
 
     pub(super) fn encode_head(self, head: Head) -> Vec<u8> {
         let payload = [head.confirmed.to_be_bytes(), head.announced.to_be_bytes()].concat();
-        self.encode(Label { id: head.id, ..Label::default() }, 0..BLOCK_BYTES, std::iter::repeat(&payload[..]))
+        self.encode(
+            Label { id: head.id, ..Label::default() },
+            0..BLOCK_BYTES,
+            std::iter::repeat(&payload[..]),
+            Vec::new(),
+        )
     }
 
     pub(super) fn encode_blank(self, id: u64, place: Range<usize>) -> Vec<u8> {
-        self.encode(Label { id, ..Label::default() }, place, std::iter::empty())
+        self.encode(Label { id, ..Label::default() }, place, std::iter::empty(), Vec::new())
     }
 
-    fn encode<'p>(self, label: Label, place: Range<usize>, mut payloads: impl Iterator<Item = &'p [u8]>) -> Vec<u8> {
+    fn encode<'p>(
+        self,
+        label: Label,
+        place: Range<usize>,
+        mut payloads: impl Iterator<Item = &'p [u8]>,
+        mut bytes: Vec<u8>,
+    ) -> Vec<u8> {
         // The ring has 4 MiB, so its offsets and lengths fit into 32 bits.
         let header = [
             &label.id.to_be_bytes()[..],
@@ -96,7 +108,8 @@ impl SectorCodec {
         ]
         .concat();
 
-        let mut bytes = vec![0; place.len()];
+        bytes.clear();
+        bytes.resize(place.len(), 0);
         for (at, sector) in place.step_by(SECTOR_BYTES).zip(bytes.chunks_exact_mut(SECTOR_BYTES)) {
             let payload = payloads.next().unwrap_or_default();
             sector[CHECKSUM_BYTES..HEADER_BYTES].copy_from_slice(&header);

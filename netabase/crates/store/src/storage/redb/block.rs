@@ -122,6 +122,12 @@ impl Reader {
     }
 }
 
+/// Returns the key of the first row.
+pub(super) fn first_key(block: &[u8]) -> Result<&[u8], StoreError> {
+    let (_, key) = Reader::new(block)?.next_head(block).ok_or_else(damaged)?;
+    Ok(key)
+}
+
 pub(super) fn find<'b>(block: &'b [u8], key: &[u8]) -> Result<Option<&'b [u8]>, StoreError> {
     let mut reader = Reader::new(block)?;
     let found = reader.seek(block, key)?;
@@ -147,6 +153,10 @@ pub(super) struct Packer {
 
 impl Packer {
     pub(super) fn push(&mut self, key: &[u8], value: &[u8]) {
+        if value.len() > BLOCK_BYTES {
+            return self.push_alone(key, value);
+        }
+
         let has_small_rows = self.rows >= MANY_ROWS && self.bytes() <= QUARTER_BYTES;
         let bytes_max = if has_small_rows { bytes_max(key).min(QUARTER_BYTES) } else { bytes_max(key) };
 
@@ -171,6 +181,28 @@ impl Packer {
         }
     }
 
+    /// A large row is a block of its own, so its value is copied only once.
+    fn push_alone(&mut self, key: &[u8], value: &[u8]) {
+        self.end_block();
+        for number in [0, key.len(), value.len() + 1] {
+            put_number(&mut self.heads, number);
+        }
+        self.heads.extend_from_slice(key);
+
+        let bytes = self.take_bytes(value);
+        self.blocks.push(Block { key: key.to_vec(), bytes });
+    }
+
+    /// Returns the bytes of a block that ends with this value.
+    fn take_bytes(&mut self, last_value: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(NUMBER_BYTES_MAX + self.bytes() + last_value.len());
+        put_number(&mut bytes, self.heads.len());
+        bytes.append(&mut self.heads);
+        bytes.append(&mut self.values);
+        bytes.extend_from_slice(last_value);
+        bytes
+    }
+
     fn bytes(&self) -> usize {
         self.heads.len() + self.values.len()
     }
@@ -179,10 +211,7 @@ impl Packer {
         if self.heads.is_empty() {
             return;
         }
-        let mut bytes = Vec::with_capacity(NUMBER_BYTES_MAX + self.heads.len() + self.values.len());
-        put_number(&mut bytes, self.heads.len());
-        bytes.append(&mut self.heads);
-        bytes.append(&mut self.values);
+        let bytes = self.take_bytes(&[]);
         self.last_value_at = 0;
         self.rows = 0;
         self.blocks.push(Block { key: std::mem::take(&mut self.last_key), bytes });

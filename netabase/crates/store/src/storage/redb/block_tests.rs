@@ -62,6 +62,32 @@ fn blocks_are_an_ordered_map() {
     }
 }
 
+/// Such gets continue at the block of the last one. Only the even numbers below 40,000 have a row.
+#[test]
+fn gets_that_are_nearly_in_order_find_their_rows() {
+    let key = |family: u8, number: u32| Bytes::from([&[family; 9][..], &number.to_be_bytes()].concat());
+    let value =
+        |number: u32| (number < 40_000 && number.is_multiple_of(2)).then(|| Bytes::from(format!("{number:40}")));
+
+    let engine = RedbEngine::open_backend(InMemoryBackend::new()).unwrap();
+    let rows = |family| (0..40_000).step_by(2).map(move |number| (key(family, number), value(number)));
+    engine.write(&mut rows(1).chain(rows(2)), false).unwrap();
+    let snapshot = engine.snapshot().unwrap();
+
+    for seed in 0..24 {
+        let mut random = Random::new(seed);
+        let step_max = [3, 300, 3_000][random.index(3)];
+        let mut number = 0_u32;
+        for _ in 0..1_500 {
+            let step = random.index(step_max) as u32;
+            number = if random.happens(30) { number.saturating_sub(4 * step) } else { (number + step) % 60_000 };
+
+            let family = 1 + random.index(2) as u8;
+            assert_eq!(snapshot.get(&key(family, number)).unwrap(), value(number), "seed {seed}: {family}, {number}");
+        }
+    }
+}
+
 /// The fixture of version 1, under the key `acde`.
 const STORED: &[u8] = b"\x0e\x00\x02\x02ab\x01\x02\x00cd\x03\x01\x03exyz";
 

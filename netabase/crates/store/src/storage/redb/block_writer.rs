@@ -100,7 +100,9 @@ fn merge(packer: &mut Packer, old: Option<&[u8]>, run: &[NewRow]) -> Result<(), 
 }
 
 fn replace(table: &mut Table<'_, Slice, Slice>, old_key: Option<&[u8]>, blocks: &[Block]) -> Result<(), redb::Error> {
-    let (single, more) = blocks.split_at(blocks.len().min(2));
+    // A cursor would copy a large block once more, although that gets a page of its own anyway.
+    let are_large = blocks.iter().all(|block| block.bytes.len() > PAGE_BYTES);
+    let (single, more) = blocks.split_at(if are_large { blocks.len() } else { blocks.len().min(2) });
     if let Some(old_key) = old_key.filter(|old| single.iter().all(|block| block.key != *old)) {
         table.remove(old_key)?;
     }

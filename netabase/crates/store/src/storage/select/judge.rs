@@ -54,7 +54,7 @@ pub(super) struct Judge<'a, R: ?Sized> {
     /// With the time of the read, if expired records are still stored and must be hidden.
     expiry: Option<Box<(Lifetimes, u64)>>,
     reader: Option<EarlierReader>,
-    crosses_reference: bool,
+    pub(super) crosses_reference: bool,
     neighbours: RefCell<Neighbours<'a>>,
 }
 

@@ -127,7 +127,8 @@ impl<'a, R: Rows + ?Sized> Planner<'a, R> {
         let merge = self.merge.take_if(|merge| reads_all || is_due(merge, progress));
         let mut has_changed = merge.map(|merge| self.chosen = Some(merge)).is_some();
 
-        let cost_per_row = if progress.is_scan { INDEX_ROW_COST } else { 8 * INDEX_ROW_COST };
+        let looks_up = !progress.is_scan || judge.crosses_reference;
+        let cost_per_row = if looks_up { 8 * INDEX_ROW_COST } else { INDEX_ROW_COST };
         let cost = if reads_all { usize::MAX } else { progress.skipped.saturating_mul(cost_per_row) };
         if self.race.as_ref().is_none_or(|race| race.can_run(cost)) {
             has_changed |= self.run_race(judge, cost)?;

@@ -85,7 +85,7 @@ impl<'c> CopyDraft<'c> {
 
     /// Stores or removes a single row.
     pub(super) fn set_row(&mut self, row_key: Bytes, row: Option<Bytes>) {
-        self.write(WriteSet { rows: vec![(row_key, row)], ..WriteSet::default() });
+        self.write(WriteSet::of_rows([(row_key, row)]));
     }
 
     pub(super) fn put_meta(&mut self, name: &str, value: Bytes) {

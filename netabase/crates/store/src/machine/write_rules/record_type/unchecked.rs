@@ -10,7 +10,7 @@ use crate::machine::claims;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
 use crate::schema::{RecordId, ValueVersion};
-use crate::storage::{Rows, RowsExt, WriteSet, layout};
+use crate::storage::{InlineKey, Rows, RowsExt, WriteSet, layout};
 
 impl WriteRules {
     pub(in crate::machine) fn put_unchecked(
@@ -37,7 +37,7 @@ impl WriteRules {
             return refused(Refusal::Conflict);
         }
 
-        let row_key = layout::record_key(record, &new.key);
+        let row_key = InlineKey::of_record(record, &new.key);
         let old_row = rows.get(&row_key)?;
         let old = match old_row.as_ref().map(|row| record_type.stored_record_keys(stored, &new.key, row)) {
             None => RecordKeys::default(),
@@ -45,7 +45,7 @@ impl WriteRules {
             Some(Err(reason)) => return refused(Refusal::undecodable(record, reason)),
         };
 
-        let change = record_type.change(&row_key, old_row.as_ref(), Some(value.clone()));
+        let change = record_type.change(Bytes::copy_from_slice(&new.key), old_row.clone(), Some(value.clone()));
         let mut changes = WriteSet { change: Some(change), ..WriteSet::default() };
         record_type.replace(
             &mut changes,
