@@ -53,7 +53,7 @@ impl<S: Schema> Netabase<S> {
     /// | Metric | Meaning |
     /// | --- | --- |
     /// | `up` | 1 while the node runs. Otherwise this is the only metric |
-    /// | `write_seconds`, `failed_writes_total` | writes and transactions, and those that were refused or got no outcome |
+    /// | `write_seconds`, `failed_writes_total` | writes and transactions, and those that were refused or got no outcome. Up to 64 records of `put_records` count as one |
     /// | `eventual_write_seconds` | writes of records with `consistency = "eventual"` |
     /// | `read_seconds` | typed reads outside of transactions |
     /// | `read_confirmation_seconds` | the additional wait of linearizable reads |
