@@ -59,7 +59,7 @@ impl ConnectionTask {
         CURRENT.try_with(|task| task.has_left_socket.swap(false, Ordering::Relaxed)).unwrap_or(false)
     }
 
-    /// Continues on another runtime after this poll, and ends with that one. A task moves only once.
+    /// Hands the task to this runtime when the current poll ends. It then ends with that runtime, and further calls have no effect.
     pub(super) fn move_to(&self, runtime: &Handle) {
         *lock(&self.destination) = Some(runtime.clone());
     }
