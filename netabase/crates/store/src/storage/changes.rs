@@ -7,10 +7,13 @@
 //! - The floor is the oldest round with all its changes. Each node has its own, and no command depends on it.
 //! - A round above the floor that has no row changed nothing.
 
+mod row_ends;
+
 use std::ops::Bound;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use self::row_ends::{RowEnd, RowEnds};
 use super::change::{Change, ChangePosition};
 use super::change_ages::ChangeAges;
 use super::engine::{Snapshot, StoreError};
@@ -58,12 +61,13 @@ impl Surroundings {
 }
 
 /// The state of the table in memory: the floor, and how many bytes were ever written.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct ChangeTable {
     /// A cap of 0 disables the table. A round above the cap is not kept, and neither are the rounds before it.
     pub(super) rule: PruningRule,
     floor: Floor,
     pub(super) written: u64,
+    row_ends: RowEnds,
 }
 
 /// The oldest round with all its changes, and how many bytes were written before it.
@@ -120,7 +124,8 @@ impl ChangeTable {
         if written < floor.dropped || written > BYTES_EVER_MAX {
             return Err(damaged("the byte counters are inconsistent"));
         }
-        Ok(ChangeTable { rule: PruningRule { bytes_max, ..PruningRule::HISTORY }, floor, written })
+        let rule = PruningRule { bytes_max, ..PruningRule::HISTORY };
+        Ok(ChangeTable { rule, floor, written, row_ends: RowEnds::starting_at(written) })
     }
 
     /// Adds the changes of `round` to `rows`, and prunes old rounds if the table gets too large. Returns the size of the new rows.
@@ -134,23 +139,31 @@ impl ChangeTable {
         if changes.bytes == 0 {
             return Ok(0);
         }
-        let mut next = *self;
         if changes.bytes > self.rule.bytes_max {
-            let all = next.prune(u64::MAX, round, below, rows)?;
-            debug_assert_eq!(all, next.written);
-            next.floor = Floor { round: round + 1, dropped: next.written };
-            rows.extend([next.floor.row()].map(|(key, row)| (InlineKey::new(key), row)));
-        } else {
-            next.write(round, &changes.list, rows);
-            if next.written - next.floor.dropped > next.rule.bytes_max {
-                let target_bytes = next.rule.bytes_max - next.rule.bytes_max / PRUNE_PARTS;
-                next.prune(next.written.saturating_sub(target_bytes), round, below, rows)?;
-                rows.extend([next.floor.row()].map(|(key, row)| (InlineKey::new(key), row)));
-            }
+            let floor = self.prune(u64::MAX, round, below, rows)?;
+            debug_assert_eq!(floor.dropped, self.written);
+            self.set_floor(Floor { round: round + 1, dropped: self.written }, rows);
+            return Ok(0);
         }
-        let added = next.written - self.written;
-        *self = next;
+
+        let ends = self.write(round, &changes.list, rows);
+        let written = ends.last().map_or(self.written, |last| last.written);
+        if written - self.floor.dropped > self.rule.bytes_max {
+            let target_bytes = self.rule.bytes_max - self.rule.bytes_max / PRUNE_PARTS;
+            let floor = self.prune(written.saturating_sub(target_bytes), round, below, rows)?;
+            self.set_floor(floor, rows);
+        }
+
+        ends.into_iter().for_each(|end| self.row_ends.push(end));
+        let added = written - self.written;
+        self.written = written;
         Ok(added as usize)
+    }
+
+    fn set_floor(&mut self, floor: Floor, rows: &mut Pending) {
+        self.floor = floor;
+        let (key, row) = floor.row();
+        rows.insert(InlineKey::new(key), row);
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -203,64 +216,78 @@ impl ChangeTable {
 
     /// Returns the rows that prune rounds before `round`, until the table has at most `bytes_max`.
     pub(super) fn trim(&mut self, bytes_max: u64, round: u64, below: &Layers) -> Result<Pending, Error> {
-        let (mut next, mut rows) = (*self, Pending::new());
+        let mut rows = Pending::new();
         if self.bytes() > bytes_max {
-            next.prune(self.written - bytes_max, round, below, &mut rows)?;
-            rows.extend([next.floor.row()].map(|(key, row)| (InlineKey::new(key), row)));
+            let floor = self.prune(self.written - bytes_max, round, below, &mut rows)?;
+            self.set_floor(floor, &mut rows);
         }
-        *self = next;
         Ok(rows)
     }
 
-    /// Writes the rows of a round. Each row holds whole changes and counts the bytes written up to its end.
-    fn write(&mut self, round: u64, changes: &[Change], rows: &mut Pending) {
-        let (mut rest, mut position) = (changes, 0_u32);
+    /// Adds the rows of a round to `rows`. Each row holds whole changes and counts the bytes written up to its end.
+    fn write(&self, round: u64, mut rest: &[Change], rows: &mut Pending) -> Vec<RowEnd> {
+        let mut ends = Vec::new();
+        let mut position = ChangePosition::start_of(round);
+        let mut written = self.written;
         while let Some(first) = rest.first() {
             // The row gets its exact size, since it stays in memory until the next flush.
             let (mut count, mut bytes) = (1, 8 + first.encoded_bytes());
             while let Some(next) = rest.get(count).filter(|next| bytes + next.encoded_bytes() <= ROW_BYTES) {
                 (count, bytes) = (count + 1, bytes + next.encoded_bytes());
             }
-            let key = layout::change_key(ChangePosition { round, position });
-            self.written += (key.len() + bytes) as u64;
+            let key = layout::change_key(position);
+            written += (key.len() + bytes) as u64;
+            ends.push(RowEnd { position, written });
+
             let mut row = BytesMut::with_capacity(bytes);
-            row.put_u64(self.written);
+            row.put_u64(written);
             for change in &rest[..count] {
                 change.encode_into(&mut row);
-                position += 1;
+                position = position.next();
             }
             rows.insert(InlineKey::new(key), Some(row.freeze()));
             rest = &rest[count..];
         }
+        ends
     }
 
-    /// Removes the oldest rounds before `round` until at least `goal` of all bytes ever written are gone. Returns how
-    /// many are gone.
-    fn prune(&mut self, goal: u64, round: u64, below: &Layers, rows: &mut Pending) -> Result<u64, Error> {
+    /// Removes the oldest rounds before `round` until at least `goal` of all bytes ever written are gone. Returns the new floor.
+    fn prune(&self, goal: u64, round: u64, below: &Layers, rows: &mut Pending) -> Result<Floor, Error> {
         // If the spilled changes turn out to be lost after the start, the engine raises the floor.
         let stored = Floor::stored(&*below.base).map_err(StoreError::into_error)?;
-        if stored.round > self.floor.round {
-            self.floor = stored;
-        }
+        let mut floor = if stored.round > self.floor.round { stored } else { self.floor };
 
-        let lower = self.floor.key();
-        let upper = layout::change_key(ChangePosition::start_of(round));
-        let mut last = None;
-        let mut old_rows = Scan::over(None, below, Bound::Included(&lower), Bound::Excluded(&upper), false)?;
-        while let Some((key, value)) = old_rows.advance()? {
-            let place = place_of(key).map_err(StoreError::into_error)?;
-            if self.floor.dropped >= goal && last != Some(place.round) {
+        for end in self.rows_between(floor, round, below)? {
+            let RowEnd { position, written } = end?;
+            if floor.dropped >= goal && position.round >= floor.round {
                 break;
             }
-            last = Some(place.round);
-            let dropped = written_before(value).map_err(StoreError::into_error)?;
-            if dropped < self.floor.dropped || dropped > self.written {
+            if written < floor.dropped || written > self.written {
                 return Err(damaged("the byte counters are inconsistent").into_error());
             }
-            self.floor = Floor { round: place.round + 1, dropped };
-            rows.insert(InlineKey::new(key), None);
+            floor = Floor { round: position.round + 1, dropped: written };
+            rows.insert(InlineKey::new(layout::change_key(position)), None);
         }
-        Ok(self.floor.dropped)
+        Ok(floor)
+    }
+
+    fn rows_between<'r>(
+        &'r self,
+        floor: Floor,
+        round: u64,
+        below: &'r Layers,
+    ) -> Result<Box<dyn Iterator<Item = Result<RowEnd, Error>> + 'r>, Error> {
+        if let Some(known) = self.row_ends.after(floor.dropped) {
+            return Ok(Box::new(known.take_while(move |end| end.position.round < round).map(Ok)));
+        }
+
+        let upper = layout::change_key(ChangePosition::start_of(round));
+        let mut stored = Scan::over(None, below, Bound::Included(&floor.key()), Bound::Excluded(&upper), false)?;
+        let end_of = |key: &[u8], row: &[u8]| Ok(RowEnd { position: place_of(key)?, written: written_before(row)? });
+        Ok(Box::new(std::iter::from_fn(move || {
+            let row = stored.advance().transpose()?;
+            Some(row.and_then(|(key, row)| end_of(key, row).map_err(StoreError::into_error)))
+        })))
     }
 }
 

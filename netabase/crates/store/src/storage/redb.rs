@@ -19,6 +19,7 @@ use bytes::Bytes;
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, Durability, ReadableDatabase, StorageBackend, StorageError};
 
+use self::block::Packer;
 use self::metered_file::MeteredFile;
 pub use self::newest_commit::prefer_newest_commit;
 pub use self::shared_file::SharedFile;
@@ -61,6 +62,8 @@ pub struct RedbEngine {
     written: AtomicUsize,
     /// As of the last commit.
     usage: Mutex<Usage>,
+    /// That of the last write, whose memory the next one reuses.
+    packer: Mutex<Packer>,
 }
 
 /// Returns the backend for a file. Fails if another process has the file open.
@@ -111,6 +114,7 @@ impl RedbEngine {
                 file,
                 written: AtomicUsize::new(0),
                 usage: Mutex::new(usage.unwrap_or_default()),
+                packer: Mutex::default(),
             })
         })
     }
@@ -158,7 +162,10 @@ impl RedbEngine {
 
             let before = *lock(&self.usage);
             let mut written = 0;
-            let usage = tables::write(&writing, rows.inspect(|_| written += 1), before)?;
+            // After an error it may still have rows, so it is not put back then.
+            let mut packer = std::mem::take(&mut *lock(&self.packer));
+            let usage = tables::write(&writing, rows.inspect(|_| written += 1), before, &mut packer)?;
+            *lock(&self.packer) = packer;
             writing.commit().map_err(from_redb)?;
             self.written.fetch_add(written, Ordering::Relaxed);
             *lock(&self.usage) = usage;

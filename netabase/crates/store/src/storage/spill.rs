@@ -154,7 +154,9 @@ fn forget_through(engine: &dyn Engine, last: LastRow) -> Result<(), StoreError> 
     let mut rows = Vec::new();
     if Floor::stored(&*snapshot)?.round < floor.round {
         rows.push(floor.row());
-        rows.extend(removals(&*snapshot, Bound::Included(&layout::change_bounds().0), Bound::Excluded(&floor.key()))?);
+        for row in snapshot.scan(Bound::Included(&layout::change_bounds().0), Bound::Excluded(&floor.key()), false)? {
+            rows.push((row?.0, None));
+        }
     }
     rows.push((layout::meta_key(layout::META_SPILLED), None));
     engine.write(&mut rows.into_iter(), true)
@@ -165,11 +167,7 @@ fn cut_first_chunk(chunks: &dyn Engine, floor: Floor) -> Result<(), StoreError> 
     let (snapshot, first) = (chunks.snapshot()?, floor.key());
     let Some(chunk) = snapshot.scan(Bound::Included(&first), Bound::Unbounded, false)?.next() else { return Ok(()) };
     let kept = chunk::scan(&*snapshot, Bound::Included(&first), Bound::Included(&chunk?.0), false)?;
-    chunks.write(&mut chunk::pack(&kept.collect::<Result<Vec<_>, _>>()?), true)
-}
-
-fn removals(snapshot: &dyn Snapshot, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Vec<NewRow>, StoreError> {
-    snapshot.scan(lower, upper, false)?.map(|row| Ok((row?.0, None))).collect()
+    chunk::write(chunks, &kept.collect::<Result<Vec<_>, _>>()?)
 }
 
 impl Engine for SpillingEngine {
@@ -187,8 +185,7 @@ impl Engine for SpillingEngine {
         let last = codec::encode(&last).map_err(|error| StoreError::Failed(error.to_string()))?;
         self.engine.write(&mut rows.chain([(layout::meta_key(layout::META_SPILLED), Some(last.into()))]), true)?;
         let floor = Floor::stored(&*self.engine.snapshot()?)?;
-        let pruned = removals(&*chunks.snapshot()?, Bound::Unbounded, Bound::Excluded(&floor.key()))?;
-        if pruned.is_empty() && !chunks.awaits_write() { Ok(()) } else { chunks.write(&mut pruned.into_iter(), true) }
+        chunk::remove(&*chunks, Bound::Unbounded, Bound::Excluded(&floor.key()))
     }
 
     fn can_spill(&self) -> bool {
@@ -210,8 +207,8 @@ impl Engine for SpillingEngine {
             },
         };
         // Removes the chunks that no flush had named before a crash.
-        let stale = removals(&*chunks.snapshot()?, Bound::Excluded(&after), Bound::Unbounded)?;
-        chunks.write(&mut stale.into_iter().chain(chunk::pack(rows)), true)?;
+        chunk::remove(&*chunks, Bound::Excluded(&after), Bound::Unbounded)?;
+        chunk::write(&*chunks, rows)?;
         *lock(&self.state) = Some(Spilled { chunks, last });
         Ok(true)
     }
@@ -235,9 +232,7 @@ impl Engine for SpillingEngine {
         self.open_file()?;
         let Some(Spilled { chunks, last }) = self.spilled() else { return self.engine.compact(urgency) };
         if urgency == Urgency::Erase {
-            let stale =
-                removals(&*chunks.snapshot()?, Bound::Excluded(&layout::change_key(last.position)), Bound::Unbounded)?;
-            chunks.write(&mut stale.into_iter(), false)?;
+            chunk::remove(&*chunks, Bound::Excluded(&layout::change_key(last.position)), Bound::Unbounded)?;
             cut_first_chunk(&*chunks, Floor::stored(&*self.engine.snapshot()?)?)?;
         }
         Ok(chunks.compact(urgency)? | self.engine.compact(urgency)?)

@@ -25,6 +25,8 @@ const INDEX_BLOCK_BYTES: usize = 500;
 const MANY_ROWS: usize = 16;
 const QUARTER_BYTES: usize = 1_012;
 const NUMBER_BYTES_MAX: usize = 5;
+/// Enough for a chunk of spilled changes.
+const SPARE_BYTES_MAX: usize = 256 << 10;
 
 /// Returns the prefix of the rows that may share a block with this one. New records then fill the last block of their type.
 pub(super) fn family(key: &[u8]) -> &[u8] {
@@ -135,13 +137,14 @@ pub(super) fn find<'b>(block: &'b [u8], key: &[u8]) -> Result<Option<&'b [u8]>, 
 }
 
 /// A block with the key of its last row.
+#[derive(Debug)]
 pub(super) struct Block {
     pub(super) key: Vec<u8>,
     pub(super) bytes: Vec<u8>,
 }
 
 /// Packs rows of one family, which come in the order of their keys.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Packer {
     blocks: Vec<Block>,
     last_key: Vec<u8>,
@@ -149,6 +152,8 @@ pub(super) struct Packer {
     values: Vec<u8>,
     last_value_at: usize,
     rows: usize,
+    /// The memory of blocks that are stored.
+    spare: Vec<Vec<u8>>,
 }
 
 impl Packer {
@@ -195,7 +200,9 @@ impl Packer {
 
     /// Returns the bytes of a block that ends with this value.
     fn take_bytes(&mut self, last_value: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(NUMBER_BYTES_MAX + self.bytes() + last_value.len());
+        let mut bytes = self.spare.pop().unwrap_or_default();
+        bytes.clear();
+        bytes.reserve_exact(NUMBER_BYTES_MAX + self.bytes() + last_value.len());
         put_number(&mut bytes, self.heads.len());
         bytes.append(&mut self.heads);
         bytes.append(&mut self.values);
@@ -240,6 +247,13 @@ impl Packer {
     pub(super) fn finish(&mut self) -> Vec<Block> {
         self.end_block();
         std::mem::take(&mut self.blocks)
+    }
+
+    /// Lets the next blocks use the memory of these.
+    pub(super) fn reuse(&mut self, blocks: Vec<Block>) {
+        let is_worth_keeping = |bytes: &Vec<u8>| bytes.capacity() <= SPARE_BYTES_MAX.min(BLOCK_BYTES + 2 * bytes.len());
+        self.spare.clear();
+        self.spare.extend(blocks.into_iter().map(|block| block.bytes).filter(is_worth_keeping));
     }
 }
 

@@ -62,6 +62,23 @@ fn blocks_are_an_ordered_map() {
     }
 }
 
+/// After a large row, the writer takes the block out first, and only then sees whether it has other rows.
+#[test]
+fn removing_large_rows_leaves_the_neighbours_of_a_small_one() {
+    let key = |number: u8| Bytes::from(vec![5, number]);
+    let engine = RedbEngine::open_backend(InMemoryBackend::new()).unwrap();
+    let row = |(number, bytes)| (key(number), Some(Bytes::from(vec![number; bytes])));
+    engine.write(&mut (0..).zip([9_000, 9_000, 9_000, 10, 10]).map(row), false).unwrap();
+
+    engine.write(&mut [0, 1, 2, 4].map(|number| (key(number), None)).into_iter(), false).unwrap();
+    let snapshot = engine.snapshot().unwrap();
+    let keys = snapshot.scan(Bound::Unbounded, Bound::Unbounded, false).unwrap().map(|row| row.unwrap().0);
+    assert_eq!(Vec::from_iter(keys), [key(3)]);
+
+    engine.write(&mut [(key(3), None)].into_iter(), false).unwrap();
+    assert_eq!(engine.usage().unwrap().live_bytes, 0);
+}
+
 /// Such gets continue at the block of the last one. Only the even numbers below 40,000 have a row.
 #[test]
 fn gets_that_are_nearly_in_order_find_their_rows() {

@@ -5,13 +5,13 @@ use std::ops::{Bound, RangeBounds};
 
 use redb::{ReadableTable, Table};
 
-use super::block::{Block, Packer, Reader, bytes_max, family};
+use super::block::{BLOCK_BYTES, Block, Packer, Reader, bytes_max, family};
 use super::block_cursor::Stored;
 use super::{Slice, from_redb};
 use crate::storage::engine::{NewRow, StoreError, Usage};
 
 /// Bounds the memory of a long run of new rows.
-const RUN_BYTES_MAX: usize = 1 << 20;
+const RUN_BYTES_MAX: usize = 32 << 10;
 const PAGE_BYTES: usize = 4_096;
 /// What redb adds to a value in a page of its own.
 const OVERHEAD_BYTES: usize = 12;
@@ -20,10 +20,16 @@ pub(super) fn write_blocks(
     table: &mut Table<'_, Slice, Slice>,
     rows: impl Iterator<Item = NewRow>,
     usage: &mut Usage,
+    packer: &mut Packer,
 ) -> Result<(), StoreError> {
     let mut rows = rows.peekable();
-    let mut packer = Packer::default();
+    let mut has_removed_large = false;
     while let Some(first) = rows.next() {
+        // Large rows are mostly removed in series, and the search below would read each page once more.
+        if has_removed_large && first.1.is_none() && remove_large(table, &first.0, usage).map_err(from_redb)? {
+            continue;
+        }
+
         let mut cursor = table.lower_bound(Bound::Included(&first.0[..])).map_err(from_redb)?;
         let takes_first = |(key, block): &Stored<'_>| {
             let is_one_large_row = block.value().len() > bytes_max(key.value());
@@ -41,17 +47,33 @@ pub(super) fn write_blocks(
         let run = take_run(first, &mut rows, end);
 
         let (old_key, old_block) = old.map(|(key, block)| (key.value().to_vec(), block.value())).unzip();
-        merge(&mut packer, old_block, &run)?;
+        merge(packer, old_block, &run)?;
         if let Some((key, block)) = old_key.as_ref().zip(old_block) {
             usage.subtract(key, disk_bytes(key, block));
         }
+        has_removed_large = old_block.is_some_and(|block| block.len() > BLOCK_BYTES) && run[0].1.is_none();
         drop((previous, next, cursor));
 
         let blocks = packer.finish();
         blocks.iter().for_each(|block| usage.add(&block.key, disk_bytes(&block.key, &block.bytes)));
         replace(table, old_key.as_deref(), &blocks).map_err(from_redb)?;
+        packer.reuse(blocks);
     }
     Ok(())
+}
+
+/// Removes a row that is a block of its own, since it is large. Otherwise returns `false`, and leaves the rows as they are.
+fn remove_large(table: &mut Table<'_, Slice, Slice>, key: &[u8], usage: &mut Usage) -> Result<bool, redb::Error> {
+    let Some(removed) = table.remove(key)? else { return Ok(false) };
+    if removed.value().len() > BLOCK_BYTES {
+        usage.subtract(key, disk_bytes(key, removed.value()));
+        return Ok(true);
+    }
+
+    let block = removed.value().to_vec();
+    drop(removed);
+    table.insert(key, &block[..])?;
+    Ok(false)
 }
 
 /// Takes the next rows for as long as they are sorted, of one family, and before the end.

@@ -3,6 +3,7 @@
 
 use redb::{ReadTransaction, ReadableTableMetadata, TableDefinition, TableHandle, WriteTransaction};
 
+use super::block::Packer;
 use super::block_writer::write_blocks;
 use super::{Slice, from_redb};
 use crate::storage::engine::{NewRow, StoreError, Usage};
@@ -60,13 +61,14 @@ pub(super) fn write(
     writing: &WriteTransaction,
     rows: impl Iterator<Item = NewRow>,
     before: Usage,
+    packer: &mut Packer,
 ) -> Result<Usage, StoreError> {
     if before.is_plain {
         return write_plain(writing, rows, before).map_err(from_redb);
     }
 
     let mut usage = before;
-    write_blocks(&mut writing.open_table(BLOCKS).map_err(from_redb)?, rows, &mut usage)?;
+    write_blocks(&mut writing.open_table(BLOCKS).map_err(from_redb)?, rows, &mut usage, packer)?;
     if usage != before {
         let sizes = [usage.live_bytes, usage.record_bytes, usage.record_bytes_peak];
         writing.open_table(USAGE).map_err(from_redb)?.insert((), sizes).map_err(from_redb)?;
