@@ -197,10 +197,12 @@ fn is_within(key: &InlineKey, end: Option<&InlineKey>) -> bool {
     end.is_none_or(|end| key <= end)
 }
 
+/// Most nodes of a large tree are not in the processor's cache. A binary search would wait for one line of it after the other.
 fn child_of(children: &[Child], key: &InlineKey) -> usize {
-    children[1..].partition_point(|child| child.after < *key)
+    children[1..].iter().take_while(|child| child.after < *key).count()
 }
 
 fn position_of(rows: &[Row], key: &InlineKey) -> Result<usize, usize> {
-    rows.binary_search_by(|(own, _)| own.cmp(key))
+    let position = rows.iter().take_while(|(own, _)| own < key).count();
+    if rows.get(position).is_some_and(|(own, _)| own == key) { Ok(position) } else { Err(position) }
 }

@@ -54,7 +54,7 @@ impl<'a> Merged<'a> {
 
         // Several ranges may have the same record.
         let mut is_possible = judged.is_some();
-        while let Some(mut head) = self.heads.peek_mut().filter(|head| head.position == *last) {
+        while let Some(mut head) = self.heads.peek_mut().filter(|head| head.is_at(sort_key, key)) {
             is_possible = is_possible || !head.rows.2.exclude(judge.source, key, false)?;
             if !head.advance()? {
                 PeekMut::pop(head);
@@ -67,7 +67,8 @@ impl<'a> Merged<'a> {
         let is_placed = judged.is_none() && judge.skips_records;
         let step = judged.map_or_else(|| step_at_key(judge, key), Ok)?;
         let Step::Selected(row) = step else { return Ok(step) };
-        if !is_placed && judge.selector.position_in_bounds(key, &row.value)?.as_ref() != Some(sort_key) {
+        let is_here = |position: Vec<u8>| is_same_sort_key(&position, sort_key);
+        if !is_placed && !judge.selector.position_in_bounds(key, &row.value)?.is_some_and(is_here) {
             return Ok(Step::Skipped);
         }
         Ok(Step::Selected(Row { index_key: self.has_sort_keys.then(|| judge.copy_of_key(sort_key)), ..row }))
@@ -92,7 +93,16 @@ struct Head<'a> {
     reverse: bool,
 }
 
+/// In the order of keys, all sort keys are empty. Comparing two empty vectors is slow where `memcmp` uses a masked load.
+fn is_same_sort_key(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len() && (one.is_empty() || one == other)
+}
+
 impl Head<'_> {
+    fn is_at(&self, sort_key: &[u8], key: &[u8]) -> bool {
+        self.position.1 == key && is_same_sort_key(&self.position.0, sort_key)
+    }
+
     /// Returns `false` at the end.
     fn advance(&mut self) -> Result<bool> {
         let (rows, places, _) = &mut *self.rows;
