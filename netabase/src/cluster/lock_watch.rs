@@ -64,7 +64,8 @@ impl LockWatch {
         }
     }
 
-    async fn changes_until(&self, before: Option<Locks>, deadline: Instant) -> bool {
+    /// Waits until the locks differ from `before`. Returns `false` at the deadline.
+    pub(crate) async fn changes_until(&self, before: Option<Locks>, deadline: Instant) -> bool {
         let mut current = self.current.subscribe();
         let change = current.wait_for(|current| current.map(|current| current.locks) != before);
         time::timeout_at(deadline, change).await.is_ok()

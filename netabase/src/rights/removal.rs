@@ -80,11 +80,14 @@ impl LargeRemovals {
     /// Waits until the cluster has finished a decided removal. Gives up one that is not decided.
     pub(crate) async fn end(&self, ticket: Ticket) -> Result<()> {
         loop {
+            let locks = self.submitter.locks.current();
             let pending = PendingRemoval::load(&(self.view)()?)?.filter(|pending| pending.ticket == ticket);
             match pending.map(|pending| pending.phase) {
                 None | Some(RemovalPhase::Unmarking) => return Ok(()),
                 Some(RemovalPhase::Marking) => return self.submit(ticket, RemovalStep::GiveUp).await,
-                Some(RemovalPhase::Clearing | RemovalPhase::Sweeping) => time::sleep(POLL_INTERVAL).await,
+                Some(RemovalPhase::Clearing | RemovalPhase::Sweeping) => {
+                    self.submitter.locks.changes_until(locks, time::now() + POLL_INTERVAL).await;
+                }
             }
             // This ends the wait if the majority is lost.
             self.confirm_reads().await?;

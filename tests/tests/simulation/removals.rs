@@ -176,6 +176,26 @@ fn busy_writers_neither_starve_a_removal_nor_lose_a_record() {
     });
 }
 
+/// Regression test: the leader began a sweep only with its next housekeeping, which runs every 100 ms.
+#[test]
+fn the_sweep_follows_the_decision_at_once() {
+    Simulation::seeds(2).run(async |_| -> Result<()> {
+        limit_batches(4);
+        let cluster = Cluster::<App>::start(1).await?;
+        let db = cluster.node(0);
+        db.put_records((0..8).map(|id| Project { id })).await?;
+        db.put_records((0..80).map(|id| Issue { id, project: id % 8, code: id })).await?;
+        cluster.converged().await?;
+
+        let began = tokio::time::Instant::now();
+        for project in 0..8 {
+            assert_eq!(db.remove_records(Issue::by_project(project)).await?, 10);
+        }
+        assert!(began.elapsed() < Duration::from_millis(400), "{:?}", began.elapsed());
+        cluster.shutdown().await
+    });
+}
+
 #[test]
 fn records_that_are_not_swept_yet_count_as_missing() {
     Simulation::seeds(2).run(async |_| -> Result<()> {

@@ -33,7 +33,7 @@ use crate::consensus::context::EpochContext;
 use crate::consensus::submit::Submitter;
 use crate::error::Result;
 use crate::level::Level;
-use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade, for_second_level};
+use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade, Locks, for_second_level};
 use crate::schema::RecordId;
 use crate::storage::RemovalPhase;
 use crate::tasks::time::Instant;
@@ -90,6 +90,8 @@ pub(super) struct Chores {
     removal: Chore,
     /// The round of the last step of a removal that is not decided, and when this node gives it up.
     marking: Option<(u64, Instant)>,
+    /// As of the last round that this node has applied as the leader.
+    locks: Option<Locks>,
     submitter: Arc<Submitter>,
     reporter: Reporter,
 }
@@ -106,6 +108,7 @@ impl Chores {
             has_warned_of_clock: false,
             removal: Chore::Ready,
             marking: None,
+            locks: None,
             submitter,
             reporter,
         }
@@ -229,6 +232,12 @@ impl Chores {
             tracing::warn!("some expired records cannot be removed because they cannot be decoded");
         }
         self.expiry = Chore::returned(now, removed);
+    }
+
+    /// On the leader: continues a large removal right after its decision, for which its caller would otherwise wait.
+    pub(super) fn on_applied(&mut self, now: Instant, context: &EpochContext) -> Result<()> {
+        let locks = self.submitter.locks.current();
+        if std::mem::replace(&mut self.locks, locks) == locks { Ok(()) } else { self.remove(now, context) }
     }
 
     /// On the leader: submits the next step of a large removal, if one is due.

@@ -321,8 +321,13 @@ pub(crate) fn number_block_key(record: RecordId) -> Bytes {
     joined(&[SPACE_CLOCK], &[&record.0.to_be_bytes(), &[0]])
 }
 
-pub(super) fn mark_key(record: RecordId, mark: u8, key: &[u8]) -> Bytes {
-    joined(&[SPACE_CLOCK], &[&record.0.to_be_bytes(), &[mark], key])
+fn mark_key(record: RecordId, mark: u8, key: &[u8]) -> Bytes {
+    joined(&mark_prefix(record, mark), &[key])
+}
+
+pub(super) fn mark_prefix(record: RecordId, mark: u8) -> [u8; 6] {
+    let [a, b, c, d] = record.0.to_be_bytes();
+    [SPACE_CLOCK, a, b, c, d, mark]
 }
 
 pub(super) fn mark_batch_key(mark: u8, height: u64) -> Bytes {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::draft::WriteSet;
 use super::engine::StoreError;
+use super::inline_key::InlineKey;
 use super::layout;
 use super::view::Rows;
 use crate::Error;
@@ -33,8 +34,8 @@ pub enum Mark {
 }
 
 impl Mark {
-    pub(crate) fn row_key(self, record: RecordId, key: &[u8]) -> Bytes {
-        layout::mark_key(record, self as u8, key)
+    pub(crate) fn row_key(self, record: RecordId, key: &[u8]) -> InlineKey {
+        InlineKey::joined([&layout::mark_prefix(record, self as u8), key])
     }
 
     pub fn is_on(self, rows: &(impl Rows + ?Sized), record: RecordId, key: &[u8]) -> Result<bool, Error> {

@@ -37,7 +37,8 @@ pub(in crate::machine) fn execute(
     match step {
         RemovalStep::Begin => {}
         RemovalStep::Mark(mark, records) => {
-            for record in records {
+            // Their keys mostly rise from the last one on, and an engine finds rising keys faster.
+            for record in records.iter().rev() {
                 draft.write(mark.row(draft, record, true)?);
             }
             for batch in records.chunks(batch_size(STEP_RECORDS)) {
