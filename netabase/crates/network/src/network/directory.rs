@@ -3,12 +3,12 @@
 //! The handle puts a request directly into the queue of the connection that will write it. That avoids a detour through
 //! the task of the swarm. A connection is listed from the moment it is established until it is closed.
 
+mod outbound;
 mod peer_table;
 
 #[cfg(not(target_family = "wasm"))]
 use std::sync::OnceLock;
 use std::{
-    array,
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
@@ -18,93 +18,27 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+pub(super) use self::outbound::{OutboundQueues, OutboundReceivers, Outgoing};
 pub(super) use self::peer_table::Dismissed;
 use self::peer_table::PeerTable;
-#[cfg(not(target_family = "wasm"))]
-use super::connection_task::ConnectionTask;
 use super::peer_limits::{AllowedPeers, RestrictedPeers};
-use super::protocol::PerChannel;
 use super::{
     estimate::LinkMeter,
     handle::{RequestError, RequestResult, Transport},
     handshakes::OpenHandshakes,
-    in_flight::{InFlightLimit, InFlightPermit},
     inbound::{NetworkEvent, Routes},
-    limits::{NetworkLimits, OUTBOUND_QUEUE_MAX},
-    peer_level::PeerLevel,
+    limits::NetworkLimits,
     peer_limits::{Access, PeerLimits},
     protocol::Channel,
-    reachability::{DialResults, PeerConnection, Route},
+    reachability::{DialResults, PeerConnection},
     refused::{RefusalCounters, RefusalReason},
     strangers::StrangerLimits,
-    transfer::{NewTransfers, Transfer},
+    transfer::NewTransfers,
 };
 use crate::level::Level;
 use crate::network::NetworkLimitsInternal as _;
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
-
-/// A request that waits for its substream.
-#[derive(Debug)]
-pub(super) struct Outgoing {
-    pub(super) payload: Bytes,
-    /// Whether the request and its answer are worth compressing.
-    pub(super) is_narrow: bool,
-    pub(super) deadline: Instant,
-    pub(super) requester: oneshot::Sender<RequestResult>,
-    /// Counts the request against the limits of its queue until it leaves the queue.
-    _queued: InFlightPermit,
-}
-
-impl Outgoing {
-    fn enter(self, queue: &mpsc::Sender<Outgoing>) -> Result<(), RequestError> {
-        queue.try_send(self).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
-            mpsc::error::TrySendError::Closed(_) => RequestError::NotConnected,
-        })
-    }
-}
-
-/// The receivers of the queues of one connection. Its handler owns them.
-pub(super) type OutboundReceivers = PerChannel<mpsc::Receiver<Outgoing>>;
-
-/// The senders of the queues of one connection.
-#[derive(Debug)]
-pub(super) struct OutboundQueues {
-    queues: PerChannel<(mpsc::Sender<Outgoing>, Arc<InFlightLimit>)>,
-    pub(super) level: PeerLevel,
-    pub(super) transfer: Arc<Transfer>,
-    pub(super) route: Route,
-    /// Set when the task first polls the handler.
-    #[cfg(not(target_family = "wasm"))]
-    pub(super) task: Arc<OnceLock<Arc<ConnectionTask>>>,
-}
-
-impl OutboundQueues {
-    pub(super) fn open(limits: &NetworkLimits) -> (OutboundQueues, OutboundReceivers) {
-        let mut receivers = array::from_fn(|_| None);
-        let queues = array::from_fn(|channel| {
-            let (sender, receiver) = mpsc::channel(OUTBOUND_QUEUE_MAX);
-            receivers[channel] = Some(receiver);
-            (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, limits.outbound_bytes_max()))
-        });
-        let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
-        let level = PeerLevel::new(Level::of_program());
-        let outbound = OutboundQueues {
-            queues,
-            level,
-            transfer: Arc::default(),
-            route: Route::Direct,
-            #[cfg(not(target_family = "wasm"))]
-            task: Arc::default(),
-        };
-        (outbound, receivers)
-    }
-
-    fn is_open(&self) -> bool {
-        !self.queues[0].0.is_closed()
-    }
-}
 
 /// After this long and two round trips without an answer from a peer, a new connection to it is opened next to the old one. After a network
 /// cut the kernel retransmits at growing intervals, so the old connection may stay silent for as long again as the cut
@@ -332,8 +266,7 @@ impl Transport for Directory {
         let peer = peers.get(&to).ok_or(RequestError::NotConnected)?;
         let (_, outbound) = peer.newest_open().ok_or(RequestError::NotConnected)?;
         let is_narrow = channel.carries_log() && lock(&peer.meter).estimate().is_narrow();
-        let (queue, in_flight) = &outbound.queues[channel.index()];
-        let queued = in_flight.try_acquire(bytes).ok_or(RequestError::QueueFull)?;
+        let (queue, queued) = outbound.reserve(channel, bytes)?;
         let (requester, response) = oneshot::channel();
         let outgoing = Outgoing { payload, is_narrow, deadline, requester, _queued: queued };
 
