@@ -57,7 +57,7 @@ pub(crate) use self::erase::erase_copy;
 #[cfg(feature = "tools")]
 pub(crate) use self::manage::{ask_health, ask_list};
 pub(crate) use self::read::MemberReader;
-pub(crate) use self::run::{PredictedRefusals, Run, RunResult, used_after_return};
+pub(crate) use self::run::{EarlierRuns, Run, RunResult, used_after_return};
 pub(crate) use self::shared::Shared;
 pub use self::sync_status::SyncStatus;
 #[cfg(feature = "tools")]

@@ -13,6 +13,7 @@
 //! - No result that depends on a wrong prediction is returned or committed: the closure runs again with the right one.
 //! - What the member keeps for a run is used by that run only, and only until the client leaves the member.
 
+mod expected_reads;
 mod known_values;
 mod predicted_refusals;
 mod steps;
@@ -25,9 +26,9 @@ use bytes::Bytes;
 use futures::future::{join, join_all};
 use tokio::sync::OwnedSemaphorePermit;
 
+use self::expected_reads::{ExpectedReads, RunReads};
 use self::known_values::KnownValues;
-pub(crate) use self::predicted_refusals::PredictedRefusals;
-use self::predicted_refusals::WriteNames;
+use self::predicted_refusals::{PredictedRefusals, WriteNames};
 use self::steps::SentWrites;
 use self::waiting_reads::{Bundle, Found, WaitingRead, WaitingReads, Wanted};
 use super::nesting::is_nested;
@@ -41,7 +42,7 @@ use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::machine::explain_changed_index;
 use crate::memory::Part;
-use crate::schema::{Catalog, Plan, RecordId};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
@@ -56,9 +57,16 @@ pub(crate) struct RunResult {
     pub(crate) again: bool,
 }
 
+/// What the earlier runs of a closure have shown.
+#[derive(Debug, Default)]
+pub(crate) struct EarlierRuns {
+    pub(crate) refusals: PredictedRefusals,
+    pub(crate) reads: ExpectedReads,
+}
+
 pub(crate) struct Run {
     shared: Arc<Shared>,
-    predicted_refusals: Arc<Mutex<PredictedRefusals>>,
+    earlier_runs: Arc<Mutex<EarlierRuns>>,
     id: u64,
     /// The view at the member has at least this round.
     seen_round: u64,
@@ -74,6 +82,9 @@ struct State {
     writes: Vec<KeptWrite>,
     write_names: WriteNames,
     known_values: KnownValues,
+    /// Those that the next run can fetch ahead.
+    reads: RunReads,
+    has_fetched_ahead: bool,
     over: bool,
     released: bool,
     /// Whether the closure must run again.
@@ -90,7 +101,7 @@ struct KeptWrite {
 }
 
 impl Run {
-    pub(crate) async fn begin(shared: Arc<Shared>, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> Result<Run> {
+    pub(crate) async fn begin(shared: Arc<Shared>, earlier_runs: Arc<Mutex<EarlierRuns>>) -> Result<Run> {
         let place = if is_nested() {
             None
         } else {
@@ -104,7 +115,7 @@ impl Run {
             seen_round: shared.seen(),
             began: time::now(),
             shared,
-            predicted_refusals,
+            earlier_runs,
             id: u64::from_be_bytes(entropy::bytes()),
             state: Mutex::new(State { known_values, place, ..State::default() }),
             waiting_reads: WaitingReads::default(),
@@ -138,10 +149,13 @@ impl Run {
         let mut state = lock(&self.state);
         state.check_running()?;
         let catalog = &self.shared.catalog;
-        let refusal = lock(&self.predicted_refusals).of(state.writes.len(), &write, &mut state.write_names, catalog);
+        let refusal = lock(&self.earlier_runs).refusals.of(state.writes.len(), &write, &mut state.write_names, catalog);
 
         let kept = KeptWrite { key: write.key(catalog), write, predicted: refusal.clone() };
         state.known_values.on_write(&kept, self.shared.may_have_rules());
+        if let Some(key) = kept.key.clone() {
+            state.reads.on_write((kept.write.record(), key));
+        }
         state.writes.push(kept);
         refusal.map_or(Ok(()), |refusal| Err(refusal.into_error(catalog)))
     }
@@ -195,6 +209,9 @@ impl Run {
     /// commit writes, to verify a predicted refusal, and always for a `named` call, which has a request id.
     pub(crate) async fn end(&self, returned_ok: bool, named: bool) -> Result<RunResult> {
         lock(&self.state).over = true;
+        let reads = std::mem::take(&mut lock(&self.state).reads);
+        lock(&self.earlier_runs).reads.learn(reads);
+
         let (has_sent_all, writes) = {
             let sent = self.sent_writes.lock().await.sent;
             let state = lock(&self.state);
@@ -243,7 +260,7 @@ impl Run {
         }
 
         let reads = Transaction::decode(sent_writes.notes.take()?).ok()?.reads;
-        if !lock(&self.predicted_refusals).leave_check_to_log() {
+        if !lock(&self.earlier_runs).refusals.leave_check_to_log() {
             return None;
         }
 
@@ -258,6 +275,7 @@ impl Run {
         let read = self.waiting_reads.add(wanted);
         let mut sent_writes = self.sent_writes.lock().await;
         lock(&self.state).check_running()?;
+        let is_expectable = self.note_for_next_run(&read.wanted);
         if let Some(found) = lock(&self.state).answer_to(&read, &self.shared.catalog) {
             return Ok(found);
         }
@@ -265,6 +283,7 @@ impl Run {
         let unsent = &self.unsent_writes(&mut sent_writes).await?;
         let mut own = Bundle::of(&read);
         let_siblings_begin().await;
+        let expected = if is_expectable { self.begin_request_for_records() } else { Vec::new() };
         let has_company = unsent.encoded.len() <= REPEATED_BYTES_MAX;
         let others = if has_company { self.waiting_reads.accompany(&mut own) } else { Vec::new() };
 
@@ -287,8 +306,36 @@ impl Run {
         let mut state = lock(&self.state);
         if state.writes.len() == sent_writes.sent {
             state.known_values.on_answer(&read.wanted, &found);
+            for read in expected {
+                read.take_answer(&[]).inspect(|found| state.known_values.on_answer(&read.wanted, found));
+            }
         }
         Ok(found)
+    }
+
+    /// Returns whether the next run could fetch these records ahead.
+    fn note_for_next_run(&self, wanted: &Wanted) -> bool {
+        let Wanted::Values { record, keys } = wanted else { return false };
+        // With rules or an expiry, the writes of the run can change whether it gets a record.
+        if self.shared.may_have_rules() || self.shared.catalog.record(*record).is_none_or(RecordVtable::expires) {
+            return false;
+        }
+
+        let mut state = lock(&self.state);
+        keys.iter().for_each(|key| state.reads.on_read((*record, key.clone())));
+        true
+    }
+
+    /// Returns the reads that accompany it since the last run has made them.
+    fn begin_request_for_records(&self) -> Vec<Arc<WaitingRead>> {
+        let mut state = lock(&self.state);
+        state.reads.count_request();
+        if std::mem::replace(&mut state.has_fetched_ahead, true) {
+            return Vec::new();
+        }
+
+        let expected = lock(&self.earlier_runs).reads.missing_in(&state.reads);
+        expected.into_iter().map(|wanted| self.waiting_reads.add(wanted)).collect()
     }
 
     fn run_again(&self) -> Error {

@@ -199,14 +199,14 @@ fn clients_do_not_read_expired_records_without_a_leader() {
         drop(db);
         // A write waits if an expired record prevents it, but not if a visible one does. Neither write is sent.
         for (id, again) in [(0, true), (1, false)] {
-            let (value, predicted_refusals) = (login(id, None).__encode().unwrap().into(), Arc::default());
+            let (value, earlier_runs) = (login(id, None).__encode().unwrap().into(), Arc::default());
             let insert = Write::Insert { record: RecordId::named("login"), value };
-            let run = Run::begin(&client.origin, &predicted_refusals).await.unwrap();
+            let run = Run::begin(&client.origin, &earlier_runs).await.unwrap();
             let tx = Tx::<Login>::of(Arc::clone(&run));
             run.write(insert).unwrap();
             assert!(matches!(tx.get_record::<Login>(id).await, Err(Error::Conflict)), "the closure must run again");
             assert!(run.snapshot.end(true, false).await.unwrap().again);
-            assert_eq!(lock(&predicted_refusals).take_awaits_expiry_removal(), again, "login {id}");
+            assert_eq!(lock(&earlier_runs).refusals.take_awaits_expiry_removal(), again, "login {id}");
         }
         cluster.restart(1).await.unwrap();
         cluster.restart(2).await.unwrap();

@@ -95,7 +95,9 @@ impl<S: Schema> Netabase<S> {
     /// prevent that, call `db.caught_up().await?` first. That call waits for as long as no majority answers.
     ///
     /// On a client, await reads together. Each read is a round trip, but `get_records` or a `try_join!` of several
-    /// reads takes only one.
+    /// reads takes only one. A closure that runs again gets up to 256 records of its last run in one round trip, unless they expire
+    /// or the cluster has rules for clients. So if closures with six or more such reads contend for their first record, each runs
+    /// twice: first at the same time as the others, and then briefly in its turn.
     ///
     /// # Swap two unique values
     /// Each write is checked at once. So move one record to a value that no record uses, within the same transaction.

@@ -30,6 +30,7 @@ mod one_cluster;
 mod pages;
 mod queries;
 mod refused_calls;
+mod repeated_runs;
 mod replaced_files;
 mod retiring_eventual;
 mod returning_clients;

@@ -138,7 +138,7 @@ impl Run {
         let &UnsentWrites { member, first, ref writes, .. } = unsent;
         match answer {
             Ok(StepResult { blocked_by_expired: true, .. })
-                if lock(&self.predicted_refusals).awaits_expiry_removal() =>
+                if lock(&self.earlier_runs).refusals.awaits_expiry_removal() =>
             {
                 Err(self.run_again())
             }
@@ -149,7 +149,7 @@ impl Run {
                     return Ok(result);
                 }
                 let all = lock(&self.state).writes.clone();
-                lock(&self.predicted_refusals).learn(&all, first, refusals, &self.shared.catalog);
+                lock(&self.earlier_runs).refusals.learn(&all, first, refusals, &self.shared.catalog);
                 Err(self.run_again())
             }
             Ok(_) => Err(self.run_again()),

@@ -12,7 +12,7 @@ use self::reads::RemoteRecords;
 use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
 use super::{Backend, RecordSource, Running, later_fields_in_copy, refused_on_client, remove_from_copy, write_to_copy};
-use crate::client::{Client, MemberReader, PredictedRefusals, Run};
+use crate::client::{Client, EarlierRuns, MemberReader, Run};
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
 use crate::error::{Error, Result};
@@ -224,9 +224,9 @@ impl InCluster for ClientBackend {
         Some(ClientBackend::origin(Arc::clone(&self.client), true))
     }
 
-    fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
+    fn snapshot(&self, earlier_runs: Arc<Mutex<EarlierRuns>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
         Box::pin(async {
-            let run = Run::begin(Arc::clone(&self.client.shared), predicted_refusals).await?;
+            let run = Run::begin(Arc::clone(&self.client.shared), earlier_runs).await?;
             Ok(Box::new(RemoteSnapshot(Arc::new(run))) as _)
         })
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::client::PredictedRefusals;
+use crate::client::EarlierRuns;
 use crate::cluster::{MarkedRemoval, Roots, Submitter};
 use crate::command::{Action, Applied, Call, RequestId, RequestOwner, Write};
 use crate::error::{Error, Result};
@@ -57,7 +57,7 @@ pub(crate) trait InCluster: Send + Sync {
     fn linearizable(&self) -> Option<Origin>;
 
     /// Takes the snapshot for one run of a transaction.
-    fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>>;
+    fn snapshot(&self, earlier_runs: Arc<Mutex<EarlierRuns>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>>;
 
     /// Checks a large removal and marks its records. Changes no record.
     fn mark_removal(&self, roots: Roots) -> BoxFuture<'_, Result<MarkedRemoval>>;

@@ -10,7 +10,7 @@ use self::snapshot::LocalSnapshot;
 use super::cluster::InCluster;
 use super::local::LocalRecords;
 use super::{Backend, RecordSource, Running, refused_on_client};
-use crate::client::PredictedRefusals;
+use crate::client::EarlierRuns;
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Call, RequestId, RequestOwner};
 use crate::error::{Error, Result};
@@ -186,8 +186,8 @@ impl InCluster for MemberBackend {
         None
     }
 
-    fn snapshot(&self, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
-        Box::pin(async { Ok(Box::new(LocalSnapshot::new(Arc::clone(&self.node), predicted_refusals)?) as _) })
+    fn snapshot(&self, earlier_runs: Arc<Mutex<EarlierRuns>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {
+        Box::pin(async { Ok(Box::new(LocalSnapshot::new(Arc::clone(&self.node), earlier_runs)?) as _) })
     }
 
     fn mark_removal(&self, roots: Roots) -> BoxFuture<'_, Result<MarkedRemoval>> {

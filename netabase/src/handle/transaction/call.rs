@@ -23,7 +23,7 @@ use super::open_turn::OpenTurn;
 use super::renewable::RenewableReads;
 use super::run::{Run, Sequel, Snapshot, VIEW_LIFETIME, check_size};
 use crate::client::nesting::with_nesting;
-use crate::client::{PredictedRefusals, RunResult};
+use crate::client::{EarlierRuns, RunResult};
 use crate::cluster::TURN_TIME_MAX;
 use crate::command::{CallKind, GroupedRequest, IdempotentRequest, RecordKey, Transaction, TurnRequest};
 use crate::error::{Error, Result};
@@ -63,7 +63,7 @@ pub(super) struct TransactionCall<'c> {
     site: Option<Site>,
     contender: Contender<'c>,
     open_turn: OpenTurn<'c>,
-    predicted_refusals: Arc<Mutex<PredictedRefusals>>,
+    earlier_runs: Arc<Mutex<EarlierRuns>>,
     generated_keys: GeneratedKeys,
     hold_rounds: u8,
 }
@@ -116,7 +116,7 @@ impl<'c> TransactionCall<'c> {
             site: options.updated.is_none().then_some(site),
             contender: Contender::new(cluster.submitter(), cluster.queues().of_caller(), grouping, options.updated),
             open_turn: OpenTurn::new(cluster.submitter()),
-            predicted_refusals: Arc::default(),
+            earlier_runs: Arc::default(),
             generated_keys: GeneratedKeys::default(),
             hold_rounds: HOLD_ROUNDS,
         })
@@ -165,10 +165,10 @@ impl<'c> TransactionCall<'c> {
     }
 
     async fn snapshot_in_turn(&mut self) -> Result<(Box<dyn Snapshot>, Option<Basis>)> {
-        let predicted_refusals = Arc::clone(&self.predicted_refusals);
+        let earlier_runs = Arc::clone(&self.earlier_runs);
         Ok(match self.contender.wait_to_run().await {
-            Some((basis, sequel)) => ((sequel.begin)(predicted_refusals), Some(basis)),
-            None => (self.cluster.snapshot(predicted_refusals).await?, None),
+            Some((basis, sequel)) => ((sequel.begin)(earlier_runs), Some(basis)),
+            None => (self.cluster.snapshot(earlier_runs).await?, None),
         })
     }
 
@@ -287,6 +287,9 @@ impl<'c> TransactionCall<'c> {
     }
 
     fn route_of_writer(&mut self, transaction: &Transaction, basis: Option<Basis>, sequel: Option<Sequel>) -> Route {
+        if lock(&self.earlier_runs).reads.spare_round_trips() {
+            self.contender.prefer_exploring();
+        }
         let knows_claims = self.options.updated.is_some() && self.contender.is_queued();
         if !knows_claims && self.contender.must_queue(Claims::of(transaction, self.cluster.catalog()), basis.is_some())
         {
@@ -336,11 +339,11 @@ impl<'c> TransactionCall<'c> {
                     | Error::Codec { .. }
                     | Error::NotAuthorized { .. })
         );
-        is_refusal && lock(&self.predicted_refusals).on_refused_commit()
+        is_refusal && lock(&self.earlier_runs).refusals.on_refused_commit()
     }
 
     fn why_unfinished(&self, duration: Duration) -> Again {
-        let mut predicted = lock(&self.predicted_refusals);
+        let predicted = &mut lock(&self.earlier_runs).refusals;
         if duration >= VIEW_LIFETIME {
             Again::TooSlow
         } else if predicted.take_awaits_expiry_removal() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::claims::Claims;
 use super::group::{Basis, Group, OPEN_TIME};
-use super::late_snapshot::Opening;
+use super::late_snapshot::{FirstRun, Opening};
 use super::losses::Losses;
 use super::queue::{Line, Place};
 use super::run::Sequel;
@@ -33,6 +33,8 @@ pub(super) struct Contender<'c> {
     place: Option<Place>,
     grouping: Grouping,
     opening: Option<(Opening, RecordKey)>,
+    /// What the first runs of later calls with this opening should do.
+    first_run: FirstRun,
     /// Of the last run that has written. Before that, the record for which it waits.
     claims: Claims,
     losses: Losses,
@@ -42,7 +44,8 @@ impl<'c> Contender<'c> {
     pub(super) fn new(submitter: &'c Submitter, line: Line, grouping: Grouping, updated: Option<&RecordKey>) -> Self {
         let place = updated.map(|key| line.enter(std::slice::from_ref(key), &[]));
         let claims = Claims { changed: Vec::from_iter(updated.cloned()), read: Vec::new() };
-        Contender { submitter, line, place, grouping, opening: None, claims, losses: Losses::default() }
+        let first_run = FirstRun::Waits;
+        Contender { submitter, line, place, grouping, opening: None, first_run, claims, losses: Losses::default() }
     }
 
     pub(super) fn line(&self) -> Line {
@@ -65,6 +68,15 @@ impl<'c> Contender<'c> {
 
     pub(super) fn set_opening(&mut self, opening: Option<(Opening, RecordKey)>) {
         self.opening = opening;
+    }
+
+    pub(super) fn prefer_exploring(&mut self) {
+        self.first_run = FirstRun::Explores;
+    }
+
+    fn has_explored(&self) -> bool {
+        let first_run = self.opening.as_ref().and_then(|(opening, key)| self.line.first_run_of(*opening, key));
+        first_run == Some(FirstRun::Explores)
     }
 
     pub(super) fn leave_groups(&mut self) {
@@ -134,7 +146,7 @@ impl<'c> Contender<'c> {
         }
         let changed = &self.claims.changed;
         // Without groups, the readers of a busy record would take a round each. So they first try their luck at the same time.
-        let has_reason = self.grouping == Grouping::Joins || self.losses.has_lost();
+        let has_reason = self.grouping == Grouping::Joins || self.losses.has_lost() || self.has_explored();
         let read = if has_reason { &self.claims.read[..] } else { &[] };
 
         let mut has_entered = self.place.is_none();
@@ -144,10 +156,13 @@ impl<'c> Contender<'c> {
             place.claim(changed, &self.claims.read);
         }
         // A run that waits at its first read has no claims yet, so it cannot share a turn.
-        if let Some((opening, first_read)) = &self.opening
-            && (self.grouping == Grouping::Joins || changed.contains(first_read))
-        {
-            place.add_opening(*opening);
+        if let Some((opening, first_read)) = &self.opening {
+            if self.grouping == Grouping::Joins || changed.contains(first_read) {
+                place.add_opening(*opening);
+            }
+            if self.first_run == FirstRun::Explores {
+                place.let_explore(*opening);
+            }
         }
         has_entered && (!place.try_take_turn() || self.submitter.turns.has_losers(changed))
     }

@@ -5,6 +5,7 @@
 //!    └───── any other first call ─▶ InUse      └──── any other call ┴─▶ Spoiled: the closure is dropped, and runs again
 //! ```
 //! A run waits only if the same closure has already begun like this, and then joined that queue. So one that only reads does not wait.
+//! Neither does a closure with many round trips on a client: see [`FirstRun::Explores`].
 //!
 //! Invariant: all calls of a run that is not spoiled use one snapshot, in their order.
 
@@ -43,6 +44,14 @@ impl Site {
 pub(super) struct Opening {
     record: RecordId,
     site: Site,
+}
+
+/// What a first run does if it begins with a busy record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FirstRun {
+    Waits,
+    /// It finds its keys while others have the turn, and then lines up. In its own turn, it fetches them in one round trip.
+    Explores,
 }
 
 enum Phase {
@@ -123,7 +132,7 @@ impl LateSnapshot {
                 return false;
             }
             let key = first_read.get_or_init(|| (record, Bytes::copy_from_slice(key)));
-            let is_busy = line.expects(Opening { record, site: *site }, key);
+            let is_busy = line.first_run_of(Opening { record, site: *site }, key) == Some(FirstRun::Waits);
             if is_busy {
                 *phase = Phase::Waiting;
             }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use self::turn::{SharedTurn, Turn, Turnstile};
 use super::group::Group;
-use super::late_snapshot::Opening;
+use super::late_snapshot::{FirstRun, Opening};
 use crate::client::nesting::is_nested;
 use crate::collections::HashMap;
 use crate::command::RecordKey;
@@ -55,7 +55,7 @@ struct Queue {
     turnstile: Turnstile,
     newest_group: Mutex<Option<Group>>,
     /// Of the closures that have written in this queue.
-    openings: Mutex<Vec<Opening>>,
+    openings: Mutex<Vec<(Opening, FirstRun)>>,
     has_lost: AtomicBool,
 }
 
@@ -98,9 +98,11 @@ impl Line {
         place
     }
 
-    /// Whether a run that begins like this, with this record, would have to run again in a queue.
-    pub(super) fn expects(&self, opening: Opening, key: &RecordKey) -> bool {
-        lock(&self.0).busy(key).is_some_and(|claim| lock(&claim.queue.openings).contains(&opening))
+    /// Returns `None` unless a run that begins like this, with this record, would have to run again in a queue.
+    pub(super) fn first_run_of(&self, opening: Opening, key: &RecordKey) -> Option<FirstRun> {
+        let registry = lock(&self.0);
+        let openings = lock(&registry.busy(key)?.queue.openings);
+        openings.iter().find(|(known, _)| *known == opening).map(|(_, first_run)| *first_run)
     }
 }
 
@@ -193,8 +195,15 @@ impl Place {
 
     pub(super) fn add_opening(&self, opening: Opening) {
         let mut openings = lock(&self.queue.openings);
-        if !openings.contains(&opening) {
-            openings.push(opening);
+        if openings.iter().all(|(known, _)| *known != opening) {
+            openings.push((opening, FirstRun::Waits));
+        }
+    }
+
+    /// Has no effect on an opening that was not added.
+    pub(super) fn let_explore(&self, opening: Opening) {
+        if let Some((_, first_run)) = lock(&self.queue.openings).iter_mut().find(|(known, _)| *known == opening) {
+            *first_run = FirstRun::Explores;
         }
     }
 

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::generated_keys::GeneratedKeys;
 use super::renewable::RenewableReads;
-use crate::client::{PredictedRefusals, RunResult};
+use crate::client::{EarlierRuns, RunResult};
 use crate::command::{Write, entry_bytes_max};
 use crate::error::{Error, Result};
 use crate::handle::backend::Reads;
@@ -64,7 +64,7 @@ pub(crate) struct Sequel {
     pub(in crate::handle) begin: Arc<BeginSnapshot>,
 }
 
-type BeginSnapshot = dyn Fn(Arc<Mutex<PredictedRefusals>>) -> Box<dyn Snapshot> + Send + Sync;
+type BeginSnapshot = dyn Fn(Arc<Mutex<EarlierRuns>>) -> Box<dyn Snapshot> + Send + Sync;
 
 /// One run of the closure.
 pub(in crate::handle) struct Run {
@@ -83,11 +83,8 @@ pub(in crate::handle) struct Run {
 
 impl Run {
     /// Begins a run on the newest records, outside of any queue.
-    pub(in crate::handle) async fn begin(
-        origin: &Origin,
-        predicted_refusals: &Arc<Mutex<PredictedRefusals>>,
-    ) -> Result<Arc<Run>> {
-        let snapshot = origin.in_cluster("transaction")?.snapshot(Arc::clone(predicted_refusals)).await?;
+    pub(in crate::handle) async fn begin(origin: &Origin, earlier_runs: &Arc<Mutex<EarlierRuns>>) -> Result<Arc<Run>> {
+        let snapshot = origin.in_cluster("transaction")?.snapshot(Arc::clone(earlier_runs)).await?;
         Ok(Run::on(origin, snapshot, GeneratedKeys::default()))
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use crate::client::{PredictedRefusals, RunResult, used_after_return};
+use crate::client::{EarlierRuns, RunResult, used_after_return};
 use crate::command::{Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Answer;
@@ -25,23 +25,18 @@ pub(super) struct LocalSnapshot {
 }
 
 impl LocalSnapshot {
-    pub(super) fn new(node: Arc<Node>, predicted_refusals: Arc<Mutex<PredictedRefusals>>) -> Result<Self> {
+    pub(super) fn new(node: Arc<Node>, earlier_runs: Arc<Mutex<EarlierRuns>>) -> Result<Self> {
         let view = node.view()?;
-        Ok(LocalSnapshot::of(node, view.applied(), OpenTransaction::new(view), predicted_refusals))
+        Ok(LocalSnapshot::of(node, view.applied(), OpenTransaction::new(view), earlier_runs))
     }
 
-    fn of(
-        node: Arc<Node>,
-        round: u64,
-        transaction: OpenTransaction,
-        predicted_refusals: Arc<Mutex<PredictedRefusals>>,
-    ) -> Self {
+    fn of(node: Arc<Node>, round: u64, transaction: OpenTransaction, earlier_runs: Arc<Mutex<EarlierRuns>>) -> Self {
         let state = State {
             open_transaction: Some(transaction),
             transaction: Transaction::default(),
             has_returned: false,
             again: false,
-            predicted_refusals,
+            earlier_runs,
         };
         LocalSnapshot { node, round, state: Mutex::new(state) }
     }
@@ -71,7 +66,7 @@ impl Snapshot for LocalSnapshot {
         let mut state = lock(&self.state);
         let written = state.running()?.write(&node.write_rules, &node.catalog, &write)?;
         if let Err(RefusedWrite { refusal, blocked_by_expired }) = written {
-            let waits = blocked_by_expired && lock(&state.predicted_refusals).awaits_expiry_removal();
+            let waits = blocked_by_expired && lock(&state.earlier_runs).refusals.awaits_expiry_removal();
             return Err(if waits { state.run_again() } else { refusal.into_error(&node.catalog) });
         }
         Ok(())
@@ -132,7 +127,7 @@ struct State {
     /// Whether the closure must run again: it needed the view after its release, or an expired record that is removed
     /// soon prevented a write.
     again: bool,
-    predicted_refusals: Arc<Mutex<PredictedRefusals>>,
+    earlier_runs: Arc<Mutex<EarlierRuns>>,
 }
 
 impl State {
