@@ -176,6 +176,12 @@ impl Relay {
         state.waiting.keys().chain(state.abandoned.values()).map(|ticket| ticket.number).min()
     }
 
+    /// Returns the number of commands for which clients wait.
+    #[cfg(feature = "paxos")]
+    pub(super) fn waiting(&self) -> usize {
+        lock(&self.state).waiting.len()
+    }
+
     /// Returns whether no client waits for a command.
     pub(crate) fn is_idle(&self) -> bool {
         lock(&self.state).waiting.is_empty()

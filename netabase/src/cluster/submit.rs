@@ -6,6 +6,7 @@
 //!              └───── sent again when the leader changes or its request fails ◀──┘
 //! ```
 
+mod admission;
 mod session;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,6 +17,7 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::coop;
 use tracing::Instrument as _;
 
+use self::admission::Admission;
 use self::session::Session;
 use super::lock_watch::LockWatch;
 use super::next_numbers::NextNumbers;
@@ -56,6 +58,7 @@ pub(crate) struct Submitter {
     permits: Semaphore,
     state: Mutex<State>,
     wake: Arc<Notify>,
+    submitted: AtomicU64,
     /// The commands of clients, which are sent together with those of this node.
     relay: Arc<Relay>,
     pub(crate) turns: Turns,
@@ -76,18 +79,7 @@ struct State {
     session: Session,
     /// The sessions of clients that have stopped.
     closing: Vec<SessionId>,
-    /// The error for all commands, once the submitter is closed.
-    closed: Option<ErrorFactory>,
-    /// Whether new commands are refused because the node is stopping.
-    retired: bool,
-    /// The error for new commands, if they are refused at the moment.
-    refusal: Option<ErrorFactory>,
-    /// Why the disk has no room for more records.
-    lack_of_space: Option<String>,
-    /// The error while no command can make progress at all.
-    stall_error: Option<ErrorFactory>,
-    /// A more precise error than [`Error::NoQuorum`], if there is one.
-    unavailable_error: Option<ErrorFactory>,
+    admission: Admission,
 }
 
 /// Creates the error that explains a lasting problem of this node.
@@ -137,6 +129,7 @@ impl Submitter {
             state: Mutex::default(),
             relay: Arc::new(Relay::new(Arc::clone(&wake), memory)),
             wake,
+            submitted: AtomicU64::new(0),
             turns: Turns::default(),
             locks: LockWatch::default(),
             next_numbers: NextNumbers::default(),
@@ -244,22 +237,12 @@ impl Submitter {
         let (answer, answered) = oneshot::channel();
         let number = {
             let mut state = lock(&self.state);
-            if let Some(end) = &state.closed {
-                return Err(end());
-            }
-            if state.retired {
-                return Err(Error::ShutDown);
-            }
-            if let Some(refusal) = state.stall_error.as_ref().or(state.refusal.as_ref()) {
-                return Err(refusal());
-            }
-            if let Some(reason) = state.lack_of_space.clone().filter(|_| action.stores_records()) {
-                return Err(Error::Storage { reason, source: None });
-            }
+            state.admission.check(&action)?;
             state.session.add(action, answer)
         };
         let waiting = PendingGuard { submitter: self, number };
         self.wake.notify_one();
+        self.submitted.fetch_add(1, Ordering::Relaxed);
         match self.patience.wait_for(answered).await {
             Some(Ok(answer)) => answer,
             Some(Err(_)) => Err(self.end()),
@@ -295,6 +278,18 @@ impl Submitter {
     /// Returns the number of commands that wait for their outcome.
     pub(crate) fn waiting(&self) -> usize {
         lock(&self.state).session.waiting()
+    }
+
+    /// Returns the number of the commands of this handle so far. It takes no lock, so polling it delays no caller.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn submitted(&self) -> u64 {
+        self.submitted.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether this handle and the clients wait for at most one command.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn has_one_writer(&self) -> bool {
+        self.waiting() + self.relay.waiting() <= 1
     }
 
     pub(crate) fn oldest(&self) -> OldestCommands {
@@ -365,7 +360,7 @@ impl Submitter {
 
     /// There is no quorum: fails every command that was never sent, and therefore did not happen.
     pub(crate) fn fail_unproposed(&self) {
-        let no_quorum = lock(&self.state).no_quorum();
+        let no_quorum = lock(&self.state).admission.no_quorum();
         self.fail_unproposed_with(&no_quorum);
     }
 
@@ -399,62 +394,58 @@ impl Submitter {
 
     /// Returns the error for a command that fails without a quorum.
     pub(crate) fn no_quorum(&self) -> Error {
-        let no_quorum = lock(&self.state).no_quorum();
+        let no_quorum = lock(&self.state).admission.no_quorum();
         no_quorum()
     }
 
     /// Sets or clears a more precise error than [`Error::NoQuorum`].
     pub(crate) fn set_unavailable_error(&self, unavailable_error: Option<ErrorFactory>) {
-        lock(&self.state).unavailable_error = unavailable_error;
+        lock(&self.state).admission.unavailable_error = unavailable_error;
     }
 
     /// Returns the error that was set with [`set_unavailable_error`](Self::set_unavailable_error).
     pub(crate) fn unavailable_error(&self) -> Option<Error> {
-        lock(&self.state).unavailable_error.as_ref().map(|error| error())
+        lock(&self.state).admission.unavailable_error.as_ref().map(|error| error())
     }
 
     /// Refuses new commands with this error, until it is cleared with `None`.
     pub(crate) fn refuse(&self, refusal: Option<ErrorFactory>) {
-        lock(&self.state).refusal = refusal;
+        lock(&self.state).admission.refusal = refusal;
     }
 
     /// Refuses the commands that store records, until this is cleared with `None`.
     #[cfg(feature = "paxos")]
     pub(crate) fn refuse_records(&self, lack_of_space: Option<String>) {
-        lock(&self.state).lack_of_space = lack_of_space;
+        lock(&self.state).admission.lack_of_space = lack_of_space;
     }
 
     #[cfg(feature = "paxos")]
     pub(crate) fn space_error(&self) -> Option<String> {
-        lock(&self.state).lack_of_space.clone()
+        lock(&self.state).admission.lack_of_space.clone()
     }
 
     /// Returns the error for new commands, if they are refused at the moment.
     pub(crate) fn refusal(&self) -> Option<Error> {
-        let state = lock(&self.state);
-        if state.retired {
-            return Some(Error::ShutDown);
-        }
-        state.refusal.as_ref().map(|refusal| refusal())
+        lock(&self.state).admission.refusal()
     }
 
     /// Refuses new commands because the node is stopping. Commands in progress continue.
     pub(crate) fn retire(&self) {
-        lock(&self.state).retired = true;
+        lock(&self.state).admission.retired = true;
         self.turns.clear();
         self.permits.close();
     }
 
     /// Returns the error for commands after the submitter was closed.
     fn end(&self) -> Error {
-        lock(&self.state).closed.as_ref().map_or(Error::ShutDown, |end| end())
+        lock(&self.state).admission.closed.as_ref().map_or(Error::ShutDown, |end| end())
     }
 
     /// Stops all progress for this reason, until it is cleared with `None`. New commands are refused, and those that
     /// were never sent fail.
     pub(crate) fn set_stall_error(&self, reason: Option<ErrorFactory>) {
         let is_stalled = reason.is_some();
-        lock(&self.state).stall_error = reason;
+        lock(&self.state).admission.stall_error = reason;
         if is_stalled {
             self.fail_unproposed();
         }
@@ -466,18 +457,9 @@ impl Submitter {
         self.relay.close();
         let mut state = lock(&self.state);
         let error: ErrorFactory = Arc::new(error);
-        state.closed.get_or_insert_with(|| Arc::clone(&error));
+        state.admission.closed.get_or_insert_with(|| Arc::clone(&error));
         state.session.fail_all(&*error);
         self.turns.clear();
-    }
-}
-
-impl State {
-    fn no_quorum(&self) -> ErrorFactory {
-        self.stall_error
-            .clone()
-            .or_else(|| self.unavailable_error.clone())
-            .unwrap_or_else(|| Arc::new(|| Error::NoQuorum))
     }
 }
 

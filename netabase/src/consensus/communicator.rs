@@ -61,6 +61,16 @@ impl Communicator {
         }
     }
 
+    /// A sole voter has no other votes to collect. But with many writes, it prepares the next ones during a sync.
+    fn is_idle_during_sync(&self, entry: &Entry) -> bool {
+        const FEW_WRITES_BYTES: usize = 1 << 10;
+        /// Next to the sync of a larger entry, waking a thread costs nothing.
+        const ONE_WRITER_BYTES: usize = 128 << 10;
+
+        let bytes_max = if self.context.replica.has_one_writer() { ONE_WRITER_BYTES } else { FEW_WRITES_BYTES };
+        self.context.config.voters.len() == 1 && entry.body.len() <= bytes_max
+    }
+
     /// Returns one future per receiver, as paxakos requires.
     fn per_receiver<T, F>(
         receivers: &[Position],
@@ -298,7 +308,7 @@ impl paxakos::communicator::Communicator for Communicator {
         }
         self.context.deliveries().on_proposed(round, entry.id);
         self.context.note_seal(round, &entry);
-        let accept = if self.context.config.voters.len() == 1 { Log::accept_alone } else { Log::accept };
+        let accept = if self.is_idle_during_sync(&entry) { Log::accept_here } else { Log::accept };
         let accepted = accept(&self.context.log, round, ballot, Entry::clone(&entry));
         let own_vote = self.own_vote("accepted", (round, ballot), accepted);
         let payload = self.payload(PaxosRequest::Propose { round, ballot, entry: Entry::clone(&entry) });

@@ -35,6 +35,7 @@ mod install;
 mod integrity;
 mod local_status;
 mod membership;
+mod next_write;
 mod observe;
 mod parts;
 mod paxos;
@@ -62,6 +63,7 @@ use self::install::Installer;
 use self::integrity::Integrity;
 pub(crate) use self::local_status::{Control, LeaderRequest, LocalStatus};
 use self::membership::Membership;
+use self::next_write::NextWrite;
 pub(crate) use self::parts::{ConsensusTaskParts, IdentityStore};
 use self::paxos::PaxosDriver;
 use self::peers::Peers;
@@ -188,6 +190,7 @@ impl ConsensusTask {
         self.installer.files().set_waits_for_space(true);
         self.start_instance().await?;
         let mut next_housekeeping = Instant::now();
+        let mut next_write = NextWrite::default();
         let mut applied_at = next_housekeeping;
         self.paxos.on_started(next_housekeeping);
         for peer in self.membership.nodes(&self.context) {
@@ -209,6 +212,9 @@ impl ConsensusTask {
             self.act(Instant::now());
             self.pump(Instant::now());
             self.publish();
+            if self.paxos.leads() && !self.paxos.has_open_round() {
+                next_write.wait_briefly(&self.submitter);
+            }
             if let Some(handover) = self.paxos.take_finished_handover(Instant::now(), &self.context) {
                 // Dropping the handover notifies the caller that requested the stop, so the stop must be complete
                 // first.
@@ -235,6 +241,9 @@ impl ConsensusTask {
                     applied_at = Instant::now();
                     self.fetch.on_progress(Instant::now(), &self.context);
                     self.flush_if_full();
+                    if self.paxos.leads() {
+                        self.chores.on_applied(applied_at, &self.context)?;
+                    }
                     if self.retention.is_pruning_due(&self.context) {
                         self.prune_log();
                     }

@@ -19,6 +19,7 @@ use crate::cluster::{Stall, StallCause};
 use crate::command::{Entry, EntryId};
 use crate::level::Level;
 use crate::machine::SnapshotId;
+use crate::schema::codec::{self, CodecError};
 
 /// Requests to an acceptor, on channel `Paxos`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +32,39 @@ pub(crate) enum PaxosRequest {
     Commit { round: Round, ballot: Ballot, entry: Entry },
     /// The entry, which was proposed to the receiver, is chosen.
     CommitById { round: Round, ballot: Ballot, id: EntryId },
+}
+
+impl Envelope<PaxosRequest> {
+    /// Like `decode`, but the entry of a proposal shares the memory of the payload.
+    pub(crate) fn decode_shared(payload: &Bytes) -> Result<Self, CodecError> {
+        /// The first two variants of a [`PaxosRequest`], up to the body of the entry.
+        #[derive(Deserialize)]
+        enum Head {
+            Prepare,
+            Propose { round: Round, ballot: Ballot, id: EntryId, body_bytes: usize },
+        }
+
+        let mut body = &payload[..];
+        match codec::decode_from(&mut body) {
+            Ok(Envelope {
+                cluster,
+                epoch,
+                incarnation,
+                start,
+                body: Head::Propose { round, ballot, id, body_bytes },
+            }) if body_bytes == body.len() => {
+                let entry = Entry { id, body: payload.slice_ref(body) };
+                Ok(Envelope {
+                    cluster,
+                    epoch,
+                    incarnation,
+                    start,
+                    body: PaxosRequest::Propose { round, ballot, entry },
+                })
+            }
+            _ => Envelope::decode(payload),
+        }
+    }
 }
 
 /// Answers of an acceptor, on channel `Paxos`.
@@ -216,4 +250,40 @@ pub(crate) enum SyncAnswer {
     NoSnapshot,
     /// The proposal and the commit of the requested round are on their way from this leader. From protocol level 5 on.
     UnderWay,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::id::{Epoch, Incarnation};
+    use crate::network::ClusterId;
+
+    #[test]
+    fn a_proposal_shares_its_payload_and_other_requests_decode_as_usual() {
+        let envelope = |body| Envelope {
+            cluster: ClusterId::random(),
+            epoch: Epoch(2),
+            incarnation: Incarnation([3; 16]),
+            start: 4,
+            body,
+        };
+        let entry = Entry { id: EntryId::from_bytes([5; 24]), body: vec![6; 300].into() };
+        let requests = [
+            PaxosRequest::Prepare { round: 7, ballot: 8 },
+            PaxosRequest::Propose { round: 7, ballot: 8, entry: entry.clone() },
+            PaxosRequest::CommitById { round: 7, ballot: 8, id: entry.id },
+        ];
+
+        for sent in requests.map(envelope) {
+            let payload = sent.encode().unwrap();
+            let received = Envelope::decode_shared(&payload).unwrap();
+            assert_eq!(received, sent);
+            if let PaxosRequest::Propose { entry, .. } = received.body {
+                assert!(payload.as_ptr_range().contains(&entry.body.as_ptr()));
+            }
+
+            assert!(Envelope::decode_shared(&payload.slice(..payload.len() - 1)).is_err());
+            assert!(Envelope::decode_shared(&[&payload[..], &[0]].concat().into()).is_err());
+        }
+    }
 }

@@ -87,6 +87,10 @@ impl Replica {
         self.applied.subscribe()
     }
 
+    pub(super) fn has_one_writer(&self) -> bool {
+        self.submitter.has_one_writer()
+    }
+
     pub(crate) fn log(&self) -> Log {
         self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

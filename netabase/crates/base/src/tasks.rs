@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 
 #[cfg(target_family = "wasm")]
 mod browser;
+mod linger;
 #[cfg(not(target_family = "wasm"))]
 mod native;
 #[cfg(feature = "testing")]
@@ -22,6 +23,7 @@ mod simulated;
 
 #[cfg(target_family = "wasm")]
 pub use self::browser::{Thread, on_real_time, spawn, spawn_blocking, spawn_thread, time};
+pub use self::linger::Linger;
 #[cfg(not(target_family = "wasm"))]
 pub use self::native::fallback::on_real_time;
 #[cfg(not(target_family = "wasm"))]

@@ -134,14 +134,9 @@ impl Log {
         self.submit(Op::Accept { round, ballot, entry })
     }
 
-    /// Like [`accept`](Self::accept), for a sole voter. It has no other votes to collect meanwhile, so this may block for the sync.
-    pub(crate) fn accept_alone(&self, round: Round, ballot: Ballot, entry: Entry) -> Durable {
-        /// A larger entry has many writes, and the next ones are prepared during its sync.
-        const ENTRY_BYTES_MAX: usize = 1 << 10;
-
-        let is_small = entry.body.len() <= ENTRY_BYTES_MAX;
-        let accept = || self.accept(round, ballot, entry);
-        if is_small { self.queue.send_and_write(accept) } else { accept() }
+    /// Like [`accept`](Self::accept), for a node that has nothing to do meanwhile: this may block for the sync.
+    pub(crate) fn accept_here(&self, round: Round, ballot: Ballot, entry: Entry) -> Durable {
+        self.queue.send_and_write(|| self.accept(round, ballot, entry))
     }
 
     /// Records that `entry` was chosen in `round`, which must follow the last chosen round. It becomes durable with the

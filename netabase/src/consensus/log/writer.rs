@@ -51,6 +51,7 @@ pub(super) fn spawn(
         while inbox.requests.recv().await.is_some() {}
         drop(alive);
     };
+    // If its budget ran out on a guest, tokio would hold the wake-up back until that guest yields.
     tasks::spawn_thread("netabase-log", || shared.run(tokio::task::coop::unconstrained(task)))?;
     Ok(queue)
 }

@@ -1,5 +1,6 @@
 //! Passes each request of a peer to the part of the consensus task that answers it.
 
+use bytes::Bytes;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
@@ -108,9 +109,9 @@ impl ConsensusTask {
         self.context.network.report_bad_message(peer, reason);
     }
 
-    fn on_paxos(&mut self, from: PeerId, payload: &[u8], reply: Reply) {
+    fn on_paxos(&mut self, from: PeerId, payload: &Bytes, reply: Reply) {
         let Some(acceptor) = self.paxos.acceptor() else { return reply.refuse("this node does not vote") };
-        let Ok(request) = Envelope::<PaxosRequest>::decode(payload) else {
+        let Ok(request) = Envelope::<PaxosRequest>::decode_shared(payload) else {
             return self.report_bad_message(&from, RefusalReason::Malformed);
         };
         if self.context.belongs(&request) && self.context.config.voters.position(&from).is_some() {

@@ -22,7 +22,7 @@ use crate::eventual::row::Row;
 use crate::eventual::scopes::Waiters;
 use crate::storage::{FlushDone, Urgency, Views};
 use crate::tasks::time::{self, Instant};
-use crate::tasks::{self, spawn_blocking};
+use crate::tasks::{self, Linger, spawn_blocking};
 
 /// The maximum number of requests that wait for the thread.
 ///
@@ -102,6 +102,7 @@ impl CommitterThread {
     async fn serve(&mut self, mut queue: mpsc::Receiver<Request>, mut closed: oneshot::Receiver<()>) -> Result<()> {
         let mut requests = Vec::new();
         let mut pass = CleanupPass { next: None, due: Instant::now() };
+        let mut linger = Linger::default();
         let mut next_fold = Instant::now();
         let mut compaction = Some(Compaction::after(COMPACTION_DELAY));
         loop {
@@ -150,6 +151,7 @@ impl CommitterThread {
             }
             self.commit(&mut requests).await?;
             compaction.get_or_insert(Compaction::after(COMPACTION_DELAY)).batches += 1;
+            linger.until(|| !queue.is_empty());
         }
         self.store_folds().await
     }
