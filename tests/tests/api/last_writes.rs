@@ -51,7 +51,9 @@ async fn an_update_takes_two_round_trips() -> Result<()> {
 async fn the_closure_gets_the_refusal_of_its_last_write() -> Result<()> {
     let (cluster, client) = cluster_with_client().await?;
 
+    let runs = AtomicU64::new(0);
     let take_ticket = client.transaction(async |tx| {
+        assert!(runs.fetch_add(1, Ordering::Relaxed) < 3, "the closure never gets the refusal");
         tx.get_record::<Seat>(1).await?;
         match tx.put_record(Seat { id: 1, ticket: 20 }) {
             Err(Error::UniqueViolation { .. }) => tx.put_record(Seat { id: 1, ticket: 21 }).map(|()| "the next one"),
