@@ -134,6 +134,8 @@ fn work_does_not_continue_after_a_sleep_of_the_machine() {
         return;
     }
     Simulation::seeds(1).run(async |_| {
+        // The skew of an earlier seed would hide the jump.
+        netabase::testing::skew_clock(0);
         let cluster = Cluster::<Jobs>::start(1).await?;
         let guard = cluster.node(0).lock("leader", "first", Duration::from_secs(60)).await?;
         let work = guard.hold_while(async {
