@@ -45,7 +45,7 @@ fn has_other_threads() -> bool {
     !cfg!(target_family = "wasm")
 }
 
-#[expect(clippy::disallowed_methods, reason = "never runs in a simulation, and a paused clock would not end it")]
+/// It uses the clock of the system, since a paused one would never end it.
 fn spin_until(has_work: impl Fn() -> bool) -> bool {
     let deadline = Instant::now() + TIME_MAX;
     while !has_work() {
