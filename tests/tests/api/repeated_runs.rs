@@ -66,7 +66,7 @@ async fn the_second_run_reads_its_records_in_one_round_trip() -> Result<()> {
     let count = client.transaction(async |tx| {
         let began = Instant::now();
         let books = count_books(&tx, 0..SHELVES).await?;
-        round_trips.lock().unwrap().push(began.elapsed().div_duration_f64(round_trip));
+        round_trips.lock().expect("no run has panicked").push(began.elapsed().div_duration_f64(round_trip));
 
         if books == SHELVES {
             add_book(&cluster.node(0), 7).await?;
@@ -75,7 +75,7 @@ async fn the_second_run_reads_its_records_in_one_round_trip() -> Result<()> {
     });
     count.await?;
 
-    let round_trips = round_trips.into_inner().unwrap();
+    let round_trips = round_trips.into_inner().expect("no run has panicked");
     assert!(matches!(round_trips[..], [first, second] if first > 10.0 && second < 1.5), "{round_trips:?}");
     assert_eq!(client.get_record::<Shelf>(100).await?, Some(Shelf { id: 100, books: SHELVES + 1 }));
     cluster.shutdown().await
