@@ -326,7 +326,7 @@ impl Run {
         true
     }
 
-    /// Returns the reads that accompany it since the last run has made them.
+    /// Counts the request. For the first one of this run, also queues the other reads of the last run, and returns them.
     fn begin_request_for_records(&self) -> Vec<Arc<WaitingRead>> {
         let mut state = lock(&self.state);
         state.reads.count_request();

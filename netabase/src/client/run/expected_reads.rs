@@ -10,7 +10,7 @@ use crate::command::RecordKey;
 
 /// A run with more records probably reads them in lists anyway.
 const KEYS_MAX: usize = 256;
-/// From this many requests for records on, a run gains more by knowing its keys than an earlier run costs.
+/// With fewer requests for records, a contended closure waits at its first read: a second run would save too little.
 const MANY_REQUESTS: usize = 6;
 
 /// The records that one run has read.

@@ -10,7 +10,7 @@ use super::block_cursor::Stored;
 use super::{Slice, from_redb};
 use crate::storage::engine::{NewRow, StoreError, Usage};
 
-/// Bounds the memory of a long run of new rows.
+/// Bounds the memory of a long run of new rows. A large row ends its run, so the next one can reuse its buffer.
 const RUN_BYTES_MAX: usize = 32 << 10;
 const PAGE_BYTES: usize = 4_096;
 /// What redb adds to a value in a page of its own.
