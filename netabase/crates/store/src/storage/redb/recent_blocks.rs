@@ -17,7 +17,8 @@ use crate::storage::engine::StoreError;
 const FAMILIES_MAX: usize = 8;
 /// This many steps from block to block cost about as much as a search.
 const STEPS_MAX: usize = 12;
-/// So many searches for rising keys look like an order. After steps that were in vain, it takes the second number.
+/// So many searches for rising keys look like an order. After steps that were in vain, it takes the second number, and twice as
+/// many each further time: the keys behind one value of an index rise, too, but may be far apart.
 const RISES: u8 = 4;
 const RISES_AFTER_GAP: u8 = 12;
 
@@ -37,6 +38,8 @@ struct Search {
     is_reused: bool,
     /// How many more searches must have a greater key than the one before.
     rises_left: u8,
+    /// How many that took after the last steps. 0 if those have found their key.
+    rises_after_gap: u8,
 }
 
 struct Place {
@@ -105,9 +108,11 @@ impl Search {
 
         // A damaged page on the way does not concern this get.
         let later = catch_page_panic(|| self.step_to(place.later_blocks, key)).ok().flatten();
-        if later.is_none() {
-            self.rises_left = RISES_AFTER_GAP;
-        }
+        self.rises_after_gap = match later {
+            Some(_) => 0,
+            None => self.rises_after_gap.saturating_mul(2).max(RISES_AFTER_GAP),
+        };
+        self.rises_left = self.rises_after_gap;
         Ok(later)
     }
 
