@@ -38,12 +38,11 @@ pub use self::transaction::StoreTx;
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
 pub use crate::machine::Verified;
-use crate::machine::{Migrator, Step, Versions, WriteRules, bind_standalone, stored_descriptor, verify};
+use crate::machine::{Versions, WriteRules, bind_standalone, verify};
 use crate::memory::Memory;
-use crate::migrations::with_steps;
+use crate::migrations::StepList;
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
-use crate::schema::evolution::{self, Choice, Phase, Upgrade};
 use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
     TotalsPlan, check_moved_fields,
@@ -122,7 +121,8 @@ impl<S> Store<S> {
     /// `path` names a file for [`StoreKind::Redb`] and a directory for sled and fjall. [`StoreKind::Memory`] ignores it.
     /// Missing directories are created. If the store is open elsewhere, the call waits for up to 5 seconds.
     ///
-    /// Opening also removes expired records and converts the records of earlier versions to the newest version.
+    /// Opening also removes expired records and converts the records of earlier versions to the newest version. If that upgrade
+    /// is refused, the previous program still opens the store.
     ///
     /// Does not compile for a schema with merged fields (`#[netabase(merge)]`), which need a node.
     ///
@@ -130,7 +130,8 @@ impl<S> Store<S> {
     /// - [`Error::DataDirectory`] if the file stays locked, damaged, or belongs to a node or another program.
     /// - [`Error::SchemaMismatch`] if the file was written with an incompatible schema. An agreed type without records
     ///   may change in any way.
-    /// - [`Error::Storage`] if the disk fails.
+    /// - [`Error::ConversionStuck`] names records that do not fit the new version, such as duplicates in a new unique index.
+    /// - [`Error::Storage`] if the disk fails, or has no room for the upgrade.
     pub fn open(path: impl AsRef<Path>, kind: StoreKind) -> Result<Self>
     // The bound is here and not on the type: there, the compiler would report a missing `Schema` twice.
     where
@@ -142,27 +143,26 @@ impl<S> Store<S> {
     fn from_engine(
         engine: Arc<dyn Engine>,
         catalog: Catalog,
-        steps: &[Step],
+        steps: &StepList,
         memory: &Memory,
         scratch_folder: Option<PathBuf>,
     ) -> Result<Self> {
-        let catalog = with_steps(catalog, steps)?;
+        let catalog = steps.declare_in(catalog)?;
         // 0 bytes for the change table: a store without a node has no watchers.
         let mut store = storage::Store::open_with(engine, 0)?;
-        store.set_memory(memory, scratch_folder);
+        store.set_memory(memory, scratch_folder.clone());
         store.keep_removed_numbers(true);
-        let versions = bind_standalone(&mut store, &catalog, &catalog.newest_and_steps())?;
+        upgrade::rehearse(store.view(), &catalog, steps, scratch_folder)?;
+
+        let versions = bind_standalone(&mut store, &catalog, &catalog.founding_versions())?;
         expire::log_if_clock_ahead(&store.view())?;
-        let stored_schema = catalog.descriptor().clone().merged(stored_descriptor(&store)?.as_ref());
+        let stored_schema = upgrade::whole_schema(&store, &catalog)?;
         let write_rules = WriteRules::new(&catalog).with_references_of(&stored_schema);
         let views = store.views();
         let mut writer = Writer { store, failed: false, commits: 0 };
         // Remove expired records before the conversion: in the new version they may expire later, or never.
         expire::remove_expired(&mut writer, &write_rules, &versions)?;
-        let step_rules = WriteRules::new(&catalog).with_references_of(&stored_schema);
-        let migrator = Migrator::new(&catalog, step_rules, steps, RECORD_BYTES_MAX);
-        let versions = upgrade::to_newest(&mut writer, &catalog, &write_rules, &migrator, versions)?;
-        let write_rules = write_rules.without_ended_cascades(&catalog, &versions);
+        let versions = upgrade::to_newest(&mut writer, &catalog, steps, versions)?;
         let inner = Inner { catalog, stored_schema, write_rules, versions, views, writer: Mutex::new(writer) };
         Ok(Store { inner: Arc::new(inner), schema: PhantomData })
     }
@@ -456,17 +456,8 @@ fn encode_update<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R, stored: O
     let active = inner.versions.active(RecordId::of_member::<S, R>());
     check_moved_fields(record, active, stored)?;
 
-    // A store switches when it opens, unless any of its types fails the check.
-    let violations = inner.versions.preparation().map_or(&[][..], |preparation| &preparation.violations);
-    let failure = violations.iter().find(|it| it.name == R::__NAME).or(violations.first());
-    let phase = if failure.is_some() { Phase::FailedCheck } else { Phase::Pending };
-
-    match evolution::encode_for_writing(record, Upgrade { active, phase, record_bytes_max: RECORD_BYTES_MAX })? {
-        Choice::AsWritten(value) | Choice::Converted(value) => within_limit(R::NAME, value),
-        Choice::RefuseLoss | Choice::RefuseUntilSwitch => {
-            Err(failure.map_or(Error::UpgradePending { record: R::__NAME.to_owned(), active }, |it| it.to_error()))
-        }
-    }
+    // A store is open only after its switch, so it writes the newest versions.
+    within_limit(R::NAME, record.__encode()?.into())
 }
 
 fn within_limit(record: &str, value: Bytes) -> Result<Bytes> {

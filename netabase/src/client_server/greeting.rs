@@ -139,10 +139,11 @@ impl Clients {
         if self.parts.is_trial {
             active.insert(RecordId::TRIAL, 1);
         }
-        if let Some(preparation) = versions.preparation().filter(|_| level >= Level::FOURTH) {
-            for violations in &preparation.violations {
-                active.insert(RecordId::failed_check(&violations.name), 1);
-            }
+        if level >= Level::FOURTH && versions.preparation().is_some_and(|it| !it.violations.is_empty()) {
+            // One record holds all types back.
+            let rising =
+                self.parts.catalog.records().filter(|(record, it)| versions.active(*record) < Some(it.version));
+            active.extend(rising.map(|(_, vtable)| (RecordId::failed_check(vtable.name), 1)));
         }
         let local_status = self.parts.local_status.borrow().clone();
         Ok(Welcome {

@@ -15,7 +15,7 @@ use crate::cluster::{Invite, Round, Submitter};
 use crate::command::{Refusal, Write};
 use crate::consensus::{Addresses, LocalStatus, ReadQueue, invite_of, member_id};
 use crate::level::Level;
-use crate::machine::WriteRules;
+use crate::machine::{Rehearsals, WriteRules};
 use crate::network::{ClusterId, Network, Reply};
 use crate::rights::{Access, Gate, LargeRemovals, Reader};
 use crate::schema::{Catalog, RecordVtable, codec};
@@ -29,6 +29,7 @@ pub(crate) struct ClientServerParts {
     pub(crate) catalog: Catalog,
     pub(crate) record_bytes_max: usize,
     pub(crate) is_trial: bool,
+    pub(crate) rehearsals: Rehearsals,
     /// The addresses of the members, which clients may contact.
     pub(crate) addresses: Addresses,
     pub(crate) network: Network,

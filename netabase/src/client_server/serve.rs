@@ -1,6 +1,6 @@
 //! The thread of the client server: receives requests, serves each in a task of its own, and removes expired leases.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,7 @@ use crate::command::MemberRole;
 use crate::consensus::{invite_of, member_id};
 use crate::error::Result;
 use crate::machine::Roster;
+use crate::machine::{Rehearsals, is_upgrade_pending};
 use crate::network::{Inbound, NetworkEvent, RefusalReason, Reply};
 use crate::schema::codec;
 use crate::tasks;
@@ -99,6 +100,7 @@ struct Router {
     leases: Rc<RefCell<Leases>>,
     cancellable: CancellableRequests,
     requests: Quota<PeerId>,
+    may_be_upgrading_alone: Cell<bool>,
 
     reads: Rc<Reads>,
     watches: Rc<Watches>,
@@ -119,6 +121,7 @@ impl Router {
         Router {
             cancellable: CancellableRequests::default(),
             requests: Quota::new(REQUESTS_MAX),
+            may_be_upgrading_alone: Cell::new(parts.rehearsals == Rehearsals::Unneeded),
             commands: Commands::new(&parts),
             transactions: Transactions::new(&parts, &leases),
             writes: EventualWrites::new(&parts, &clients),
@@ -139,6 +142,14 @@ impl Router {
         self.tools.backup.expire(now);
         self.clients.expire(now);
         self.devices.expire(now);
+    }
+
+    /// Returns whether a single node is between its rehearsal and the end of its steps. A write could then make them fail.
+    fn is_upgrading_alone(&self) -> bool {
+        let is_upgrading = self.may_be_upgrading_alone.get()
+            && is_upgrade_pending(&self.parts.catalog, &self.parts.replica.versions());
+        self.may_be_upgrading_alone.set(is_upgrading);
+        is_upgrading
     }
 
     /// Serves a request in a task of its own.
@@ -193,6 +204,11 @@ impl Router {
         let may_have_copy = matches!(request, Request::LastingHello(_)) && permission != Permission::Admin;
         if may_have_copy && !self.parts.gate.first_sync().is_complete() {
             return reply.refuse(FIRST_SYNC_PENDING);
+        }
+
+        let is_of_tool = matches!(request, Request::Hello(_) | Request::LastingHello(_) | Request::Tool(_));
+        if !(is_of_tool && permission == Permission::Admin) && self.is_upgrading_alone() {
+            return reply.refuse("this node is upgrading its records");
         }
 
         // Before the limit below, since this is how a client gets under it again.

@@ -116,9 +116,7 @@ impl Tools {
             }
             AdminRequest::Upgrade { finishes } => {
                 tracing::info!(%admin, finishes, "an admin checks a schema upgrade");
-                let as_answer =
-                    |error| if let Error::ConversionStuck { .. } = error { error.into() } else { admin_error(error) };
-                send(reply, node.upgrade(finishes).await.map_err(as_answer));
+                send(reply, node.upgrade(finishes).await.map_err(|error| self.upgrade_error(error)));
             }
             AdminRequest::ForgetHistory => {
                 tracing::info!(%admin, "an admin makes the cluster forget its history");
@@ -161,6 +159,17 @@ impl Tools {
         let mut stalls: Vec<Stall> = self.parts.local_status.borrow().stalls.to_vec();
         stalls.retain(|stall| stall.is_known_at(reply.level()));
         send(reply, Ok(stalls));
+    }
+
+    /// A tool prints the plan after records that prevent the switch. A failed rehearsal is among those.
+    fn upgrade_error(&self, error: Error) -> ServerError {
+        let versions = self.parts.replica.versions();
+        let violations = versions.preparation().and_then(|preparation| preparation.violations.first());
+        match (error, violations) {
+            (Error::MigrationFailed { .. }, Some(violations)) => violations.to_error().into(),
+            (error @ Error::ConversionStuck { .. }, _) => error.into(),
+            (error, _) => admin_error(error),
+        }
     }
 
     fn describe(&self) -> Description {

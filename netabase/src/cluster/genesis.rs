@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::id::{Incarnation, Round};
 use crate::collections::SortedMap;
 use crate::level::Level;
-use crate::machine::{announcement, for_second_level};
+use crate::machine::founding_versions;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
 
@@ -36,7 +36,7 @@ impl Genesis {
 
     /// Creates the configuration of a new cluster whose founders all support this protocol level.
     pub(crate) fn at_level(founders: Vec<Founder>, schema: &Catalog, level: Level) -> Self {
-        Genesis { cluster: ClusterId::random(), founders, records: for_second_level(announcement(schema, level)) }
+        Genesis { cluster: ClusterId::random(), founders, records: founding_versions(schema, level) }
     }
 
     /// Returns `false` for a cluster that was founded with metadata format 5 (see `node::format_5`).

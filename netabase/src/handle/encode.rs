@@ -95,8 +95,8 @@ fn failed_check(origin: &Origin, vtable: &RecordVtable, active: Option<u8>) -> R
     };
 
     let versions = Versions::load(&records.view_of(vtable)?)?;
-    let mut violations = versions.preparation().into_iter().flat_map(|preparation| &preparation.violations);
-    Ok(violations.find(|it| it.name == vtable.name).map(|it| it.to_error()))
+    let violations = versions.preparation().map_or(&[][..], |preparation| &preparation.violations);
+    Ok(violations.iter().find(|it| it.name == vtable.name).or(violations.first()).map(|it| it.to_error()))
 }
 
 pub(super) fn check_size(origin: &Origin, record: &str, bytes: usize) -> Result<()> {

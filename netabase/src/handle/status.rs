@@ -263,7 +263,7 @@ pub struct RecordStatus {
 pub struct MigrationStatus {
     /// The name of the step.
     pub name: String,
-    /// The stored name of the record type that it visits.
+    /// The stored name of the record type that it visits. Empty for a step that runs once.
     pub source: String,
     /// How far it is.
     pub state: MigrationState,
@@ -285,7 +285,7 @@ pub enum MigrationState {
     Waiting,
     /// The leader runs it.
     Running,
-    /// Its last attempt has failed. The leader tries again every 30 seconds.
+    /// Its last attempt or rehearsal has failed. The leader tries again after 30 seconds, or after ten times as long as a rehearsal took.
     Failed,
     /// It has visited all records, or the database was created with it.
     Done,

@@ -20,7 +20,7 @@ impl<S: Schema> Netabase<S> {
         Answer::pending(async move { node?.planned_changes().await })
     }
 
-    /// Checks that every record fits the schema of this program, and changes none. It also names a stuck record of an earlier upgrade.
+    /// Checks that every record fits the schema of this program, rehearses the migration steps, and changes no record. It also names a stuck record of an earlier upgrade.
     /// See [Try it first](crate::docs::migrations#try-it-first).
     ///
     /// ```rust,no_run
@@ -60,12 +60,10 @@ impl<S: Schema> Netabase<S> {
     /// nowhere, if your `From` panics for it or changes its key, or if it grows beyond a [limit](crate::docs::limits).
     /// The [plan](Self::upgrade_plan) counts these records, and names the first 100.
     ///
-    /// In a trial, all record types wait for them. Without one, only their own type waits. The others switch, and the
-    /// old program then cannot return. A `Store` opens without the new constraints of that type, and names the first
-    /// such record when you query a new index.
+    /// All record types wait for them, so the old program can return. A `Store`, and a single node without a trial, refuse to start.
     ///
-    /// Correct that record, or remove it. A cluster then continues by itself, a trial when you finish it, and a `Store`
-    /// when you open it again. In a trial without `into`, correct it with `netabase put`, which writes the old version.
+    /// Correct that record, or remove it. A cluster then continues by itself, and a trial when you finish it. A program with `from`
+    /// and without `into` cannot write that type yet: correct the record with `netabase put`, which writes the old version.
     /// A new field cannot be set before the switch, so fill a new required reference or unique field in a
     /// [step](crate::Migrations).
     ///
@@ -78,7 +76,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.
-    /// - [`Error::MigrationFailed`] names a migration step that has begun and failed.
+    /// - [`Error::MigrationFailed`] names a migration step that has failed, in its rehearsal or after the switch.
     /// - [`Error::InvalidCall`] if a node still runs the old program.
     /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
     pub fn check_upgrade(&self) -> Answer<()> {

@@ -17,7 +17,8 @@ use crate::schema::{
 /// The reads and writes of a [migration step](crate::Migrations::for_each).
 ///
 /// Reads include all earlier writes of the steps. Unlike other transactions, it also reads and writes retired types and fields.
-/// A failed call changes nothing. On a node, the writes for one record must fit into a log entry.
+/// A failed call changes nothing. On a node, the writes of one call of a closure must fit into a
+/// [log entry](crate::docs::limits#schema-upgrades).
 pub struct MigrationTx<'b, S> {
     batch: RefCell<&'b mut StepBatch>,
     schema: PhantomData<fn() -> S>,

@@ -32,7 +32,7 @@ use crate::consensus::{
 use crate::directory::{FULL_BYTES, JOURNAL, check_store};
 use crate::error::{Error, Result, damaged_directory};
 use crate::event::Hub;
-use crate::machine::{Machine, Roster, Step};
+use crate::machine::{Machine, Rehearsals, Roster, Step};
 use crate::memory::Part;
 use crate::network::{
     Identity, IdentityInternal as _, Network, NetworkEvent, NetworkLimits, NetworkLimitsInternal as _, Sockets,
@@ -49,6 +49,8 @@ pub(crate) struct NodeParts {
     pub(crate) catalog: Catalog,
     /// The migration steps that the catalog declares.
     pub(crate) steps: Vec<Step>,
+    /// `Needed` until a single node has rehearsed its upgrade.
+    pub(crate) rehearsals: Rehearsals,
     pub(crate) identity: Identity,
     pub(crate) bootstrap_options: BootstrapOptions,
     /// Fetch all records again from the other members, unless that was done through this round already.
@@ -87,7 +89,7 @@ pub(super) struct OpenedDirectory {
 impl NodeParts {
     /// Opens the files. Sends nothing to other nodes.
     pub(super) async fn open(
-        &self,
+        &mut self,
         arrival: Option<BootstrapResult>,
         damage: &DamageReports,
     ) -> Result<OpenedDirectory> {

@@ -13,7 +13,7 @@ use crate::command::{VOTERS_MAX, entry_bytes_max};
 use crate::consensus::{CHECKPOINT_ROUNDS, OPEN_ROUNDS_MAX, Timing};
 use crate::error::{Error, Result};
 use crate::eventual::MERGED_BYTES_MAX;
-use crate::machine::Step;
+use crate::migrations::StepList;
 use crate::network::Channel;
 use crate::network::NetworkLimitsInternal as _;
 use crate::network::{ClusterId, NetworkLimits, parse_announced_address};
@@ -41,7 +41,7 @@ pub(crate) struct ClusterOptions {
     pub(crate) store: StoreKind,
     /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: StepList,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +169,7 @@ impl ClusterOptions {
         let of_clusters = [
             ("announce", !self.announce.is_empty()),
             ("client_rules", self.client_rules.is_some()),
-            ("migrations", !self.steps.is_empty()),
+            ("migrations", !self.steps.steps.is_empty()),
             ("founders", self.founders.is_some()),
             ("join", self.join.is_some()),
             ("new_cluster", self.new_cluster.is_some()),

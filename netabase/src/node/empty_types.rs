@@ -23,9 +23,9 @@ use crate::directory::{JOURNAL, LOG};
 use crate::entropy;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::level::Level;
-use crate::machine::{EmptyTypes, Machine, Roster, RoundSource, Versions, stored_descriptor};
+use crate::machine::{Branch, EmptyTypes, Machine, Roster, RoundSource, Versions, bind_schema, stored_descriptor};
 use crate::schema::RecordId;
-use crate::storage::{Store, StoreError};
+use crate::storage::{Engine, Store, StoreError};
 
 /// The rounds that only the log has. The only voter acknowledges a write once it has accepted it, so those rounds count, too.
 struct Tail {
@@ -35,24 +35,21 @@ struct Tail {
 
 impl NodeParts {
     /// Opens the replicated state. `is_settled` is `false` in a new directory, and while a snapshot is being installed.
-    pub(super) async fn open_machine(&self, metadata: &mut NodeMetadata, is_settled: bool) -> Result<Machine> {
+    pub(super) async fn open_machine(&mut self, metadata: &mut NodeMetadata, is_settled: bool) -> Result<Machine> {
         let engine = self.volume.open_store(self.store)?;
-        let open_store = || -> Result<Store> {
-            let mut store = Store::open(Arc::clone(&engine))?;
-            store.set_history_rule(self.tuning.history);
-            store.set_memory(self.volume.memory(), self.volume.scratch_folder());
-            Ok(store)
-        };
-
-        let store = open_store()?;
+        let store = self.open_store(&engine)?;
         consistency::check_member(&*self.volume, &store, &self.catalog)?;
+        if is_settled {
+            self.rehearsals = self.rehearse_alone(metadata, &store).await?;
+        }
+
         let refusal = match Machine::open(store, self.catalog.clone(), founding_roster(metadata)) {
             Err(refusal @ Error::SchemaMismatch { .. }) if is_settled => refusal,
             opened => return opened,
         };
 
         // In a cluster, deleting a directory starts nothing over, and may lose a vote or the last copy of a write.
-        let store = open_store()?;
+        let store = self.open_store(&engine)?;
         let Some(tail) = self.tail_of_single_node(metadata, &store)? else { return Err(refusal) };
         let opened = match self.find_empty_types(&store, &tail) {
             Ok(Some(types)) => self.open_without(types, store, tail, metadata).await,
@@ -60,6 +57,34 @@ impl NodeParts {
             Err(error) => Err(error),
         };
         opened.map_err(|error| error.or_start_over("its `data_dir` (by default `netabase-data`)"))
+    }
+
+    fn open_store(&self, engine: &Arc<dyn Engine>) -> Result<Store> {
+        let mut store = Store::open(Arc::clone(engine))?;
+        store.set_history_rule(self.tuning.history);
+        store.set_memory(self.volume.memory(), self.volume.scratch_folder());
+        Ok(store)
+    }
+
+    /// Returns the rows that a single node has once it leads, and changes no file. `None` for a node of a cluster, and if the start
+    /// will fail for another reason.
+    pub(super) fn branch_of_single_node(&self, metadata: &NodeMetadata, store: &Store) -> Result<Option<Branch>> {
+        let Some(tail) = self.tail_of_single_node(metadata, store)? else { return Ok(None) };
+        let founders = founding_roster(metadata);
+        let mut branch = Branch::of(store.view())?;
+
+        let mut types = None;
+        if bind_schema(&mut branch.store, &self.catalog, RoundSource::Node, founders.founding_versions()).is_err() {
+            let Ok(Some(empty)) = self.find_empty_types(store, &tail) else { return Ok(None) };
+            types = Some(empty);
+        }
+        let caught_up = branch.map(|store| EmptyTypes::catch_up(store, &self.catalog, founders, &tail.entries));
+        let Ok(mut branch) = caught_up else { return Ok(None) };
+
+        if let Some(types) = types {
+            types.drop_from(&mut branch.store, &self.catalog)?;
+        }
+        Ok(Some(branch))
     }
 
     /// Changes no file. Returns `None` if the cluster may have another node, or the log does not continue the store.

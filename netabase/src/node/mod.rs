@@ -66,6 +66,8 @@ mod recall;
 #[cfg(feature = "paxos")]
 mod recover_alone;
 #[cfg(feature = "paxos")]
+mod rehearsal;
+#[cfg(feature = "paxos")]
 mod replay;
 #[cfg(feature = "paxos")]
 mod restore;

@@ -39,7 +39,7 @@ impl Node {
     }
 
     /// Waits until the only voter writes records in the newest versions that this program and every other member with a
-    /// copy can read. Ends earlier in a trial, and if a record prevents that.
+    /// copy can read. Ends earlier in a trial. If a record prevents the switch, only a single node fails.
     pub(super) async fn wait_until_upgraded(&self) -> Result<()> {
         let replica = self.replica()?;
         let mut applied = replica.follow();
@@ -56,7 +56,7 @@ impl Node {
         match waited {
             Ok(Ok(())) if self.is_trial => Ok(()),
             Ok(Ok(())) => match self.wait_for_upgrade(true).await {
-                Err(Error::ConversionStuck { .. }) => Ok(()),
+                Err(Error::ConversionStuck { .. }) if !has_one_node(&replica.roster()) => Ok(()),
                 upgraded => upgraded,
             },
             Ok(Err(_)) => Err(self.failure().unwrap_or(Error::ShutDown)),

@@ -9,6 +9,7 @@ mod run;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -162,8 +163,7 @@ impl Node {
         // Not a node that lost its votes: it can only follow.
         if node.local_status().votes && node.replica()?.roster().voters.len() == 1 {
             node.wait_until_leader().await?;
-            node.wait_until_upgraded().await?;
-            if let Err(error) = node.wait_for_begun_steps().await {
+            if let Err(error) = node.wait_until_upgraded().and_then(|()| node.wait_for_begun_steps()).await {
                 // The caller may open the directory again at once. The first error is the cause.
                 let _ = node.shut_down().await;
                 return Err(error);

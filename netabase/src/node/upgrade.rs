@@ -150,9 +150,9 @@ impl Node {
             if let Some(preparation) =
                 versions.preparation().filter(|it| it.is_checking() && Some(&it.plan) == plan.as_ref())
             {
-                match preparation.violations.first() {
+                match preparation.refusal() {
                     _ if preparation.checked_round < Some(since) => {}
-                    Some(violations) => return Err(violations.to_error()),
+                    Some(refusal) => return Err(refusal),
                     None if !finishes => return Ok(()),
                     None => {}
                 }

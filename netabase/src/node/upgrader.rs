@@ -5,19 +5,26 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::rehearsal;
+use super::volume::Volume;
 use crate::cluster::Submitter;
 use crate::command::{Action, PrepareStep};
 use crate::consensus::{LocalStatus, Replica};
 use crate::error::{Error, Result};
 use crate::level::Level;
-use crate::machine::{DifferentPrograms, Migrator, Preparer, Step, WriteRules, upgrade_plan};
+use crate::machine::{
+    Branch, DifferentPrograms, Migrator, Next, Preparer, Rehearsal, Rehearsals, Step, Verdict, WriteRules, upgrade_plan,
+};
 use crate::schema::Catalog;
+use crate::storage::View;
 use crate::tasks::{self, time};
 
 /// The least pause if there is nothing to do, so that a busy node does not wake this task in each round.
 const PAUSE: Duration = Duration::from_millis(25);
 /// How often the records that were written during a trial, or that violate the new version, are checked.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// After a failed rehearsal, the leader pauses for at least this many times as long as that took.
+const REHEARSAL_PAUSE_FACTOR: u32 = 10;
 /// How often a failed migration step is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -26,6 +33,8 @@ pub(super) struct Upgrader {
     pub(super) steps: Vec<Step>,
     pub(super) record_bytes_max: usize,
     pub(super) is_trial: bool,
+    pub(super) rehearsals: Rehearsals,
+    pub(super) volume: Arc<dyn Volume>,
     pub(super) replica: Weak<Replica>,
     pub(super) submitter: Arc<Submitter>,
     pub(super) local_status: watch::Receiver<LocalStatus>,
@@ -58,8 +67,8 @@ impl Upgrader {
         if !self.has_work() {
             return Ok(());
         }
-        let mut preparer = Preparer::new(&self.catalog, self.record_bytes_max, self.is_trial);
-        let mut reported_at = time::now();
+        let mut preparer = Preparer::new(&self.catalog, self.record_bytes_max, self.is_trial, self.rehearsals);
+        let mut report_due_at = time::now() + REPORT_INTERVAL;
         let rules = WriteRules::new(&self.catalog);
         let migrator = Arc::new(Migrator::new(&self.catalog, rules, &self.steps, self.record_bytes_max));
         let mut retry_at = time::now();
@@ -69,24 +78,31 @@ impl Upgrader {
             let roster = replica.roster();
             drop(replica);
 
-            let is_report_old = time::now() >= reported_at + REPORT_INTERVAL;
+            let began_at = time::now();
+            let is_report_old = began_at >= report_due_at;
             let has_other_program = self.local_status.borrow().has_other_program;
-            let next = move || {
-                let command =
+            let choose = move || {
+                let next =
                     preparer.next(&view, if has_other_program { &DifferentPrograms } else { &*roster }, is_report_old);
-                (command, preparer)
+                (next, preparer)
             };
-            let command;
-            (command, preparer) = tasks::spawn_blocking(next).await?;
-            let Some(command) = command? else {
+            let next;
+            (next, preparer) = tasks::spawn_blocking(choose).await?;
+            let next = match next? {
+                Next::Rehearse(view) => self.rehearse(&view, &migrator, &mut preparer).await?,
+                other => other,
+            };
+            let Next::Apply(command) = next else {
                 if !self.migrate(&migrator, &mut retry_at).await? {
                     time::sleep(PAUSE).await;
                 }
                 continue;
             };
 
-            if let PrepareStep::Report { violations, .. } = &command.step {
-                reported_at = time::now();
+            if let PrepareStep::Report { violations, .. } | PrepareStep::ReportFailure { violations, .. } =
+                &command.step
+            {
+                report_due_at = time::now() + REPORT_INTERVAL.max((time::now() - began_at) * REHEARSAL_PAUSE_FACTOR);
                 for found in violations {
                     tracing::warn!(
                         record = found.name,
@@ -99,6 +115,27 @@ impl Upgrader {
             Arc::clone(&self.submitter).submit(Action::Prepare(Arc::new(command))).await?;
         }
         Ok(())
+    }
+
+    /// Returns the report of a failure. Gives up if this node no longer leads.
+    async fn rehearse(&self, view: &View, migrator: &Arc<Migrator>, preparer: &mut Preparer) -> Result<Next> {
+        let branch = Branch::of(view.clone())?;
+        let room = rehearsal::room_of(&self.volume, &self.catalog, &branch)?;
+        let mut running = Box::new(Rehearsal::new(branch, Arc::clone(migrator), preparer.for_rehearsal(), room)?);
+        while self.has_work() {
+            let verdict;
+            (running, verdict) = rehearsal::advance(running).await?;
+            let failure = match verdict {
+                Ok(None) => continue,
+                Ok(Some(Verdict::Passed)) => None,
+                // The next pass finds those records, too.
+                Ok(Some(Verdict::Violated(_))) => break,
+                Ok(Some(Verdict::StepFailed(failure) | Verdict::BegunStepFailed(failure))) => Some(failure),
+                Err(error) => Some(running.failure_from(&error).ok_or(error)?),
+            };
+            return preparer.on_rehearsal(view, failure);
+        }
+        Ok(Next::Wait)
     }
 
     /// Submits the next command of a migration, and returns whether there was one.

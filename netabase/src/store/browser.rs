@@ -42,6 +42,6 @@ impl<S: Schema> Store<S> {
         let catalog = Catalog::of::<S>()?;
         let memory = Memory::default();
         let engine = Arc::new(opfs::open(name, &memory).await?);
-        Store::from_engine(engine, catalog, &migrations.into_steps(), &memory, None)
+        Store::from_engine(engine, catalog, &migrations.into_list(), &memory, None)
     }
 }

@@ -68,7 +68,7 @@ impl<S: Schema> StoreOptions<S> {
         let engine = open::open_engine(path, kind, &memory)?;
         // The program may change its working directory later.
         let folder = if kind == StoreKind::Memory { None } else { std::path::absolute(directory_of(path)).ok() };
-        Store::from_engine(engine, catalog, &self.migrations.into_steps(), &memory, folder)
+        Store::from_engine(engine, catalog, &self.migrations.into_list(), &memory, folder)
             .map_err(|error| NamedFile::of_standalone(path).add_path(error))
             .map_err(|error| error.or_start_over(&format!("`{}`", path.display())))
     }

@@ -108,7 +108,13 @@ fn a_write_whose_sync_failed_may_have_happened() -> Result<()> {
         let disk = ForgetfulDisk::new();
         let open = |disk: &ForgetfulDisk| {
             let engine = storage::RedbEngine::open_backend(disk.clone()).map_err(StoreError::into_error)?;
-            Store::<Item>::from_engine(Arc::new(engine), Catalog::of::<Item>()?, &[], &Memory::default(), None)
+            Store::<Item>::from_engine(
+                Arc::new(engine),
+                Catalog::of::<Item>()?,
+                &StepList::default(),
+                &Memory::default(),
+                None,
+            )
         };
         let store = open(&disk)?;
         store.put_record(item(1))?;

@@ -1,73 +1,86 @@
-//! Upgrades a [`Store`] to the program that opens it, in the same steps as a cluster.
+//! Upgrades a [`Store`] to the program that opens it: first in a rehearsal, and then for good.
 
-use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::{RECORD_BYTES_MAX, Store, Writer};
 use crate::batch_size::batch_size;
 use crate::error::Result;
 use crate::machine::{
-    Migrator, Preparer, Stage, Versions, WriteRules, clean_up_standalone, migrate, next_standalone_clean_up, prepare,
+    Branch, LocalUpgrade, Migrator, Preparer, Progress, Rehearsal, Rehearsals, Room, Versions, WriteRules,
+    bind_standalone, is_upgrade_pending, stored_descriptor,
 };
-use crate::migrations::Migrations;
-use crate::schema::{Catalog, Schema};
-use crate::storage::StoreKind;
+use crate::migrations::{Migrations, StepList};
+use crate::schema::{Catalog, Descriptor, Schema};
+use crate::storage::{self, StoreKind, View, free_bytes_in};
 
 /// The rounds of an upgrade share a disk sync until they take this much memory. A crash only repeats their work.
 const UNSYNCED_BYTES_MAX: usize = 2 << 20;
+/// Room for the pages that even a small commit copies.
+const RESERVED_BYTES: u64 = 1 << 20;
 
 impl<S: Schema> Store<S> {
     /// Like [`open`](Self::open), and first runs the migration steps that this store has not finished.
     ///
     /// # Errors
-    /// [`Error::MigrationFailed`](crate::Error::MigrationFailed) names a step that has failed. Otherwise as for [`open`](Self::open).
+    /// [`Error::MigrationFailed`](crate::Error::MigrationFailed) names a step that has failed in the rehearsal. The previous
+    /// program still opens the store then. Otherwise as for [`open`](Self::open).
     pub fn open_with_migrations(path: impl AsRef<Path>, kind: StoreKind, migrations: Migrations<S>) -> Result<Self> {
         Store::options().migrations(migrations).open(path, kind)
     }
 }
 
-/// Runs the pending migration steps, and converts every record type to its newest version. If a record prevents that, the old
-/// versions stay in use until the store is opened again. With pending steps, that is an error.
+/// Fails if the upgrade would. Changes no file.
+pub(super) fn rehearse(view: View, catalog: &Catalog, steps: &StepList, folder: Option<PathBuf>) -> Result<()> {
+    if !is_upgrade_pending(catalog, &Versions::load(&view)?) {
+        return Ok(());
+    }
+    let mut branch = Branch::of(view)?;
+    bind_standalone(&mut branch.store, catalog, &catalog.founding_versions())?;
+
+    let migrator = migrator(&branch.store, catalog, steps)?;
+    let room = Room { free_bytes: Box::new(move || free_bytes_in(folder.as_deref()?)), reserved_bytes: RESERVED_BYTES };
+    let mut rehearsal = Rehearsal::new(branch, migrator, preparer(catalog), room)?;
+    loop {
+        if let Some(verdict) = rehearsal.advance()? {
+            return verdict.into_result();
+        }
+    }
+}
+
+/// Runs the pending migration steps, and converts every record type to its newest version.
 pub(super) fn to_newest(
     writer: &mut Writer,
     catalog: &Catalog,
-    write_rules: &WriteRules,
-    migrator: &Migrator,
-    mut versions: Versions,
+    steps: &StepList,
+    versions: Versions,
 ) -> Result<Versions> {
-    let mut preparer = Preparer::new(catalog, RECORD_BYTES_MAX, false);
-    let mut walked = HashSet::new();
-    loop {
-        let command = preparer.next(&writer.store.view(), catalog, false)?;
-        let batch = if command.is_none() { migrator.next(&writer.store.view(), true)? } else { None };
-
-        let round = writer.store.applied() + 1;
-        let mut draft = writer.store.draft();
-        if let Some(command) = command {
-            prepare(catalog, catalog, &mut versions, &mut draft, &command, round)?;
-            walked.clear();
-        } else if let Some(batch) = &batch {
-            let outcome = migrate(catalog, write_rules, &mut versions, &mut draft, batch, round)?;
-            outcome.map_err(|refusal| refusal.into_error(catalog))?;
-        } else if let Some(record) = next_standalone_clean_up(catalog, &versions, &walked) {
-            if clean_up_standalone((catalog, write_rules), &mut versions, &mut draft, record)? {
-                walked.insert(record);
-            }
-        } else {
-            break;
-        }
-        draft.install(round)?;
-
-        if let Some(failure) = batch.as_ref().and_then(|batch| batch.failure()) {
-            writer.flush()?;
-            return Err(failure.to_error());
+    let mut upgrade = LocalUpgrade::new(migrator(&writer.store, catalog, steps)?, preparer(catalog), versions);
+    let failure = loop {
+        match upgrade.advance(&mut writer.store)? {
+            Progress::Continues => {}
+            Progress::Ended => break upgrade.refusal(),
+            Progress::StepFailed(failure) => break Some(failure.to_error()),
         }
         if writer.store.unflushed().memory >= batch_size(UNSYNCED_BYTES_MAX) {
             writer.flush()?;
         }
-    }
+    };
 
     writer.flush()?;
-    Stage::check_not_blocked(catalog, &versions)?;
-    Ok(versions)
+    failure.map_or(Ok(upgrade.into_versions()), Err)
+}
+
+/// Returns the record types of the program, and those that only the store has.
+pub(super) fn whole_schema(store: &storage::Store, catalog: &Catalog) -> Result<Descriptor> {
+    Ok(catalog.descriptor().clone().merged(stored_descriptor(store)?.as_ref()))
+}
+
+fn migrator(store: &storage::Store, catalog: &Catalog, steps: &StepList) -> Result<Arc<Migrator>> {
+    let rules = WriteRules::new(catalog).with_references_of(&whole_schema(store, catalog)?);
+    Ok(Arc::new(Migrator::new(catalog, rules, &steps.steps, RECORD_BYTES_MAX)))
+}
+
+fn preparer(catalog: &Catalog) -> Preparer {
+    Preparer::new(catalog, RECORD_BYTES_MAX, false, Rehearsals::Unneeded)
 }

@@ -69,7 +69,7 @@ use crate::storage::StoreKind;
 #[derive(Debug)]
 pub struct Cluster<S: Schema> {
     pub(super) catalog: Catalog,
-    steps: Vec<crate::machine::Step>,
+    steps: crate::migrations::StepList,
     pub(super) network: TestNetwork,
     tuning: Tuning,
     memory_bytes: usize,
@@ -388,7 +388,8 @@ impl<S: Schema> Cluster<S> {
         }
         Ok(NodeParts {
             catalog: self.catalog.clone(),
-            steps: self.steps.clone(),
+            steps: self.steps.steps.clone(),
+            rehearsals: crate::machine::Rehearsals::Needed,
             identity,
             bootstrap_options,
             rebuild,

@@ -23,6 +23,7 @@ pub(crate) fn node_parts(
     crate::node::NodeParts {
         catalog,
         steps: Vec::new(),
+        rehearsals: crate::machine::Rehearsals::Needed,
         identity,
         bootstrap_options: crate::node::BootstrapOptions::default(),
         rebuild: None,

@@ -15,6 +15,8 @@ mod formats;
 #[path = "../../fixtures/bin/json.rs"]
 mod json;
 mod migration;
+#[path = "../../fixtures/bin/people.rs"]
+mod people;
 #[path = "../../fixtures/bin/records.rs"]
 mod records;
 #[path = "../../fixtures/bin/scoped.rs"]
@@ -27,6 +29,7 @@ mod starts;
 mod tracker;
 #[path = "../../fixtures/bin/types.rs"]
 mod types;
+mod unrehearsed;
 mod upgrades;
 mod values;
 

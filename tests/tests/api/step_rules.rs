@@ -5,6 +5,7 @@ use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Migrations, Result, Tuning};
+use netabase_tests::LateBug;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -144,8 +145,10 @@ fn a_step_skips_the_records_that_it_adds_or_removes() -> Result<()> {
 #[test]
 fn a_later_release_takes_over_a_failed_step() -> Result<()> {
     let directory = old_store()?;
-    let failing = Migrations::<Old>::new().for_each("double", |tx, task: OldTask| {
-        assert!(task.id < 3, "a bug");
+    let bug = LateBug::default();
+    bug.arm();
+    let failing = Migrations::<Old>::new().for_each("double", move |tx, task: OldTask| {
+        assert!(task.id != 3 || bug.strike().is_ok(), "a bug");
         tx.put_record(OldTask { hours: task.hours * 2, ..task })
     });
     assert_stops(open(&directory, failing), "at the key 3: it panicked: a bug");
@@ -176,7 +179,7 @@ fn a_skipped_record_without_its_reference_stops_the_erasure() -> Result<()> {
     let steps = Migrations::<New>::new().for_each("all but one", |tx, task: Task| {
         if task.id == 3 { Ok(()) } else { tx.put_record(Task { owner: 1, minutes: task.id, ..task }) }
     });
-    assert_stops(open(&directory, steps.clone()), "at the key 3: it has visited all records");
+    assert_stops(open(&directory, steps.clone()), "at the key 3: it is the last step");
     assert_stops(open(&directory, steps.clone()), "Do that in a new step");
 
     assert_eq!(minutes(&open(&directory, with_minutes(steps))?)?, [60, 120, 180, 240]);
@@ -230,7 +233,7 @@ fn a_cleared_reference_keeps_the_retired_values() -> Result<()> {
 fn a_refused_program_changes_nothing() -> Result<()> {
     let directory = old_store()?;
     let unrelated = Migrations::<New>::new().for_each("users", |_, _: User| Ok(()));
-    assert_stops(open(&directory, unrelated), "a `task` prevents the upgrade");
+    assert_stops(open(&directory, unrelated), "none has corrected this `Task`");
 
     let twice = with_minutes(with_minutes(Migrations::new()));
     assert!(matches!(open(&directory, twice), Err(Error::Configuration { option: "migrations", .. })));
@@ -254,11 +257,17 @@ async fn a_restored_backup_runs_only_the_steps_that_it_lacks() -> Result<()> {
     Netabase::<New>::restore(&backup, restored).await?;
     let start = || Netabase::<New>::start().data_dir(restored);
     let founding = Migrations::<New>::new().for_each("founding", |_, _: User| Err(Error::abort("it is done")));
-    let failing = founding.clone().for_each("minutes", |_, _: Task| Err(Error::abort("a bug")));
+    let bug = LateBug::default();
+    let in_step = bug.clone();
+    let failing = founding.clone().for_each("minutes", move |tx, task: Task| {
+        tx.put_record(Task { owner: 1, minutes: task.hours * 60, ..task })?;
+        if task.id == 3 { in_step.strike() } else { Ok(()) }
+    });
 
     let trial = start().migrations(failing.clone()).tuning(Tuning::default().upgrade_trial(true)).await?;
     trial.check_upgrade().await?;
     assert_eq!(trial.upgrade_plan().await?[0].converted, ["each record with the step `minutes` (0 of 4 done)"]);
+    bug.arm();
     assert_stops(trial.finish_upgrade().await, "a bug");
     assert_stops(trial.remove_record::<Task>(1).await, "was refused");
     trial.put_record(User { id: 3 }).await?;

@@ -163,6 +163,15 @@ impl World {
         if self.has_rules {
             cluster.change_client_rules(mistaken::rules());
         }
+        if cluster.len() == 1 {
+            cluster.stop(0).await?;
+            let refused = cluster.restart(0).await;
+            assert!(
+                matches!(refused, Err(netabase::Error::ConversionStuck { records, .. }) if records == issues - 1),
+                "{refused:?}"
+            );
+            return self.upgrade(0).await;
+        }
         for node in 0..cluster.len() {
             cluster.stop(node).await?;
             cluster.restart(node).await?;

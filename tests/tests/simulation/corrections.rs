@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use netabase::prelude::*;
-use netabase::store::Store;
 use netabase::testing::{Cluster, Device};
 use netabase::{ClientRules, Error, JsonQuery, Limits, Result, Tuning};
 use netabase_tests::{deploy, impl_from, open_app, record, scoped};
@@ -105,40 +104,6 @@ impl_from!(Euros => Cents, |Euros { id, euros, parent }| Cents { id, cents: euro
 impl_from!(Cents => Euros, |Cents { id, cents, parent }| Euros { id, euros: cents / 100, parent });
 
 const DUPLICATES: [Euros; 2] = [Euros { id: 1, euros: 3, parent: None }, Euros { id: 2, euros: 3, parent: Some(1) }];
-
-#[test]
-fn a_store_drops_no_children_after_a_failed_check() -> Result<()> {
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("users");
-    Store::<Euros>::open(&file, StoreKind::Redb)?.put_records(DUPLICATES)?;
-
-    let store = Store::<Cents>::open(&file, StoreKind::Redb)?;
-    assert!(matches!(store.remove_record::<Cents>(1), Err(Error::StillReferenced { .. })));
-    Ok(())
-}
-
-#[test]
-fn a_cascade_that_stays_does_not_hide_one_that_the_new_program_has_retired() -> Result<()> {
-    user!(Old() {
-        #[netabase(references(Old, cascade))] owner: Option<u64>,
-        #[netabase(references(Old, cascade))] parent: Option<u64>,
-        rank: u8
-    });
-    user!(New() {
-        #[netabase(references(New, cascade))] owner: Option<u64>,
-        #[netabase(references(New, cascade, retired = 2), references(New, clear, since = 2))] parent: Option<u64>,
-        #[netabase(unique(since = 2))] rank: u8
-    });
-
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("users");
-    let records = [(1, None), (2, Some(1))].map(|(id, parent)| Old { id, owner: None, parent, rank: 0 });
-    Store::<Old>::open(&file, StoreKind::Redb)?.put_records(records)?;
-
-    let removed = Store::<New>::open(&file, StoreKind::Redb)?.remove_record::<New>(1);
-    assert!(matches!(removed, Err(Error::StillReferenced { .. })), "{removed:?}");
-    Ok(())
-}
 
 async fn a_client_drops_no_cents_after_a_failed_check_or_the_finish() -> Result<()> {
     let mut cluster = Cluster::<Euros>::start(1).tuning(trial()).await?;

@@ -6,7 +6,7 @@ use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{ClientRules, Migrations, RecordOf, Result, Schema, ScopeAccess, Tuning};
 use netabase_tests::boards::{self, Boards, Grant, Note};
-use netabase_tests::record;
+use netabase_tests::{LateBug, record};
 
 const PUBLIC: u8 = 0;
 const PRIVATE: u8 = 1;
@@ -54,10 +54,10 @@ fn a_type_can_stay_available_during_a_migration() {
 /// The rule once saw `is_private: false` in each record that the step had not reached, and in all of the history.
 #[test]
 fn no_rule_sees_a_default_that_a_step_replaces() {
-    let steps = |failing_key| {
+    let steps = |bug: LateBug| {
         Migrations::<Filled>::new().for_each("hide", move |tx, note: Filled| {
-            if Some(note.id) == failing_key {
-                return Err(Error::abort("a bug"));
+            if note.id == 4 {
+                bug.strike()?;
             }
             tx.put_record(Filled { is_private: note.level == PRIVATE, ..note })
         })
@@ -74,10 +74,13 @@ fn no_rule_sees_a_default_that_a_step_replaces() {
         assert_eq!(live.next().await.transpose()?, Some(vec![public(1)]));
 
         cluster.change_client_rules(open_writes::<Filled>().allow_reads(|(), note: &Filled| !note.is_private));
-        roll_out(&mut cluster, steps(Some(4))).await?;
+        let bug = LateBug::default();
+        roll_out(&mut cluster, steps(bug.clone())).await?;
         assert_withheld(&user).await;
         assert_eq!(cluster.node_with::<Filled>(0).count(Filled::all()).await?, 3);
 
+        cluster.node_with::<Filled>(0).check_upgrade().await?;
+        bug.arm();
         let failed = cluster.node_with::<Filled>(0).finish_upgrade().await;
         assert!(matches!(failed, Err(Error::MigrationFailed { .. })), "{failed:?}");
         assert_withheld(&user).await;
@@ -86,7 +89,7 @@ fn no_rule_sees_a_default_that_a_step_replaces() {
         };
         assert!(tokio::time::timeout(Duration::from_secs(2), either).await.is_err());
 
-        roll_out(&mut cluster, steps(None)).await?;
+        roll_out(&mut cluster, steps(LateBug::default())).await?;
         cluster.node_with::<Filled>(0).wait_for_migrations().await?;
         assert!(matches!(changes.next().await, Some(Err(Error::Lagged { .. }))));
         user.put_record(public(3)).await?;

@@ -170,7 +170,7 @@ fn check_table<Old: Product, New: Product>(title: &str) {
         let mut differences = Vec::new();
         for cases in cases.chunk_by(|one, other| database(one) == database(other)) {
             let cells = match cases[0].handle {
-                "store" => run_in_store::<Old, New>(cases[0].phase, cases)?,
+                "store" => run_in_store::<Old, New>(cases)?,
                 _ => run_in_cluster::<Old, New>(cases[0].phase, cases).await?,
             };
             let wrong = cases.iter().zip(cells).filter(|(case, cell)| case.expected != cell);
@@ -202,7 +202,7 @@ fn cell(written: Result<u64>, stored: Option<impl Product>) -> String {
     }
 }
 
-fn run_in_store<Old: Product, New: Product>(phase: &str, cases: &[Case]) -> Result<Vec<String>> {
+fn run_in_store<Old: Product, New: Product>(cases: &[Case]) -> Result<Vec<String>> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("products");
     Store::<Old>::open(&file, StoreKind::Redb)?.put_records(cases.iter().map(old_record::<Old>))?;
@@ -219,19 +219,11 @@ fn run_in_store<Old: Product, New: Product>(phase: &str, cases: &[Case]) -> Resu
         Ok(read()?.price())
     };
     let results = cases.iter().zip(Vec::from_iter(cases.iter().map(write)));
-    if phase == "switched" {
-        return results
-            .map(|(case, written)| Ok(cell(written, store.get_record::<New>(New::key_for(case.id))?)))
-            .collect();
-    }
-
-    drop(store);
-    let store = Store::<Old>::open(&file, StoreKind::Redb)?;
-    results.map(|(case, written)| Ok(cell(written, store.get_record::<Old>(Old::key_for(case.id))?))).collect()
+    results.map(|(case, written)| Ok(cell(written, store.get_record::<New>(New::key_for(case.id))?))).collect()
 }
 
 async fn run_in_cluster<Old: Product, New: Product>(phase: &str, cases: &[Case]) -> Result<Vec<String>> {
-    let nodes = if phase == "mixed" { 3 } else { 1 };
+    let nodes = if matches!(phase, "mixed" | "failed") { 3 } else { 1 };
     let tuning = Tuning::default().upgrade_trial(phase.ends_with("trial"));
     let mut cluster = Cluster::<Old>::start(nodes).tuning(tuning).await?;
     cluster.node(0).put_records(Vec::from_iter(cases.iter().map(old_record::<Old>))).await?;
@@ -245,7 +237,12 @@ async fn run_in_cluster<Old: Product, New: Product>(phase: &str, cases: &[Case])
             cluster.stop(2).await?;
         }
         "trial" | "switched" => deploy::<New>(&mut cluster, 0).await?.check_upgrade().await?,
-        "failed" | "failed trial" => assert!(deploy::<New>(&mut cluster, 0).await?.check_upgrade().await.is_err()),
+        "failed" | "failed trial" => {
+            for node in 0..nodes {
+                deploy::<New>(&mut cluster, node).await?;
+            }
+            assert!(matches!(cluster.node_with::<New>(0).check_upgrade().await, Err(Error::ConversionStuck { .. })));
+        }
         _ => panic!("there is no phase `{phase}`"),
     }
 

@@ -330,7 +330,9 @@ async fn stuck_conversion() -> Result {
     db.put_records([1, 2].map(|id| User { id, town: "Paris".into() })).await?;
     db.shutdown().await?;
 
-    let db = start::<NewUser>(dir.path()).await?;
+    let in_trial = || start::<NewUser>(dir.path()).tuning(netabase::Tuning::default().upgrade_trial(true));
+    let db = in_trial().await?;
+    assert!(db.check_upgrade().await.is_err());
     let cli = Cli::of(&db, Role::Admin).await?;
     assert!(expect(&cli, &["stuck-conversion"]).await?["problem"].to_string().contains("`user`"));
     assert!(cli.text("status").await?.contains("Stuck conversion"));
@@ -339,8 +341,9 @@ async fn stuck_conversion() -> Result {
     db.shutdown().await?;
     expect(&Cli::in_dir(dir.path()), &["stuck-conversion"]).await?;
 
-    let db = start::<NewUser>(dir.path()).await?;
+    let db = in_trial().await?;
     db.remove_record::<NewUser>(2).await?;
+    db.finish_upgrade().await?;
     expect(&Cli::of(&db, Role::Admin).await?, &[]).await.map(drop)
 }
 

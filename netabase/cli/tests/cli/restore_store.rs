@@ -169,7 +169,10 @@ async fn a_store_that_no_node_can_continue_is_refused_until_it_is_corrected() ->
     write_first_release(&path, StoreKind::Redb)?;
     let open = |steps| Store::<Shop>::open_with_migrations(&path, StoreKind::Redb, steps);
 
-    let failing = Migrations::<Shop>::new().for_each("add the fee", |_, _: Order| Err(Error::abort("no fee")));
+    // The rehearsal passes.
+    let has_run = std::sync::OnceLock::new();
+    let failing = Migrations::<Shop>::new()
+        .for_each("add the fee", move |_, _: Order| has_run.set(()).or(Err(Error::abort("no fee"))));
     assert!(matches!(open(failing), Err(Error::MigrationFailed { .. })));
     assert_refused::<Shop>(&path, &dir, "has not finished an upgrade").await;
 

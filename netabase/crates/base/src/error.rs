@@ -273,11 +273,9 @@ pub enum Error {
     },
 
     /// An upgrade cannot finish or build its new index, because some records cannot be converted to the new version of their type.
-    /// They can still be read, stored again and removed by their keys.
-    #[error(
-        "the upgrade of `{record}` cannot finish, because {records} of the records cannot be converted: {reason}. \
-         A cluster then continues by itself, a trial when you finish it, and a `Store` when you open it again"
-    )]
+    /// They can still be read, stored again and removed by their keys. A cluster then continues by itself, and a trial when you finish
+    /// it. A `Store` and a single node refuse to start, and leave the records to the previous program.
+    #[error("the upgrade of `{record}` cannot finish, because {records} of the records cannot be converted: {reason}")]
     ConversionStuck {
         /// The stored name of the record type.
         record: String,
@@ -287,11 +285,10 @@ pub enum Error {
         reason: String,
     },
 
-    /// A migration step has failed, or cannot run. Until it succeeds, a cluster also refuses other writes to the types that the
-    /// migration changes with this error. Nothing of them was written.
+    /// A migration step has failed, or cannot run. Usually its rehearsal has failed, and nothing has changed. If it has failed after
+    /// the switch, a cluster also refuses other writes to the types that the migration changes with this error, until it succeeds.
     #[error(
-        "the migration step `{step}` has stopped{}: {reason}. No retired value was erased, and the step continues there once \
-         the cause is corrected",
+        "the migration step `{step}` has stopped{}: {reason}",
         key.as_ref().map_or_else(String::new, |key| format!(" at the key {key}"))
     )]
     MigrationFailed {
@@ -299,7 +296,7 @@ pub enum Error {
         step: String,
         /// The key of the record. `None` if no single record is the cause, and in the error of another write.
         key: Option<String>,
-        /// The error of the closure, or another cause with its remedy.
+        /// The error of the closure or another cause, and the remedy.
         reason: String,
     },
 

@@ -8,7 +8,8 @@ use crate::directory::{Directory, in_directory, wait_until_unlocked};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::migrations::{Migrations, with_steps};
+use crate::machine::Rehearsals;
+use crate::migrations::Migrations;
 use crate::network::{Identity, IdentityInternal as _};
 use crate::node::{BackedUpNode, Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
 use crate::schema::{Catalog, Schema};
@@ -208,8 +209,9 @@ impl<S: Schema> Start<S> {
 
     /// Sets the migration steps of this program.
     ///
-    /// A single node returns from its start after the pending steps, or with [`Error::MigrationFailed`]. In a cluster, the leader
-    /// runs them once all nodes have the same steps, and
+    /// A single node returns from its start after the pending steps, and serves no clients until then. Or it fails with
+    /// [`Error::MigrationFailed`], and leaves its data to the previous program. In a cluster, the leader
+    /// rehearses and runs them once all nodes have the same steps, and
     /// [`wait_for_migrations`](crate::Netabase::wait_for_migrations) waits for that. A [trial](crate::Tuning::upgrade_trial) delays
     /// them until its end.
     ///
@@ -217,7 +219,7 @@ impl<S: Schema> Start<S> {
     /// to it. Large removals wait, too. Reads continue, and return what the steps have written so far. So an update does not find a
     /// record that a step has yet to write: wait for the steps before you use their results.
     pub fn migrations(mut self, migrations: Migrations<S>) -> Self {
-        self.options.cluster.steps = migrations.into_steps();
+        self.options.cluster.steps = migrations.into_list();
         self
     }
 
@@ -232,7 +234,7 @@ impl<S: Schema> Start<S> {
 }
 
 pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<Arc<Node>> {
-    let catalog = with_steps(catalog, &options.cluster.steps)?;
+    let catalog = options.cluster.steps.declare_in(catalog)?;
     let (listen, announced) = (options.listen_addresses()?, options.announced()?);
     let backups = options.backup_plan()?;
     let in_directory = |error| in_directory(&options.data_dir, error);
@@ -270,7 +272,8 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
     }
     let node_parts = NodeParts {
         catalog,
-        steps: options.cluster.steps,
+        steps: options.cluster.steps.steps,
+        rehearsals: Rehearsals::Needed,
         identity,
         bootstrap_options,
         rebuild: options.cluster.rebuild,

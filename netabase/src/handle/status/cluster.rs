@@ -11,7 +11,7 @@ use crate::eventual::ClusterNodes as _;
 use crate::machine::pending_steps;
 use crate::node::Node;
 use crate::schema::{Catalog, Plan, RecordId, StepDeclaration};
-use crate::storage::RowsExt;
+use crate::storage::{RowsExt, StepFailure};
 
 /// Returns the status of a member.
 pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
@@ -76,32 +76,36 @@ fn migrations(catalog: &Catalog, replica: &Replica) -> Vec<MigrationStatus> {
     let migration = versions.migration();
 
     let status = |step: &StepDeclaration| {
-        let vtable = catalog.record(step.source)?;
-        let failure = migration.and_then(|it| it.failure.as_ref()).filter(|failure| failure.step == step.name);
+        let source = step.source().and_then(|record| Some((record, catalog.record(record)?)));
+        let is_own = |failure: &&StepFailure| failure.step == step.name;
+        let in_rehearsal = versions.preparation().and_then(|it| it.failed_step.as_ref()).filter(is_own);
+        let after_switch = migration.and_then(|it| it.failure.as_ref()).filter(is_own);
+        let failure = in_rehearsal.map(StepFailure::to_refusal).or(after_switch.map(StepFailure::to_error));
         let mut status = MigrationStatus {
             name: step.name.clone(),
-            source: vtable.name.to_owned(),
+            source: source.map_or("", |(_, vtable)| vtable.name).to_owned(),
             state: MigrationState::Done,
             visited_records: migration.map_or(0, |migration| migration.visited_records(step)),
             records: 0,
             missing: Vec::new(),
-            failure: failure.map(|failure| failure.to_error().to_string()),
+            failure: failure.as_ref().map(ToString::to_string),
         };
 
         if pending.contains(&step) {
             let is_running = migration.is_some_and(|migration| migration.current_step() == Some(step));
             status.state = if is_running { MigrationState::Running } else { MigrationState::Waiting };
             // The disk of a stopped node may be unreadable.
-            status.records = view.count(&Plan::all(step.source), vtable).unwrap_or(0);
+            status.records =
+                source.and_then(|(record, vtable)| view.count(&Plan::all(record), vtable).ok()).unwrap_or(0);
             status.missing =
                 roster.members_unable_to_read(step.id(), StepDeclaration::VERSION).filter_map(peer_of).collect();
         }
         if failure.is_some() {
             status.state = MigrationState::Failed;
         }
-        Some(status)
+        status
     };
-    catalog.steps().iter().filter_map(status).collect()
+    catalog.steps().iter().map(status).collect()
 }
 
 fn records(catalog: &Catalog, replica: &Replica) -> Vec<RecordStatus> {

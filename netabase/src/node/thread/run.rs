@@ -48,7 +48,7 @@ pub(super) async fn run(
 ) {
     let scrub_interval = node_parts.tuning.scrub_interval;
     let catalog = node_parts.catalog.clone();
-    let steps = std::mem::take(&mut node_parts.steps);
+    let steps = node_parts.steps.clone();
     let recalled = node_parts.announces_recall_secret.then(|| node_parts.identity.clone());
     let is_trial = node_parts.tuning.upgrade_trial;
     let history = node_parts.tuning.history;
@@ -59,6 +59,7 @@ pub(super) async fn run(
         Ok(arrival) => node_parts.open(arrival, &damage.reports).await,
         Err(error) => Err(error),
     };
+    let rehearsals = node_parts.rehearsals;
     let built = match opened {
         Ok(opened) => {
             let log_closed = opened.log.closed();
@@ -99,6 +100,8 @@ pub(super) async fn run(
         catalog: catalog.clone(),
         record_bytes_max: limits.record_bytes(),
         is_trial,
+        rehearsals,
+        volume: Arc::clone(volume),
         replica: Arc::downgrade(replica),
         submitter: Arc::clone(submitter),
         local_status: local_status.clone(),
@@ -199,6 +202,7 @@ pub(super) async fn run(
     );
     let parts = client_server::ClientServerParts {
         is_trial,
+        rehearsals,
         cluster,
         write_rules: crate::machine::WriteRules::new(&catalog),
         removals,

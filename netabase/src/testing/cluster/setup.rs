@@ -10,9 +10,8 @@ use super::{Cluster, NodeHost};
 use crate::cluster::Genesis;
 use crate::error::{Error, Result};
 use crate::handle::ClientRules;
-use crate::machine::Step;
 use crate::memory::NODE_DEFAULT_BYTES_MAX;
-use crate::migrations::{Migrations, with_steps};
+use crate::migrations::{Migrations, StepList};
 use crate::network::Links;
 use crate::node::{StoredMetadata, Tuning};
 use crate::rights::Rules;
@@ -51,7 +50,7 @@ pub struct Setup<S: Schema> {
     memory_bytes: usize,
     store: StoreKind,
     client_rules: Option<Arc<Rules>>,
-    steps: Vec<Step>,
+    steps: StepList,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -65,7 +64,7 @@ impl<S: Schema> Setup<S> {
             memory_bytes: NODE_DEFAULT_BYTES_MAX,
             store: StoreKind::Redb,
             client_rules: None,
-            steps: Vec::new(),
+            steps: StepList::default(),
             schema: PhantomData,
         }
     }
@@ -110,9 +109,9 @@ impl<S: Schema> Setup<S> {
         self
     }
 
-    /// Sets the migration steps of the founders. A new cluster counts them as done: to run steps, use [`Cluster::change_migrations`].
+    /// Sets the migration steps of the founders. A new cluster runs only seeds and the steps after them: for others, use [`Cluster::change_migrations`].
     pub fn migrations(mut self, migrations: Migrations<S>) -> Self {
-        self.steps = migrations.into_steps();
+        self.steps = migrations.into_list();
         self
     }
 
@@ -128,7 +127,7 @@ impl<S: Schema> Setup<S> {
         let network =
             if over_sockets { TestNetwork::Sockets(Links::new(seed)) } else { TestNetwork::Memory(Fabric::new(seed)) };
         let hosts: Vec<NodeHost> = (0..voters).map(|_| NodeHost::new(None)).collect();
-        let catalog = with_steps(Catalog::of::<S>()?, &steps)?;
+        let catalog = steps.declare_in(Catalog::of::<S>()?)?;
         let founder = |host: &NodeHost| StoredMetadata::founder(&host.disks.mount(), &host.identity);
         let genesis = Genesis::new(hosts.iter().map(founder).collect::<Result<_>>()?, &catalog);
         let mut cluster = Cluster {

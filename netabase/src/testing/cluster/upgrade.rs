@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::error::Result;
 use crate::handle::{ClientRules, Netabase};
-use crate::migrations::{Migrations, with_steps};
+use crate::migrations::Migrations;
 use crate::schema::{Catalog, Schema};
 
 impl<S: Schema> Cluster<S> {
@@ -22,8 +22,8 @@ impl<S: Schema> Cluster<S> {
     /// # Errors
     /// As for that call, and if the name of a step is invalid.
     pub fn change_migrations<T: Schema>(&mut self, migrations: Migrations<T>) -> Result<()> {
-        let steps = migrations.into_steps();
-        self.catalog = with_steps(Catalog::of::<T>()?, &steps)?;
+        let steps = migrations.into_list();
+        self.catalog = steps.declare_in(Catalog::of::<T>()?)?;
         self.steps = steps;
         Ok(())
     }

@@ -193,7 +193,7 @@ fn conversions(survey: &Survey) -> Vec<Finding> {
 
 pub(super) fn stuck_conversion(StuckRecords { name, records, reason }: &StuckRecords) -> Finding {
     let problem = format!("The new version of `{name}` does not fit {records} of its records: {reason}.");
-    let advice = "Correct or remove that record, or start a corrected program. Then check again for the next record.";
+    let advice = "Follow that remedy, or start a corrected program. Then check again for the next record.";
     Finding::new(Fault::StuckConversion, None, problem, advice)
 }
 

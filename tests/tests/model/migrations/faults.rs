@@ -162,10 +162,13 @@ impl World {
         assert_eq!(step, bug.step);
         assert_eq!(key, Some(bug.key.to_string()));
 
-        let steps = db.status().await?.migrations;
-        let failed = steps.iter().find(|step| step.state != MigrationState::Done).ok_or("all steps are done")?;
+        let status = db.status().await?;
+        let failed =
+            status.migrations.iter().find(|step| step.state == MigrationState::Failed).ok_or("no step has failed")?;
         assert_eq!(failed.name, bug.step);
-        assert_eq!(failed.visited_records, bug.key - 1);
+        // A new leader before the switch meets the bug in its own rehearsal.
+        let has_switched = status.records.iter().any(|record| record.active > Some(1));
+        assert_eq!(failed.visited_records, if has_switched { bug.key - 1 } else { 0 });
 
         // A conversion begins within this time. If it ignored the failure, it would erase what the other steps need.
         self.start_write();

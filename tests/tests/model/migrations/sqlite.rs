@@ -52,7 +52,10 @@ pub(super) fn tables(release: usize, statements: &str) -> Checked<Tables> {
     let sqlite = Connection::open_in_memory()?;
     sqlite.execute_batch(&RELEASES[..release].concat())?;
     sqlite.execute_batch(statements)?;
+    tables_of(&sqlite)
+}
 
+pub(super) fn tables_of(sqlite: &Connection) -> Checked<Tables> {
     let mut tables = Tables::new();
     let mut names = sqlite.prepare("SELECT name FROM sqlite_schema WHERE type = 'table'")?;
     for name in names.query_map([], |row| row.get::<_, String>(0))? {

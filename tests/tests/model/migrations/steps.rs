@@ -1,13 +1,16 @@
 //! The five kinds of step. Each one adds or inserts, so a record that counts twice or not at all changes the result.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use netabase::{Error, Result};
 
 pub(super) const NAMES: [&str; 5] = ["backfill", "move_field", "split", "change_key", "merge"];
 
-/// Makes a step fail for one record, after its writes.
+/// The last call of all steps.
+const LAST_CALL: Bug = Bug { step: "merge", key: 6 };
+
+/// Makes a step fail for one record, after its writes. It spares the first whole rehearsal, as a later write in a cluster would.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Bug {
     pub(super) step: &'static str,
@@ -19,14 +22,18 @@ pub(super) struct Bug {
 pub(super) struct Probe {
     pub(super) bug: Option<Bug>,
     calls: Arc<AtomicU64>,
+    has_rehearsed: Arc<AtomicBool>,
 }
 
 impl Probe {
     pub(super) fn on_call(&self, step: &'static str, key: u64) -> Result<()> {
-        self.calls.fetch_add(1, Ordering::Relaxed);
-        if self.bug == Some(Bug { step, key }) { Err(Error::abort("a bug")) } else { Ok(()) }
+        let call = Bug { step, key };
+        let has_rehearsed = self.has_rehearsed.fetch_or(call == LAST_CALL, Ordering::Relaxed);
+        self.calls.fetch_add(has_rehearsed.into(), Ordering::Relaxed);
+        if has_rehearsed && self.bug == Some(call) { Err(Error::abort("a bug")) } else { Ok(()) }
     }
 
+    /// Returns the number of calls since the first whole rehearsal.
     pub(super) fn calls(&self) -> u64 {
         self.calls.load(Ordering::Relaxed)
     }

@@ -32,15 +32,13 @@ impl Refusal {
 pub(super) struct Model {
     /// The release whose constraints hold.
     pub(super) active: u8,
-    /// Whether `badge` has switched before `user`.
-    pub(super) has_badges: bool,
     users: BTreeMap<u64, User>,
     keys: BTreeSet<(Table, u64)>,
 }
 
 impl Model {
     pub(super) fn new() -> Model {
-        Model { active: 1, has_badges: false, users: BTreeMap::new(), keys: BTreeSet::new() }
+        Model { active: 1, users: BTreeMap::new(), keys: BTreeSet::new() }
     }
 
     /// Makes the call of a program with this release. A refused call changes nothing, and may name any of its reasons.
@@ -61,7 +59,7 @@ impl Model {
                 return Ok(Reply::Users(self.select(release, by)));
             }
             Call::Count(by) => return Ok(Reply::Count(self.select(release, by).len() as u64)),
-            Call::PutKey(Table::Badge, _) if self.active < 2 && !self.has_badges => return Err(vec![Refusal::Pending]),
+            Call::PutKey(Table::Badge, _) if self.active < 2 => return Err(vec![Refusal::Pending]),
             Call::PutKey(table, id) => drop(self.keys.insert((*table, *id))),
             Call::CountKeys(table) => {
                 return Ok(Reply::Count(self.keys.iter().filter(|(of, _)| of == table).count() as u64));

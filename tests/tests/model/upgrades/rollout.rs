@@ -60,7 +60,7 @@ impl Rollout<'_> {
             self.reach_checked_level().await?;
         }
         // Below level 4, nodes refuse each other if a pending version differs.
-        let may_err = self.release == 3 && self.world.client_level >= 4;
+        let may_err = self.release == 3 && self.world.client_level >= 4 && !self.switches_at_start();
         if may_err && self.random.happens(500) && self.world.model().select(2, &By::ALL).len() > 1 {
             self.correct_a_mistake().await?;
         }
@@ -190,6 +190,14 @@ impl Rollout<'_> {
 
     async fn replace_programs(&mut self) -> Checked {
         let old = self.release - 1;
+        if self.switches_at_start() && self.obstacle().is_some() {
+            let refused = self.install(0, self.release).await.err();
+            let error = refused.as_ref().and_then(|error| error.downcast_ref());
+            assert!(matches!(error, Some(Error::ConversionStuck { .. })), "{refused:?}");
+            self.install(0, old).await?;
+            self.correct_violations().await?;
+        }
+
         while let Some(host) = self.node_with(old) {
             self.install(host, self.release).await?;
             self.work(4).await?;
@@ -213,6 +221,11 @@ impl Rollout<'_> {
         Ok(())
     }
 
+    /// A single node switches in its start, or refuses it.
+    fn switches_at_start(&self) -> bool {
+        self.world.cluster.len() == 1 && !self.is_trial
+    }
+
     fn has_switched(&self) -> bool {
         self.world.model().active == self.release
     }
@@ -222,8 +235,7 @@ impl Rollout<'_> {
     }
 
     fn can_roll_back(&self) -> bool {
-        // The new type of release 2 does not wait for violating users.
-        !self.has_switched() && (!self.world.may_switch() || (self.obstacle().is_some() && self.release != 2))
+        !self.has_switched() && (!self.world.may_switch() || self.obstacle().is_some())
     }
 
     /// The check must fail exactly if the model has a violation. So must an attempt to finish, which then approves nothing.

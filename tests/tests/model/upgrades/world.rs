@@ -146,11 +146,6 @@ impl World {
             assert!(active == self.model.active + 1 && self.may_switch(), "the cluster must not switch now");
         }
 
-        // Without a trial, the new type does not wait for violating users.
-        if self.may_switch() && result.is_ok() && matches!(call, Call::PutKey(Table::Badge, _)) {
-            self.model.has_badges = true;
-        }
-
         // After the switch to release 4, an old client sees any stage of the removal of the faxes.
         let is_retired = active >= 4 && matches!(call, Call::PutKey(Table::Fax, _) | Call::CountKeys(Table::Fax));
         let is_ended = !Model::serves(release, active);

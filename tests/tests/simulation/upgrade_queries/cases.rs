@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use netabase::prelude::*;
-use netabase::store::Store;
 use netabase::testing::{Cluster, Simulation};
 use netabase::{Agreed, Error, JsonQuery, Query, RecordOf, Result, Schema};
 use netabase_tests::{deploy, impl_from, record};
 
-use super::{Converted, Old, Renamed, event, soon};
+use super::{Converted, Old, Renamed, event, single_node, soon};
 
 /// Returns a cluster with this many events, and its only node with the new program.
 pub(super) async fn one_upgraded<T: Schema>(events: u64) -> Result<(Cluster<Old>, Netabase<T>)> {
@@ -158,13 +157,14 @@ fn a_live_query_waits_for_a_new_index() {
 
 /// Regression: a query on another index failed with "too many keys in the index `text`".
 #[test]
-fn a_text_that_is_too_long_for_a_new_index_breaks_no_other_query() -> Result<()> {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let path = directory.path().join("notes");
-    let text = (0..5_000).map(|number| format!("w{number} ")).collect();
-    Store::<Note>::open(&path, StoreKind::Redb)?.put_record(Note { id: 1, folder: None, text })?;
-    assert_eq!(Store::<Searchable>::open(&path, StoreKind::Redb)?.count(Searchable::by_folder(None))?, 1);
-    Ok(())
+fn a_text_that_is_too_long_for_a_new_index_breaks_no_other_query() {
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<Note>().await?;
+        let text = (0..5_000).map(|number| format!("w{number} ")).collect();
+        cluster.node(0).put_record(Note { id: 1, folder: None, text }).await?;
+        assert_eq!(deploy::<Searchable>(&mut cluster, 0).await?.count(Searchable::by_folder(None)).await?, 1);
+        cluster.shutdown().await
+    });
 }
 
 #[test]
@@ -198,25 +198,26 @@ fn a_query_converts_only_the_records_that_were_written_since_the_last_one() {
 }
 
 #[test]
-fn only_a_query_that_reaches_an_unconvertible_record_fails() -> Result<()> {
+fn only_a_query_that_reaches_an_unconvertible_record_fails() {
     record!(Faulty(name = "event", version = 2, from = Old) { #[netabase(index)] room: u64 });
     impl_from!(Old => Faulty, |Old { id, room, .. }| {
         assert_ne!(id, 1, "a bug in the conversion");
         Faulty { id, room: room + 10 }
     });
 
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let path = directory.path().join("events");
-    Store::<Old>::open(&path, StoreKind::Redb)?.put_records((0..8).map(event))?;
-    let store = Store::<Faulty>::open(&path, StoreKind::Redb)?;
-    assert_eq!(store.count(Faulty::by_room(12))?, 2);
-    assert!(matches!(store.remove_records(Faulty::by_room(..10)), Err(Error::Codec { .. })));
-    for error in [store.get_record::<Faulty>(1).err(), store.query(Faulty::all()).err()] {
-        assert!(matches!(&error, Some(Error::Codec { reason, .. }) if reason.contains("`From`")), "{error:?}");
-    }
-    store.remove_record::<Faulty>(1)?;
-    assert_eq!(store.count(Faulty::by_room(..))?, 7);
-    Ok(())
+    Simulation::seeds(1).run(async |_| {
+        let mut cluster = single_node::<Old>().await?;
+        cluster.node(0).put_records((0..8).map(event)).await?;
+        let db = deploy::<Faulty>(&mut cluster, 0).await?;
+        assert_eq!(db.count(Faulty::by_room(12)).await?, 2);
+        assert!(matches!(db.remove_records(Faulty::by_room(..10)).await, Err(Error::Codec { .. })));
+        for error in [db.get_record::<Faulty>(1).await.err(), db.query(Faulty::all()).await.err()] {
+            assert!(matches!(&error, Some(Error::Codec { reason, .. }) if reason.contains("`From`")), "{error:?}");
+        }
+        db.remove_record::<Faulty>(1).await?;
+        assert_eq!(db.count(Faulty::by_room(..)).await?, 7);
+        cluster.shutdown().await
+    });
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Error, Result};
+use netabase::{Error, Migrations, Result};
 use netabase_tests::{deploy, impl_from, record, scoped};
 use serde_json::json;
 use tokio::time::sleep;
@@ -98,31 +98,33 @@ fn the_plan_names_each_change_and_the_first_violations() {
 }
 
 #[test]
-fn a_violation_holds_back_only_its_own_type() {
+fn a_violation_holds_back_all_types() {
     record!(Named(name = "team") { #[netabase(since = 2)] name: String });
     schema!(Before: User, Team);
     schema!(After: Unique, Named);
 
     Simulation::seeds(2).run(async |_| {
-        let mut cluster = Cluster::<Before>::start(1).await?;
+        let mut cluster = Cluster::<Before>::start(2).await?;
         cluster.node(0).put_records([1, 2].map(|id| User { id, phone: 7 })).await?;
+        deploy::<After>(&mut cluster, 1).await?;
         let db = deploy::<After>(&mut cluster, 0).await?;
         assert!(matches!(db.check_upgrade().await, Err(Error::ConversionStuck { .. })));
-        db.put_record(Named { id: 1, name: "red".into() }).await?;
+        let named = db.put_record(Named { id: 1, name: "red".into() }).await;
+        assert!(matches!(named, Err(Error::UpgradePending { .. })), "{named:?}");
 
         let client = cluster.client_with::<After>().await?;
         assert_eq!(client.count(Unique::by_phone(7)).await?, 2);
         assert!(matches!(client.wait_for_index(Unique::by_phone(7)).await, Err(Error::ConversionStuck { .. })));
         client.remove_record::<Unique>(2).await?;
         client.wait_for_index(Unique::by_phone(7)).await?;
-        assert!(db.status().await?.records.iter().all(|record| record.oldest == Some(2)));
+        db.put_record(Named { id: 1, name: "red".into() }).await?;
         client.shutdown().await?;
         cluster.shutdown().await
     });
 }
 
 #[test]
-fn a_stuck_record_keeps_its_unique_values_and_references() {
+fn a_type_without_into_does_not_switch_with_a_stuck_record() {
     record!(Before(name = "user") { #[netabase(unique)] phone: u64, #[netabase(references(Team))] team: u64, age: u64 });
     record!(After(name = "user", version = 2, from = Before) {
         #[netabase(unique)] mobile: u64, #[netabase(references(Team))] team: u64, age: u8
@@ -134,16 +136,18 @@ fn a_stuck_record_keeps_its_unique_values_and_references() {
     schema!(Second: After, Team);
 
     Simulation::seeds(1).run(async |_| {
-        let mut cluster = Cluster::<First>::start(1).await?;
+        let mut cluster = Cluster::<First>::start(2).await?;
         cluster.node(0).put_record(Team { id: 0 }).await?;
         cluster.node(0).put_record(Before { id: 1, age: 1_000, ..Before::default() }).await?;
+        deploy::<Second>(&mut cluster, 1).await?;
         let db = deploy::<Second>(&mut cluster, 0).await?;
         assert!(matches!(db.check_upgrade().await, Err(Error::ConversionStuck { .. })));
 
+        deploy::<First>(&mut cluster, 0).await?.put_record(Before { id: 1, age: 100, ..Before::default() }).await?;
+        let db = deploy::<Second>(&mut cluster, 0).await?;
+        db.finish_upgrade().await?;
         assert!(matches!(db.put_record(After::default()).await, Err(Error::UniqueViolation { .. })));
         assert!(matches!(db.remove_record::<Team>(0).await, Err(Error::StillReferenced { .. })));
-        db.put_record(After { id: 1, ..After::default() }).await?;
-        db.check_upgrade().await?;
         cluster.shutdown().await
     });
 }
@@ -156,8 +160,10 @@ fn a_store_can_skip_a_release_and_an_older_program_breaks_no_reference() -> Resu
     let path = directory.path().join("store");
 
     Store::<User>::open(&path, StoreKind::Redb)?.put_record(User::default())?;
-    Store::<Third>::open(&path, StoreKind::Redb)?.put_records([0, 1].map(|id| Team { id }))?;
-    assert_eq!(Store::<Third>::open(&path, StoreKind::Redb)?.count(Member::by_team(0))?, 1);
+    let refused = Store::<Third>::open(&path, StoreKind::Redb).expect_err("there is no team").to_string();
+    assert!(refused.contains("`Migrations::seed`"), "{refused}");
+    let teams = Migrations::<Third>::new().seed("teams", |tx| (0..2).try_for_each(|id| tx.put_record(Team { id })));
+    assert_eq!(Store::open_with_migrations(&path, StoreKind::Redb, teams)?.count(Member::by_team(0))?, 1);
 
     let without_users = Store::<Team>::open(&path, StoreKind::Redb)?;
     assert!(matches!(without_users.remove_record::<Team>(0), Err(Error::SchemaMismatch { .. })));

@@ -42,18 +42,16 @@ fn json_follows_the_switch() {
 }
 
 #[test]
-fn the_check_names_a_record_that_the_switch_has_left_behind() {
+fn the_check_names_a_record_whose_conversion_changes_its_key() {
     record!(Moved(name = "event", version = 2, from = Old) {});
     impl_from!(Old => Moved, |Old { id, .. }| Moved { id: id + 1 });
 
     Simulation::seeds(1).run(async |_| {
-        let mut cluster = Cluster::<Old>::start(1).await?;
+        let mut cluster = single_node::<Old>().await?;
         cluster.node(0).put_record(event(3)).await?;
         let db = deploy::<Moved>(&mut cluster, 0).await?;
-        let results = (
-            soon(db.check_upgrade()).await.expect("the conversion does not pause first"),
-            db.get_record::<Moved>(3).await,
-        );
+        let results =
+            (soon(db.check_upgrade()).await.expect("the check does not pause first"), db.get_record::<Moved>(3).await);
         assert!(matches!(results, (Err(Error::ConversionStuck { .. }), Err(Error::Codec { .. }))), "{results:?}");
         db.remove_record::<Moved>(3).await?;
         db.check_upgrade().await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{ClientRules, NetworkKey, Schema};
+use netabase::{ClientRules, NetworkKey, Schema, Tuning};
 use netabase_tests::{impl_from, plain, record, wait_until};
 
 // Has fields whose bytes differ each time they are decoded and encoded again.
@@ -126,9 +126,12 @@ async fn a_unique_index_over_duplicates_fails_until_they_are_corrected() -> neta
     old.put_records(duplicates()).await?;
     old.shutdown().await?;
 
+    assert_names_duplicates(Netabase::<UniqueUser>::start().data_dir(directory.path()).await);
+
     let rules = ClientRules::<UniqueUser, ()>::new(|_: &str| Some(())).allow_reads(|(): &(), _: &UniqueUser| false);
     let start = Netabase::<UniqueUser>::start().data_dir(directory.path()).listen("/ip4/127.0.0.1/tcp/0");
-    let db = start.client_rules(rules).await?;
+    let db = start.client_rules(rules).tuning(Tuning::default().upgrade_trial(true)).await?;
+    assert_names_duplicates(db.check_upgrade().await);
     let admin = Netabase::<UniqueUser>::connect(db.invite(Role::Admin).await?).await?;
     for db in [&db, &admin] {
         assert_names_duplicates(waited(db.wait_for_index(UniqueUser::by_email(..))).await);
@@ -140,7 +143,8 @@ async fn a_unique_index_over_duplicates_fails_until_they_are_corrected() -> neta
     let hidden = waited(limited.wait_for_index(UniqueUser::by_email(..))).await;
     assert!(matches!(&hidden, Err(Error::ConversionStuck { reason, .. }) if !reason.contains("71")), "{hidden:?}");
 
-    admin.update_record::<UniqueUser>(71, |user| user.email = "eve".into()).await?;
+    admin.remove_record::<UniqueUser>(71).await?;
+    db.finish_upgrade().await?;
     waited(admin.wait_for_index(UniqueUser::by_email(..))).await?;
     assert_eq!(db.first(UniqueUser::by_email("ada")).await?.map(|user| user.id), Some(72));
     assert_eq!(db.status().await?.records[0].stuck, None);
@@ -154,10 +158,8 @@ fn a_store_names_the_duplicates_of_a_new_unique_index() -> netabase::Result<()> 
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("users.redb");
     Store::<User>::open(&file, StoreKind::Redb)?.put_records(duplicates())?;
-    let store = Store::<UniqueUser>::open(&file, StoreKind::Redb)?;
-    assert_names_duplicates(store.query(UniqueUser::by_email("bob")));
-    store.remove_record::<UniqueUser>(72)?;
-    drop(store);
+    assert_names_duplicates(Store::<UniqueUser>::open(&file, StoreKind::Redb));
+    Store::<User>::open(&file, StoreKind::Redb)?.remove_record::<User>(72)?;
     assert_eq!(Store::<UniqueUser>::open(&file, StoreKind::Redb)?.count(UniqueUser::by_email(..))?, 2);
     Ok(())
 }
@@ -173,8 +175,7 @@ async fn a_corrected_program_finishes_a_stuck_conversion() -> netabase::Result<(
     let mut cluster = Cluster::<User>::start(1).await?;
     cluster.node(0).put_records(duplicates()).await?;
     cluster.change_schema::<Indexed>()?;
-    upgrade(&mut cluster, &[0]).await?;
-    let stuck = waited(cluster.node_with::<Indexed>(0).wait_for_index(Indexed::by_email(..))).await;
+    let stuck = upgrade(&mut cluster, &[0]).await;
     assert!(matches!(&stuck, Err(Error::ConversionStuck { reason, .. }) if reason.contains("key 73")), "{stuck:?}");
 
     IS_CORRECTED.store(true, Ordering::Relaxed);

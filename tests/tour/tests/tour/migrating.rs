@@ -69,6 +69,7 @@ fn a_store_moves_a_field_before_it_is_erased() -> Result<()> {
 
     let open = |failing_note| Store::open_with_migrations(&path, StoreKind::Redb, steps(failing_note));
     assert_names_the_third_note(open(Some(3)).err());
+    assert_eq!(Store::<OldNote>::open(&path, StoreKind::Redb)?.count(OldNote::all())?, 5);
     assert_eq!(open(None)?.query(Star::all())?, STARS);
 
     // The step is done, so its bug no longer matters.
@@ -86,6 +87,7 @@ async fn a_single_node_starts_after_its_steps() -> Result<()> {
 
     let start = |failing_note| Netabase::<App>::start().data_dir(directory.path()).migrations(steps(failing_note));
     assert_names_the_third_note(start(Some(3)).await.err());
+    Netabase::<OldNote>::start().data_dir(directory.path()).await?.shutdown().await?;
 
     let db = start(None).await?;
     assert_eq!(db.query(Star::all()).await?, STARS);
@@ -116,12 +118,8 @@ async fn the_errors_lead_to_a_step_that_fills_a_new_reference() -> Result<()> {
     old.shutdown().await?;
 
     let start = || Netabase::<Post>::start().data_dir(directory.path());
-    let db = start().await?;
-    let refused = db.put_record(Post { id: 1, thread: 1 }).await.expect_err("the old version has no thread");
-    assert!(refused.to_string().contains("`status()` lists"), "{refused}");
-    let (_, advice) = db.status().await?.records.remove(0).stuck.expect("there is no post 0");
+    let advice = start().await.expect_err("there is no post 0").to_string();
     assert!(advice.contains("set it in a migration step"), "{advice}");
-    db.shutdown().await?;
 
     let steps = Migrations::new().for_each("threads", |tx, post: Post| tx.put_record(Post { thread: post.id, ..post }));
     let db = start().migrations(steps).await?;

@@ -37,6 +37,8 @@ struct Inner {
     descriptor: Descriptor,
     has_types: bool,
     steps: Vec<StepDeclaration>,
+    /// The position of the first step that a new database runs.
+    first_seed: Option<usize>,
 }
 
 impl Catalog {
@@ -80,11 +82,13 @@ impl Catalog {
             descriptors.push(descriptor);
         }
         let descriptor = Descriptor::new(descriptors);
-        Ok(Catalog { inner: Arc::new(Inner { records, descriptor, has_types: true, steps: Vec::new() }) })
+        Ok(Catalog {
+            inner: Arc::new(Inner { records, descriptor, has_types: true, steps: Vec::new(), first_seed: None }),
+        })
     }
 
-    /// Sets the migration steps of the program.
-    pub fn with_steps(mut self, steps: Vec<StepDeclaration>) -> Result<Catalog, Error> {
+    /// Sets the migration steps of the program, and the position of the first one that a new database runs.
+    pub fn with_steps(mut self, steps: Vec<StepDeclaration>, first_seed: Option<usize>) -> Result<Catalog, Error> {
         let mut names: SortedMap<RecordId, &str> = self.records().map(|(id, vtable)| (id, vtable.name)).collect();
         for step in &steps {
             let name = &step.name;
@@ -106,7 +110,9 @@ impl Catalog {
             vtable.check_moves(&steps).map_err(|reason| Error::Configuration { option: "migrations", reason })?;
         }
 
-        Arc::make_mut(&mut self.inner).steps = steps;
+        let inner = Arc::make_mut(&mut self.inner);
+        inner.steps = steps;
+        inner.first_seed = first_seed;
         Ok(self)
     }
 
@@ -116,9 +122,18 @@ impl Catalog {
 
     /// Returns [`newest`](Self::newest), with an entry for each migration step.
     pub fn newest_and_steps(&self) -> SortedMap<RecordId, u8> {
-        let mut announced = self.newest();
-        announced.extend(self.steps().iter().map(|step| (step.id(), StepDeclaration::VERSION)));
-        announced
+        self.newest_with(self.steps())
+    }
+
+    /// The same with only those steps that a new database counts as done.
+    pub fn founding_versions(&self) -> SortedMap<RecordId, u8> {
+        self.newest_with(&self.steps()[..self.inner.first_seed.unwrap_or(self.steps().len())])
+    }
+
+    fn newest_with(&self, steps: &[StepDeclaration]) -> SortedMap<RecordId, u8> {
+        let mut versions = self.newest();
+        versions.extend(steps.iter().map(|step| (step.id(), StepDeclaration::VERSION)));
+        versions
     }
 
     /// Returns whether such an entry, of any program, stands for a migration step.
@@ -165,7 +180,13 @@ impl Catalog {
         let descriptor = Descriptor::new(descriptors.filter(|record| is_kept(&record.name)).cloned().collect());
         let is_empty = records.is_empty();
         (!is_empty).then(|| Catalog {
-            inner: Arc::new(Inner { records, descriptor, has_types: self.has_types(), steps: Vec::new() }),
+            inner: Arc::new(Inner {
+                records,
+                descriptor,
+                has_types: self.has_types(),
+                steps: Vec::new(),
+                first_seed: None,
+            }),
         })
     }
 
@@ -223,6 +244,13 @@ impl Catalog {
 
     pub fn record(&self, id: RecordId) -> Option<&'static RecordVtable> {
         self.inner.records.get(&id).copied()
+    }
+
+    /// Returns the name of the struct of a record type, for messages.
+    pub fn rust_name(&self, id: RecordId) -> &str {
+        let Some(vtable) = self.record(id) else { return "?" };
+        let newest = self.descriptor().version(vtable.name, vtable.version);
+        newest.and_then(|newest| newest.struct_name()).unwrap_or(vtable.name)
     }
 
     /// Iterates over all record types, sorted by id.

@@ -313,7 +313,7 @@ impl Descriptor {
         }
 
         let [mut ours, theirs] =
-            [0, 1].map(|side| Vec::from_iter(mismatches.iter().map(|it| it.sides()[side].clone())).join(", and "));
+            [0, 1].map(|side| Vec::from_iter(mismatches.iter().map(|it| it.sides(self)[side].clone())).join(", and "));
         for mismatch in &mismatches {
             let name = mismatch.newest().struct_name().unwrap_or(&mismatch.program.name);
             ours.extend(mismatch.steps(self, stored).iter().map(|step| format!("\n- {name}: {step}")));

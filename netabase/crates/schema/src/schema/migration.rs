@@ -25,16 +25,30 @@ const RETIRED_VALUES: u8 = 0;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepDeclaration {
     pub name: String,
-    /// The type of the records that it visits.
-    pub source: RecordId,
+    /// The type of the records that it visits. A step that runs once has its own id here, which no type can have.
+    source: RecordId,
 }
 
 impl StepDeclaration {
     /// A program announces each step like a record type with this version. So a node without steps stores them, too.
     pub const VERSION: u8 = u8::MAX;
 
+    pub fn new(name: String, source: Option<RecordId>) -> StepDeclaration {
+        let source = source.unwrap_or_else(|| StepDeclaration::id_of(&name));
+        StepDeclaration { name, source }
+    }
+
     pub fn id(&self) -> RecordId {
-        RecordId(id("step:", &self.name))
+        StepDeclaration::id_of(&self.name)
+    }
+
+    /// Returns the type of the records that it visits. `None` if it runs once.
+    pub fn source(&self) -> Option<RecordId> {
+        (self.source != self.id()).then_some(self.source)
+    }
+
+    fn id_of(name: &str) -> RecordId {
+        RecordId(id("step:", name))
     }
 }
 

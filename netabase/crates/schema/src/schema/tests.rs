@@ -306,7 +306,7 @@ fn changed_stored_bytes_are_a_schema_mismatch() {
     }
     let (ours, theirs) = difference::<base::Thing, other_index::Thing>().expect("they differ");
     assert!(
-        theirs.contains("unique `age`")
+        theirs.contains("`unique` on `age: u8`")
             && ours.contains("`age` as `#[netabase(unique(retired = 2), index(since = 2))]`"),
         "{ours} {theirs}"
     );

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::write::Write;
-use crate::Error;
 use crate::schema::RecordId;
+use crate::storage::StepFailure;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MigrationCommand {
@@ -45,6 +45,11 @@ pub enum StepWrite {
         key: Bytes,
         value: Option<Bytes>,
     },
+    /// Removes only this record, although others may refer to it. From protocol level 6 on.
+    RemoveUnchecked {
+        record: RecordId,
+        key: Bytes,
+    },
 }
 
 /// What a migration stores about single records until it ends. The number is part of the row key. Notes are removed in this order.
@@ -72,15 +77,6 @@ pub enum BatchEnd {
     Failed(StepFailure),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StepFailure {
-    pub step: String,
-    /// The type that `key` belongs to, or else the source of the step.
-    pub record: RecordId,
-    pub key: Option<String>,
-    pub reason: String,
-}
-
 impl MigrationCommand {
     pub fn failure(&self) -> Option<&StepFailure> {
         match &self.change {
@@ -97,15 +93,10 @@ impl StepWrite {
         let payload_bytes = match self {
             StepWrite::Record(write) => write.payload_bytes(),
             StepWrite::Unchecked { value, .. } => value.len(),
+            StepWrite::RemoveUnchecked { key, .. } => key.len(),
             StepWrite::Note { key, value, .. } => key.len() + value.as_ref().map_or(0, Bytes::len),
         };
         OVERHEAD_BYTES + payload_bytes
-    }
-}
-
-impl StepFailure {
-    pub fn to_error(&self) -> Error {
-        Error::MigrationFailed { step: self.step.clone(), key: self.key.clone(), reason: self.reason.clone() }
     }
 }
 
@@ -129,5 +120,11 @@ mod tests {
         let change = MigrationChange::Batch { writes, position, end: BatchEnd::StepDone };
 
         assert_eq!(from_codec(&logged), Ok(MigrationCommand { changed_round: 9, change }));
+    }
+
+    #[test]
+    fn a_logged_unchecked_removal_stays_valid() {
+        let removal = StepWrite::RemoveUnchecked { record: RecordId(7), key: Bytes::from_static(&[4]) };
+        assert_eq!(from_codec(&[3, 7, 1, 4]), Ok(removal));
     }
 }

@@ -41,9 +41,7 @@ pub use self::membership::{
     ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, KEPT_CLIENTS_MAX, KeptClient, MemberId, MemberRole, MembershipChange,
     Seal, VOTERS_MAX, VoteLogId,
 };
-pub use self::migration::{
-    BatchEnd, MigrationChange, MigrationCommand, NoteKind, StepFailure, StepPosition, StepWrite,
-};
+pub use self::migration::{BatchEnd, MigrationChange, MigrationCommand, NoteKind, StepPosition, StepWrite};
 pub use self::numbers::{NumbersCommand, NumbersStep};
 pub use self::outcome::{Applied, MembershipRefusal, Outcome, Refusal, truncate_reason};
 pub use self::owner::{Login, OwnerId, RequestOwner, UserTag};

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Fingerprint, IndexId, RecordId, StepDeclaration};
-use crate::storage::{UpgradePlan, Violations};
+use crate::storage::{StepFailure, UpgradePlan, Violations};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrepareCommand {
@@ -46,6 +46,21 @@ pub enum PrepareStep {
     SwitchTo(Fingerprint),
     /// Like `SwitchTo`, and begins these migration steps. From protocol level 5 on.
     SwitchWithSteps(Fingerprint, Vec<StepDeclaration>),
+    /// Like `Report`, if a migration step has failed in the rehearsal. From protocol level 6 on.
+    ReportFailure {
+        round: u64,
+        violations: Vec<Violations>,
+        failure: StepFailure,
+    },
+}
+
+impl PrepareStep {
+    pub(crate) fn failure(&self) -> Option<&StepFailure> {
+        match self {
+            PrepareStep::ReportFailure { failure, .. } => Some(failure),
+            _ => None,
+        }
+    }
 }
 
 /// A key that a record will have in an index with a new constraint.

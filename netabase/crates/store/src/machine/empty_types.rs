@@ -78,18 +78,20 @@ impl EmptyTypes {
         self.dropped.iter().map(|definition| RecordId::named(&definition.name))
     }
 
-    /// Applies the next rounds of a node's log, durably. They must neither write one of these types nor activate a version.
-    /// The new program then applies them as the old one did.
+    /// Applies the next rounds of a node's log, durably. If types are to be dropped, the rounds must neither write one of them nor
+    /// activate a version. The new program then applies them as the old one did.
     pub fn catch_up(store: Store, catalog: &Catalog, founders: Roster, entries: &[Entry]) -> Result<Store, Error> {
         let versions = Versions::load(&store.view())?;
+        let batch_bytes = store.view().memory().budget().batch_bytes();
         let mut machine = Machine::with_versions(store, catalog.clone(), founders, SessionLimits::default(), versions)?;
         for entry in entries {
             machine.apply(machine.applied() + 1, entry)?;
+            if machine.overlay_bytes() >= batch_bytes {
+                flush(&mut machine)?;
+            }
         }
 
-        if let Some(flush) = machine.begin_flush() {
-            drop(machine.end_flush(flush.run()?)?);
-        }
+        flush(&mut machine)?;
         Ok(machine.into_store())
     }
 
@@ -117,12 +119,13 @@ impl EmptyTypes {
         }
         draft.write(rows);
         draft.install(view.applied() + 1)?;
-
-        if let Some(flush) = store.begin_flush() {
-            drop(store.end_flush(flush.run([])?)?);
-        }
-        Ok(())
+        store.flush()
     }
+}
+
+fn flush(machine: &mut Machine) -> Result<(), Error> {
+    let Some(flush) = machine.begin_flush() else { return Ok(()) };
+    machine.end_flush(flush.run()?).map(drop)
 }
 
 /// Like `bind_schema`, for a `Store`. Its types without records may have changed in any way.

@@ -25,12 +25,21 @@ impl MemberInfo {
 }
 
 /// Returns what a program announces in the log: the newest version of each record type, its migration steps, and its level.
-pub fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
+pub(super) fn announcement(catalog: &Catalog, program: Level) -> SortedMap<RecordId, u8> {
     let mut reads = if program >= Level::FIFTH { catalog.newest_and_steps() } else { catalog.newest() };
     if program > Level::FIRST {
         reads.insert(RecordId::LEVEL, program.number());
     }
     reads
+}
+
+/// Returns the versions with which a cluster begins, if all its founders support this level.
+pub fn founding_versions(catalog: &Catalog, level: Level) -> SortedMap<RecordId, u8> {
+    let mut versions = if Level::of_program() >= Level::FIFTH { catalog.founding_versions() } else { catalog.newest() };
+    if level > Level::FIRST {
+        versions.insert(RecordId::LEVEL, level.number());
+    }
+    for_second_level(versions)
 }
 
 /// Returns the announcement that is safe while a node may have a level below the third. Such a node ignores one with more than
@@ -54,17 +63,19 @@ pub(super) fn refusal_of_value(
     vtable: &RecordVtable,
     value: &[u8],
 ) -> Result<Option<Refusal>, Error> {
-    if versions.level() >= Level::FIFTH || vtable.eventual || !vtable.has_embedded_json(value) {
-        return Ok(None);
-    }
-    let source = rows.get(&layout::meta_key(layout::META_ROUND_SOURCE))?;
-    if source.is_some_and(|source| source == layout::STANDALONE) {
+    if versions.level() >= Level::FIFTH || vtable.eventual || !vtable.has_embedded_json(value) || is_standalone(rows)? {
         return Ok(None);
     }
 
     let reason =
         "a `Decimal` or a JSON value in this record needs protocol level 5: upgrade Netabase on all nodes, and retry";
     Ok(Some(Refusal::undecodable(RecordId::named(vtable.name), reason.to_owned())))
+}
+
+/// A `Store` has no other nodes, and so needs no level.
+pub(super) fn is_standalone(rows: &dyn Rows) -> Result<bool, Error> {
+    let source = rows.get(&layout::meta_key(layout::META_ROUND_SOURCE))?;
+    Ok(source.is_some_and(|source| source == layout::STANDALONE))
 }
 
 /// Activates the level that is due, if any.

@@ -13,13 +13,15 @@
 
 mod batch;
 mod progress;
+mod release;
 mod runner;
 
 pub use self::batch::{StepBatch, StepRecord};
 pub(super) use self::progress::MigrationProgress;
 use self::progress::PendingStep;
 pub use self::progress::{Migration, Settled, Stage, pending_steps};
-pub use self::runner::{Migrator, Step};
+pub use self::release::StepRelease;
+pub use self::runner::{Migrator, Step, StepClosure};
 use super::upgrade::activate;
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
@@ -46,12 +48,12 @@ pub(super) fn begin(versions: &mut Versions, plan: &UpgradePlan, steps: &[StepDe
     // Another write to a changed type would erase retired values. One to a new type could be overwritten by older data.
     migration.paused.extend(plan.rising.iter().map(|rising| rising.record));
     migration.paused.extend(&plan.retired);
-    migration.paused.extend(steps.iter().map(|step| step.source));
+    migration.paused.extend(steps.iter().filter_map(StepDeclaration::source));
     versions.set_migration_progress(progress)
 }
 
 /// Applies a command. One that comes too late has no effect.
-pub fn execute(
+pub(super) fn execute(
     catalog: &Catalog,
     rules: &WriteRules,
     versions: &mut Versions,
@@ -133,6 +135,10 @@ fn changes_of(
             rules.apply_within(rows, versions, (write, round), &mut { CascadeBudget::UNLIMITED })
         }
         StepWrite::Unchecked { record, value } => rules.put_unchecked(rows, versions, *record, value, round),
+        StepWrite::RemoveUnchecked { record, key } => {
+            let changes = rules.removal(rows, versions, (*record, key), round)?;
+            Ok((changes.unwrap_or_default(), Ok(Applied::new(round, false))))
+        }
         StepWrite::Note { kind, record, key, value } => {
             let changes = WriteSet::of_row(rows, layout::note_key(*record, *kind as u8, key), value.clone())?;
             Ok((changes, Ok(Applied::new(round, false))))

@@ -15,10 +15,12 @@ mod empty_types;
 mod erasure;
 mod expire;
 mod identity;
+mod local_upgrade;
 mod migration;
 mod numbers;
 mod prepare;
 mod recheck;
+mod rehearsal;
 mod schema;
 mod upgrade;
 mod verify;
@@ -54,23 +56,24 @@ pub use expire::{CLOCK_AHEAD_MS, EXPIRY_REMOVAL_TIMEOUT, RemovalLimits, expire};
 pub use identity::{
     Consistencies, consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency,
 };
+pub use local_upgrade::{LocalUpgrade, Progress, is_upgrade_pending};
 pub use migration::{
-    Migration, Migrator, Settled, Stage, Step, StepBatch, StepRecord, execute as migrate, pending_steps,
+    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, pending_steps,
 };
 pub use numbers::{last_number, take_number};
 pub use prepare::{
-    DifferentPrograms, PlannedChange, Preparer, VIOLATIONS_MAX, awaits_unchecked, execute as prepare, planned_changes,
+    DifferentPrograms, Next, PlannedChange, Preparer, Rehearsals, VIOLATIONS_MAX, awaits_unchecked, planned_changes,
     upgrade_plan,
 };
+pub use rehearsal::{Branch, Rehearsal, Room, Verdict};
 pub use schema::{bind_schema, stored_descriptor};
-pub use upgrade::{clean_up_standalone, next_standalone_clean_up};
 pub use verify::{Verified, verify, verify_while};
 pub use versions::{RoundSource, Versions};
 pub use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, WriteRules};
 
 pub use self::{
     hash::StateHash,
-    level::{announcement, for_second_level},
+    level::{for_second_level, founding_versions},
     machine::{Attempt, CommandAnswer, DueUpgrade, Flush, Locks, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     read_set::{Extent, are_unchanged, explain_changed_index},

@@ -1,21 +1,25 @@
 //! Checks all records against a new program before the point of no return.
 //!
 //! ```text
-//! check   the old versions and constraints hold; the leader converts each record on trial, and stores its claims
-//! switch  one round activates all new versions, if no record is unchecked; the new constraints then hold through the claims
-//! migrate `machine::migration` runs the program's pending steps
-//! convert `machine::convert` replaces each value, and its claims by index rows
+//! check    the old versions and constraints hold; the leader converts each record on trial, and stores its claims
+//! rehearse the leader runs the pending migration steps on a branch (`machine::rehearsal`)
+//! switch   one round activates all new versions, if no record is unchecked; the new constraints then hold through the claims
+//! migrate  `machine::migration` runs the program's pending steps
+//! convert  `machine::convert` replaces each value, and its claims by index rows
 //! ```
 //! Invariants:
 //! - No step before the switch needs the new program, or changes a record. So the old program can return.
-//! - A record that violates the new version stays unchecked, unless its type must switch with it (`preparer`).
+//! - A record that violates the new version stays unchecked, unless migration steps may correct it.
+//! - All record types switch together.
 
 mod checker;
+mod plan;
 mod preparer;
 mod report;
 
-pub(crate) use self::preparer::Programs;
-pub use self::preparer::{DifferentPrograms, Preparer, upgrade_plan};
+pub(crate) use self::plan::Programs;
+pub use self::plan::{DifferentPrograms, upgrade_plan};
+pub use self::preparer::{Next, Preparer, Rehearsals};
 pub use self::report::{PlannedChange, VIOLATIONS_MAX, planned_changes};
 use super::claims::{self, first_keys, has_rows};
 use super::migration;
@@ -32,7 +36,7 @@ use crate::storage::{Draft, Preparation, RisingType, Rows, RowsExt, UpgradePhase
 const STEP_RECORDS: usize = 256;
 
 /// Applies a step. One that comes too late has no effect.
-pub fn execute(
+pub(super) fn execute(
     catalog: &Catalog,
     programs: &dyn Programs,
     versions: &mut Versions,
@@ -49,6 +53,7 @@ pub fn execute(
             violations: Vec::new(),
             requested_round: 0,
             is_approved: false,
+            failed_step: None,
         },
         (Some(current), _) if current.run == *run && is_in_time(step, current.phase) => current.clone(),
         _ => return Ok(()),
@@ -61,7 +66,8 @@ pub fn execute(
             return records.iter().try_for_each(|checked| store_result(draft, rising, *round, checked));
         }
         PrepareStep::FindOrphans => return find_orphans(draft, &preparation.plan),
-        PrepareStep::Report { round, violations } => {
+        PrepareStep::Report { round, violations } | PrepareStep::ReportFailure { round, violations, .. } => {
+            preparation.failed_step = step.failure().cloned();
             preparation.checked_round = Some(*round);
             preparation.violations.clone_from(violations);
             preparation.is_approved &= violations.is_empty();
@@ -105,10 +111,12 @@ pub fn execute(
             }
             preparation.phase = UpgradePhase::Switched;
             preparation.violations.clear();
+            preparation.failed_step = None;
         }
         PrepareStep::Drop | PrepareStep::End => {
             preparation.phase = UpgradePhase::Dropping;
             preparation.violations.clear();
+            preparation.failed_step = None;
             if !drop_rows(draft, &preparation.plan)? {
                 draft.write(versions.set_preparation(None));
                 return Ok(());
@@ -131,7 +139,7 @@ fn fingerprint(catalog: &Catalog, plan: &UpgradePlan, versions: &Versions) -> Fi
     Fingerprint::of("netabase 2026 activated versions 1", &hashes)
 }
 
-/// With `from` and without `into`, a program can write no record in an earlier version, not even to correct a violation.
+/// Up to 0.1.5, a type with `from` and without `into` has switched together with its violating records.
 fn is_unwritable(newest: &RecordVtable, version: Option<u8>) -> bool {
     newest.versions().any(|vtable| Some(vtable.version) > version && !vtable.writes_before)
 }

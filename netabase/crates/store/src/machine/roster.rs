@@ -185,7 +185,7 @@ impl Roster {
     }
 
     /// Returns the record types and versions with which the cluster was founded.
-    pub(super) fn founding_versions(&self) -> &SortedMap<RecordId, u8> {
+    pub fn founding_versions(&self) -> &SortedMap<RecordId, u8> {
         &self.founded
     }
 

@@ -5,15 +5,13 @@
 //! - Each action does what is due when it is applied, so it does not matter who proposes it, when, or how often.
 //! - The descriptor in the store matches the versions that are written.
 
-use std::collections::HashSet;
-
 use super::convert;
 use super::schema::descriptor_row;
 use super::versions::{self, StoredVersions, Versions};
 use super::write_rules::WriteRules;
 use crate::Error;
 use crate::command::Conversion;
-use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::schema::{Catalog, RecordId};
 use crate::storage::{Draft, Rows, WriteSet, layout};
 
 const LOG_TARGET: &str = "netabase::machine::upgrade";
@@ -117,42 +115,6 @@ pub(super) fn retire(
     }
     removals.into_iter().for_each(|removal| draft.write(removal));
     Ok(())
-}
-
-/// Returns the next record type whose rows a store without a node must convert or remove. `walked`
-/// contains the record types whose rows were all tried.
-pub fn next_standalone_clean_up(
-    catalog: &Catalog,
-    versions: &Versions,
-    walked: &HashSet<RecordId>,
-) -> Option<RecordId> {
-    if versions.migration().is_some() {
-        return None;
-    }
-    let is_due = |(record, vtable): &(RecordId, &RecordVtable)| {
-        versions.get(*record).is_some_and(|stored| {
-            (vtable.retired && versions.is_retiring(*record)) || (stored.is_converting() && !walked.contains(record))
-        })
-    };
-    catalog.records().find(is_due).map(|(record, _)| record)
-}
-
-/// Performs one step of that. Returns whether all rows of the record type were tried.
-pub fn clean_up_standalone(
-    (catalog, write_rules): (&Catalog, &WriteRules),
-    versions: &mut Versions,
-    draft: &mut Draft<'_>,
-    record: RecordId,
-) -> Result<bool, Error> {
-    if catalog.record(record).is_some_and(|vtable| vtable.retired) && versions.is_retiring(record) {
-        // The round is only part of the outcome of a removal, which no caller gets.
-        retire(write_rules, versions, draft, record, 0)?;
-        return Ok(versions.get(record).is_none());
-    }
-    // The time is 0, since the caller has removed expired records before.
-    upgrade((catalog, write_rules), versions, draft, record, (None, 0))?;
-    let stored = versions.get(record);
-    Ok(stored.is_none_or(|stored| !stored.is_converting() || stored.stuck().is_some()))
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ impl Versions {
     }
 
     /// Counts the migration steps as done that the founders have listed among their record types.
-    pub(super) fn with_steps_done(mut self, catalog: &Catalog) -> Versions {
+    pub fn with_steps_done(mut self, catalog: &Catalog) -> Versions {
         for (id, version) in self.all_active() {
             if catalog.is_step(id, version) {
                 self.of.remove(&id);
@@ -309,7 +309,7 @@ impl Versions {
         removal
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.of.is_empty()
     }
 
@@ -384,7 +384,8 @@ impl Versions {
         let name = |record: RecordId| {
             let descriptor = descriptor.map_or(&[][..], Descriptor::records);
             let descriptor = descriptor.iter().find(|descriptor| RecordId::named(&descriptor.name) == record);
-            descriptor.map_or_else(|| format!("{record:?}"), |descriptor| format!("`{}`", descriptor.name))
+            descriptor
+                .map_or_else(|| "an unknown record type".to_owned(), |descriptor| format!("`{}`", descriptor.name))
         };
         for (record, stored) in self.records() {
             let Some(vtable) = catalog.record(record) else {

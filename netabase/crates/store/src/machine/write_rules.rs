@@ -45,17 +45,6 @@ impl WriteRules {
         self
     }
 
-    /// For a `Store` whose check has failed: refuses a removal that would take records along which its program keeps.
-    #[must_use]
-    pub fn without_ended_cascades(mut self, catalog: &Catalog, versions: &Versions) -> WriteRules {
-        for (record, vtable) in catalog.records() {
-            if versions.active(record) < Some(vtable.version) {
-                self.references.restrict_cascades_before(record, vtable.version);
-            }
-        }
-        self
-    }
-
     /// Returns what `write` does to `rows` in `round`. `versions` holds the versions in which the rows are stored.
     pub fn apply(
         &self,
@@ -113,6 +102,20 @@ impl WriteRules {
         debug_assert!(outcome.is_ok() || nothing, "a refused write must not change rows");
         claims::follow(rows, versions, &mut changes)?;
         Ok((changes, outcome))
+    }
+
+    /// Returns what a removal does if the indexes in `ignored` have no references.
+    pub(super) fn remove_ignoring(
+        &self,
+        rows: &dyn Rows,
+        versions: &Versions,
+        (record, key): RecordKey,
+        ignored: impl Fn(RecordId, IndexId) -> bool,
+        round: u64,
+    ) -> Result<(WriteSet, Outcome), Error> {
+        let references = self.references.without(ignored);
+        let walk = Walk::new(&self.records, &references, rows, versions, CascadeBudget::UNLIMITED)?;
+        self.remove_cascade(rows, versions, &walk.run(record, std::iter::once(key))?, round)
     }
 
     /// Returns the changes of a cascade: first those of the cleared records, and last those of the roots.

@@ -68,6 +68,8 @@ pub(super) struct ChangeTable {
     floor: Floor,
     pub(super) written: u64,
     row_ends: RowEnds,
+    /// Whether it neither adds nor prunes rows, since they belong to another store.
+    is_frozen: bool,
 }
 
 /// The oldest round with all its changes, and how many bytes were written before it.
@@ -125,7 +127,11 @@ impl ChangeTable {
             return Err(damaged("the byte counters are inconsistent"));
         }
         let rule = PruningRule { bytes_max, ..PruningRule::HISTORY };
-        Ok(ChangeTable { rule, floor, written, row_ends: RowEnds::starting_at(written) })
+        Ok(ChangeTable { rule, floor, written, row_ends: RowEnds::starting_at(written), is_frozen: false })
+    }
+
+    pub(super) fn frozen() -> ChangeTable {
+        ChangeTable { is_frozen: true, ..ChangeTable::default() }
     }
 
     /// Adds the changes of `round` to `rows`, and prunes old rounds if the table gets too large. Returns the size of the new rows.
@@ -136,7 +142,7 @@ impl ChangeTable {
         below: &Layers,
         rows: &mut Pending,
     ) -> Result<usize, Error> {
-        if changes.bytes == 0 {
+        if changes.bytes == 0 || self.is_frozen {
             return Ok(0);
         }
         if changes.bytes > self.rule.bytes_max {

@@ -15,6 +15,7 @@
 pub mod archive;
 mod as_written;
 pub mod backup_file;
+mod branch;
 mod catch_panic;
 mod change;
 mod change_ages;
@@ -77,6 +78,7 @@ mod view;
 mod conformance;
 
 pub use self::as_written::{EarlierReader, as_written};
+pub use self::branch::{BranchEngine, BranchSize};
 pub use self::catch_panic::{catch_panic, panic_message};
 pub use self::change::{Change, ChangePosition};
 pub use self::changes::{Changes, HISTORY_STEP_BYTES, Surroundings};
@@ -100,13 +102,14 @@ pub use self::named::NamedFile;
 pub use self::numbers::{KEPT_NUMBER_MAX, as_number};
 pub use self::patch::{Base, Patch};
 pub use self::patched::PatchedEngine;
-pub use self::preparation::Preparation;
+pub use self::preparation::{Preparation, StepFailure};
 pub use self::pruning::{Demand, LOW_WATER_BYTES, PruningRule, SharedRoom};
 pub use self::read_only::ReadOnlyFile;
 #[cfg(feature = "native")]
 pub use self::read_only::{check_small_file, read_file};
 pub use self::redb::{RedbEngine, SharedFile, UncheckedDatabase, file_backend, open_database, prefer_newest_commit};
 pub use self::scan::Scan;
+pub use self::scratch::free_bytes_in;
 pub use self::scrub::{Scrubbed, ScrubbedEngine};
 pub use self::select::{
     Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, Select, count, groups,

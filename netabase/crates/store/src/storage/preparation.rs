@@ -12,6 +12,8 @@ use crate::schema::{IndexId, RecordId, codec};
 
 /// The first byte of the row. No row with the versions of a record type begins with it.
 const MARKER: u8 = 0;
+/// The version of the failed step that may follow the other fields.
+const FAILED_STEP_VERSION: u8 = 1;
 
 /// What an upgrade changes. This is plain data, so the old program can read it, too.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +78,38 @@ pub struct Preparation {
     pub requested_round: u64,
     /// Whether an operator has ended the trial. A violation takes that back.
     pub is_approved: bool,
+    /// Set if the last report was that of a failed rehearsal, from protocol level 6 on. `violations` then describes it, too.
+    #[serde(skip)]
+    pub failed_step: Option<StepFailure>,
+}
+
+/// Why a migration step cannot continue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepFailure {
+    pub step: String,
+    /// The type that `key` belongs to, or else the source of the step.
+    pub record: RecordId,
+    pub key: Option<String>,
+    pub reason: String,
+}
+
+impl StepFailure {
+    /// Returns the error after the switch.
+    pub fn to_error(&self) -> Error {
+        self.with_remedy("No retired value was erased, and a corrected program continues there")
+    }
+
+    /// Returns the error of a rehearsal.
+    pub fn to_refusal(&self) -> Error {
+        self.with_remedy(
+            "This was a rehearsal, and has changed no record: correct the step, or correct the data with the previous program",
+        )
+    }
+
+    fn with_remedy(&self, remedy: &str) -> Error {
+        let reason = format!("{}. {remedy}", self.reason);
+        Error::MigrationFailed { step: self.step.clone(), key: self.key.clone(), reason }
+    }
 }
 
 /// The records of one type that prevent the switch.
@@ -127,6 +161,12 @@ impl Preparation {
         matches!(self.phase, UpgradePhase::Checking | UpgradePhase::Frozen)
     }
 
+    /// Returns why the last report has refused the switch.
+    pub fn refusal(&self) -> Option<Error> {
+        let of_step = self.failed_step.as_ref().map(StepFailure::to_refusal);
+        of_step.or_else(|| self.violations.first().map(Violations::to_error))
+    }
+
     pub(super) fn load(rows: &(impl Rows + ?Sized)) -> Result<Option<Preparation>, Error> {
         rows.get(&layout::preparation_key())?.map(|row| Preparation::decode(&row)).transpose()
     }
@@ -149,14 +189,22 @@ impl Preparation {
     }
 
     pub fn encode(&self) -> Bytes {
-        codec::encode(&(MARKER, self)).expect("plain data always encodes").into()
+        let row = match &self.failed_step {
+            None => codec::encode(&(MARKER, self)),
+            Some(failure) => codec::encode(&(MARKER, self, FAILED_STEP_VERSION, failure)),
+        };
+        row.expect("plain data always encodes").into()
     }
 
-    pub fn decode(row: &[u8]) -> Result<Preparation, Error> {
-        match codec::decode(row) {
-            Ok((MARKER, preparation)) => Ok(preparation),
-            _ => Err(StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error()),
+    pub fn decode(mut row: &[u8]) -> Result<Preparation, Error> {
+        let invalid = || StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error();
+        let Ok((MARKER, preparation)) = codec::decode_from(&mut row) else { return Err(invalid()) };
+        if row.is_empty() {
+            return Ok(preparation);
         }
+
+        let Ok((FAILED_STEP_VERSION, failure)) = codec::decode(row) else { return Err(invalid()) };
+        Ok(Preparation { failed_step: Some(failure), ..preparation })
     }
 }
 
@@ -171,4 +219,30 @@ pub(super) fn claims_of(
 
 pub(crate) fn decode_claims(row: &[u8]) -> Result<Vec<(IndexId, Bytes)>, Error> {
     codec::decode(row).map_err(|_| StoreError::Damaged("the claims of a record are invalid".to_owned()).into_error())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of the failed step.
+    #[test]
+    fn a_stored_failure_of_a_rehearsal_stays_valid() {
+        let row = [0, 3, 0, 0, 0, 1, 9, 0, 4, 0, 1, 1, b's', 7, 1, 1, b'k', 1, b'r'];
+        let failure = StepFailure { step: "s".into(), record: RecordId(7), key: Some("k".into()), reason: "r".into() };
+        let preparation = Preparation {
+            run: 3,
+            plan: UpgradePlan::default(),
+            phase: UpgradePhase::Checking,
+            checked_round: Some(9),
+            violations: Vec::new(),
+            requested_round: 4,
+            is_approved: false,
+            failed_step: Some(failure),
+        };
+
+        assert_eq!(Preparation::decode(&row).unwrap(), preparation);
+        assert_eq!(preparation.encode(), row[..]);
+        assert_eq!(Preparation { failed_step: None, ..preparation }.encode(), row[..10]);
+    }
 }

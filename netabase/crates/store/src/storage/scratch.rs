@@ -22,7 +22,7 @@ use super::store_memory::StoreMemory;
 use super::{MemoryEngine, RedbEngine, file_backend};
 use crate::batch_size::batch_size;
 use crate::entropy;
-use crate::memory::{Part, SMALL_CACHE_BYTES, Share};
+use crate::memory::{Memory, Part, SMALL_CACHE_BYTES, Share};
 use crate::system::access::create_private_file;
 
 const LOG_TARGET: &str = "netabase::storage::scratch";
@@ -115,9 +115,7 @@ impl ScratchMap {
         }
         let engine: Arc<dyn Engine> = match (&self.moved, &memory.scratch_folder) {
             (Some(moved), _) => Arc::clone(&moved.engine),
-            (None, Some(folder)) => {
-                Arc::new(RedbEngine::open_cached(create_in(folder)?, SMALL_CACHE_BYTES, &memory.memory)?)
-            }
+            (None, Some(folder)) => create_engine(folder, SMALL_CACHE_BYTES, &memory.memory)?,
             (None, None) => Arc::new(MemoryEngine::default()),
         };
 
@@ -130,20 +128,28 @@ impl ScratchMap {
     }
 }
 
-/// Fails if the file would take the space that the records need.
-fn check_room(_folder: &Path) -> io::Result<()> {
+/// Returns the free space on the disk of a folder. `None` on a system that does not tell.
+pub fn free_bytes_in(_folder: &Path) -> Option<u64> {
     #[cfg(any(feature = "native", target_os = "linux"))]
-    if crate::system::space::free_bytes(_folder).is_some_and(|free| free < 2 * super::LOW_WATER_BYTES) {
+    return crate::system::space::free_bytes(_folder);
+    #[cfg(not(any(feature = "native", target_os = "linux")))]
+    None
+}
+
+/// Fails if the file would take the space that the records need.
+fn check_room(folder: &Path) -> io::Result<()> {
+    if free_bytes_in(folder).is_some_and(|free| free < 2 * super::LOW_WATER_BYTES) {
         return Err(io::ErrorKind::StorageFull.into());
     }
     Ok(())
 }
 
-fn create_in(folder: &Path) -> Result<UnsyncedFile, StoreError> {
+/// Returns an engine in a file without a name.
+pub(super) fn create_engine(folder: &Path, cache_bytes: usize, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
     let path = folder.join(format!("scratch-{:016x}", u64::from_be_bytes(entropy::bytes())));
     let file = create_private_file(&path)?;
     fs::remove_file(&path)?;
-    Ok(UnsyncedFile(file_backend(file)?))
+    Ok(Arc::new(RedbEngine::open_cached(UnsyncedFile(file_backend(file)?), cache_bytes, memory)?))
 }
 
 /// A sync of this file would only delay those of the log.
@@ -177,7 +183,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::memory::Memory;
     use crate::testing::Random;
 
     #[test]

@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::archive::ArchiveSource;
+use super::branch::BranchEngine;
 use super::changes::{ChangeTable, Surroundings};
 use super::counts::RecordCounts;
 use super::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed};
@@ -71,13 +72,32 @@ impl Store {
         let engine = PatchedEngine::open_if_needed(engine).map_err(StoreError::into_error)?;
         let base = snapshot_or_create(&*engine).map_err(StoreError::into_error)?;
         let (applied, sum) = read_applied_state(&*base).map_err(StoreError::into_error)?;
-        let durable_counts = Arc::new(RecordCounts::load(&*base, sum).map_err(StoreError::into_error)?);
-        let (durable_base, unflushed) = (Arc::clone(&base), Unflushed::default());
+        let counts = Arc::new(RecordCounts::load(&*base, sum).map_err(StoreError::into_error)?);
+        Store::with_state(engine, base, applied, sum, counts)
+    }
+
+    /// Opens a branch at the round of its view. It keeps no history.
+    pub fn open_branch(engine: &Arc<BranchEngine>) -> Result<Store, Error> {
+        let View { applied, sum, counts, memory, .. } = engine.below();
+        let base = engine.snapshot().map_err(StoreError::into_error)?;
+        let mut store = Store::with_state(engine.clone(), base, *applied, *sum, Arc::clone(counts))?;
+        store.set_memory(&memory.memory, memory.scratch_folder.clone());
+        store.keeps_removed_numbers = true;
+        Ok(store)
+    }
+
+    fn with_state(
+        engine: Arc<dyn Engine>,
+        base: Arc<dyn Snapshot>,
+        applied: u64,
+        sum: Sum,
+        counts: Arc<RecordCounts>,
+    ) -> Result<Store, Error> {
         let layers = Layers {
             active: Overlay::default(),
             flushing: None,
             gaps: Gaps::default(),
-            base,
+            base: Arc::clone(&base),
             keep_alive: EngineKeepAlive::default(),
         };
         let has_removal = layers.get(layout::REMOVAL_KEY)?.is_some();
@@ -85,7 +105,7 @@ impl Store {
             layers,
             applied,
             sum,
-            counts: Arc::clone(&durable_counts),
+            counts: Arc::clone(&counts),
             has_removal,
             corrections: Arc::default(),
             memory: Arc::new(StoreMemory::new(&Memory::default(), None)),
@@ -96,14 +116,14 @@ impl Store {
             usage: engine.usage(),
             engine: ScrubbedEngine::new(engine),
             views,
-            changes: ChangeTable::default(),
+            changes: ChangeTable::frozen(),
             history_room: SharedRoom::default(),
-            unflushed,
+            unflushed: Unflushed::default(),
             flushing_bytes: 0,
             durable: applied,
-            durable_base,
+            durable_base: base,
             durable_sum: sum,
-            durable_counts,
+            durable_counts: counts,
             keeps_removed_numbers: false,
         })
     }
@@ -281,6 +301,12 @@ impl Store {
         self.durable_counts = counts;
         self.report_memory(&newest);
         Ok(RetiredRows { _rows: flushed, _base: before })
+    }
+
+    /// Makes all installed rounds durable, on this thread.
+    pub fn flush(&mut self) -> Result<(), Error> {
+        let Some(flush) = self.begin_flush() else { return Ok(()) };
+        self.end_flush(flush.run([])?).map(drop)
     }
 
     /// Returns the change rows that are in memory, if the engine can store them ahead of their rounds. No flush may run until

@@ -20,7 +20,9 @@ impl Catalog {
             Some((id, vtable(record, eventual.contains(&id))?))
         });
         let records = records.collect();
-        Catalog { inner: Arc::new(Inner { records, descriptor, has_types: false, steps: Vec::new() }) }
+        Catalog {
+            inner: Arc::new(Inner { records, descriptor, has_types: false, steps: Vec::new(), first_seed: None }),
+        }
     }
 
     /// Combines the descriptors in the two stores of a node or of a backup.

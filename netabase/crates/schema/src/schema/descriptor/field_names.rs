@@ -61,7 +61,7 @@ impl IndexDescriptor {
 
 impl VersionDescriptor {
     /// The versions that the derive generates from one struct all have its name.
-    pub(super) fn struct_name(&self) -> Option<&str> {
+    pub(in crate::schema) fn struct_name(&self) -> Option<&str> {
         self.shape.types.first().map(|root| root.name.as_str())
     }
 

@@ -127,9 +127,7 @@ things! {
 fn which_fields_an_index_has_is_part_of_the_schema() {
     assert_eq!(difference::<base::Thing, moved::Thing>(), None, "the order of the attributes does not matter");
     let (ours, theirs) = difference::<base::Thing, turned::Thing>().expect("their index rows differ");
-    let position = |shown: &str, field: &str| shown.find(field).expect("it is shown");
-    assert!(position(&ours, "\"one\"") < position(&ours, "\"two\""), "{ours}");
-    assert!(position(&theirs, "\"two\"") < position(&theirs, "\"one\""), "{theirs}");
+    assert!(ours.contains("fields(one, two)") && theirs.contains("fields(two, one)"), "{ours} {theirs}");
     assert!(difference::<base::Thing, fewer::Thing>().is_some());
     assert_eq!(difference::<plain::Thing, named_alike::Thing>(), None);
     assert!(difference::<plain::Thing, named::Thing>().is_some());

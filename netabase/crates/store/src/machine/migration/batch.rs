@@ -6,13 +6,16 @@ use bytes::Bytes;
 
 use super::changes_of;
 use super::progress::Migration;
+use super::release::{ChangedReference, Presence, RuleOfStep, StepRelease, how_to_state};
 use crate::collections::SortedMap;
 use crate::command::{NoteKind, Refusal, StepWrite, Write};
 use crate::error::{Error, Result};
+use crate::level::Level;
+use crate::machine::level::is_standalone;
 use crate::machine::numbers::last_number;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
-use crate::schema::{Catalog, Plan, RecordId, RecordVtable, StepDeclaration, ValueVersion};
+use crate::schema::{Catalog, IndexId, OnRemoval, Plan, RecordId, RecordVtable, StepDeclaration, ValueVersion};
 use crate::storage::{Change, Row, Rows, RowsExt, TransactionView, View, WriteSet, layout};
 
 /// What the closures of a program need besides the rows.
@@ -37,6 +40,10 @@ pub struct StepBatch {
     versions: Versions,
     migration: Migration,
     step: StepDeclaration,
+    /// `None` for a step that runs once.
+    source: Option<RecordId>,
+    release: StepRelease,
+    changed_references: Vec<ChangedReference>,
     rows: TransactionView,
     /// The key of the record that the step is visiting.
     current_key: Bytes,
@@ -49,6 +56,10 @@ pub struct StepBatch {
     pub(super) slow_calls: usize,
     /// The types that must be paused, each with the version to activate. With any of them, the batch is void.
     pub(super) unpaused: SortedMap<RecordId, u8>,
+    /// Why the closure has failed, even if it ignores the error of its call.
+    pub(super) failure: Option<String>,
+    /// What may help if the closure fails after a refused call.
+    pub(super) hint: Option<String>,
 }
 
 impl StepBatch {
@@ -58,12 +69,16 @@ impl StepBatch {
         versions: &Versions,
         migration: &Migration,
         step: &StepDeclaration,
+        release: &StepRelease,
     ) -> StepBatch {
         StepBatch {
             program: Arc::clone(program),
             versions: versions.clone(),
             migration: migration.clone(),
             step: step.clone(),
+            source: step.source(),
+            release: release.clone(),
+            changed_references: release.changed_references(&program.catalog, versions),
             rows: TransactionView::new(view.clone()),
             current_key: Bytes::new(),
             has_written_ahead: false,
@@ -71,12 +86,13 @@ impl StepBatch {
             bytes: 0,
             slow_calls: 0,
             unpaused: SortedMap::new(),
+            failure: None,
+            hint: None,
         }
     }
 
     /// Moves on to a row of the view, and returns its current record. `None` if the step has removed or added that.
-    pub(super) fn visit(&mut self, row: Row) -> Result<Option<StepRecord>> {
-        let source = self.step.source;
+    pub(super) fn visit(&mut self, source: RecordId, row: Row) -> Result<Option<StepRecord>> {
         self.current_key = row.key.clone();
         if self.note(NoteKind::Added, source, &row.key)?.is_some_and(|step| step == self.step.name) {
             return Ok(None);
@@ -126,7 +142,7 @@ impl StepBatch {
             StepWrite::Record(if may_replace { Write::Put { record, value } } else { Write::Insert { record, value } });
         let (mut changes, mut outcome) =
             changes_of(&self.program.rules, &self.versions, &self.rows, &write, self.round())?;
-        let is_unchecked = outcome.as_ref().is_err_and(|refusal| self.is_left_to_later_step(refusal));
+        let is_unchecked = outcome.as_ref().is_err_and(|refusal| self.is_checked_later(refusal));
         if is_unchecked {
             write = unchecked;
             (changes, outcome) = changes_of(&self.program.rules, &self.versions, &self.rows, &write, self.round())?;
@@ -158,18 +174,75 @@ impl StepBatch {
         let Some(active) = self.versions.active(record) else { return Ok(()) };
         self.require_pause(record, active);
 
-        let write = Write::Remove { record, key };
-        let (changes, outcome) = self.program.rules.apply(&self.rows, &self.versions, &write, self.round())?;
+        let rules = &self.program.rules;
+        let is_changed = |record, index| self.changed_references.iter().any(|it| it.is_in(record, index));
+        let (changes, outcome) =
+            rules.remove_ignoring(&self.rows, &self.versions, (record, key.clone()), is_changed, self.round())?;
         outcome.map_err(|refusal| self.error_of(refusal))?;
+        let leaves_orphans = self.leaves_orphans(&changes)?;
 
         self.slow_calls += changes.cascaded.len();
         for change in changes.cascaded.iter().chain(&changes.change) {
             self.require_pause(change.record, self.versions.active(change.record).unwrap_or_default());
             self.has_written_ahead |= self.is_ahead(change);
             self.add_cleared(change)?;
+            if leaves_orphans && change.after.is_none() {
+                let removal = StepWrite::RemoveUnchecked { record: change.record, key: change.key.clone() };
+                self.add(removal, WriteSet::default());
+            }
         }
-        self.add(StepWrite::Record(write), changes);
+
+        if leaves_orphans {
+            self.rows.write(&changes);
+        } else {
+            self.add(StepWrite::Record(Write::Remove { record, key }), changes);
+        }
         Ok(())
+    }
+
+    /// Returns whether records keep referring to those that these changes remove, because their reference is of a later release.
+    /// Fails if the release of the step may have had another rule for them.
+    fn leaves_orphans(&mut self, changes: &WriteSet) -> Result<bool> {
+        let mut leaves_orphans = false;
+        for reference in &self.changed_references {
+            let Some(removed) = reference.first_referred(&self.rows, &self.versions, changes)? else { continue };
+            let catalog = &self.program.catalog;
+            let what = format!(
+                "it removes the `{}` with the key {}, to which the `{}` of a `{}` refers",
+                catalog.rust_name(reference.target),
+                self.program.rules.show_key(reference.target, &removed),
+                reference.index.name,
+                catalog.rust_name(reference.record),
+            );
+            let restricted =
+                Refusal::StillReferenced { record: reference.record, index: IndexId::named(reference.index.name) };
+
+            let failure = match reference.rule {
+                RuleOfStep::Known(None) if self.versions.level() >= Level::SIXTH || is_standalone(&self.rows)? => {
+                    leaves_orphans = true;
+                    continue;
+                }
+                RuleOfStep::Known(None) => {
+                    format!("{what}. That needs protocol level 6: upgrade Netabase on all nodes")
+                }
+                RuleOfStep::Known(Some(OnRemoval::Restrict)) => return Err(self.error_of(restricted)),
+                RuleOfStep::Known(Some(rule)) => format!(
+                    "{what} with a `{}` that a later release has ended. Let the step first remove or change those records itself",
+                    rule.word()
+                ),
+                RuleOfStep::Unknown { since, may_write: false } => {
+                    self.hint = Some(how_to_state(catalog, reference.record, since));
+                    return Err(self.error_of(restricted));
+                }
+                RuleOfStep::Unknown { since, may_write: true } => format!(
+                    "{what}, and this upgrade changes what a removal does to such records. {}",
+                    how_to_state(catalog, reference.record, since)
+                ),
+            };
+            self.failure.get_or_insert_with(|| failure.clone());
+            return Err(Error::abort(failure));
+        }
+        Ok(leaves_orphans)
     }
 
     /// Adds the write for a record that loses its reference. That converts it, so its old value is kept for its retired fields.
@@ -182,23 +255,37 @@ impl StepBatch {
         if is_converted && self.note(NoteKind::RetiredValues, record, &change.key)?.is_none() {
             self.set_note(NoteKind::RetiredValues, change, Some(old.clone()));
         }
+        // It may violate a new constraint, which the check has left to the steps.
+        if is_converted {
+            self.set_note(NoteKind::Unchecked, change, Some(self.step.name.clone().into()));
+        }
         Ok(())
     }
 
     /// Say release 2 rewrites each task, and release 3 adds a required owner and fills it. If a user skips release 2, its step writes
     /// tasks without an owner. That must work.
-    fn is_left_to_later_step(&self, refusal: &Refusal) -> bool {
+    fn is_checked_later(&mut self, refusal: &Refusal) -> bool {
         let (Refusal::UniqueViolation { record, index } | Refusal::MissingReference { record, index }) = *refusal
         else {
             return false;
         };
         let newest = self.vtable(record);
-        let constraint_in = |version: &RecordVtable| {
-            newest.same_index_in(index, version).map(|index| (index.unique, index.reference.map(|it| it.name)))
+        let has_constraint = |version: &RecordVtable| match refusal {
+            Refusal::UniqueViolation { .. } => newest.same_index_in(index, version).is_some_and(|it| it.unique),
+            _ => newest.counterpart(index, version.version).is_some_and(|it| it.index.reference.is_some()),
         };
 
-        let was_added = newest.versions().any(|version| constraint_in(version) != constraint_in(newest));
-        was_added && self.migration.steps.iter().skip(1).any(|step| step.declaration.source == record)
+        let presence = self.release.presence(newest, &self.versions, has_constraint);
+        let was_added = !newest.versions().all(has_constraint);
+        let is_visited_later = self.migration.steps.iter().skip(1).any(|it| it.declaration.source() == Some(record));
+        if presence == Presence::Absent || (was_added && is_visited_later) {
+            return true;
+        }
+
+        if let Presence::Unknown { since } = presence {
+            self.hint = Some(how_to_state(&self.program.catalog, record, since));
+        }
+        false
     }
 
     fn require_pause(&mut self, record: RecordId, version: u8) {
@@ -237,7 +324,7 @@ impl StepBatch {
     }
 
     fn is_ahead(&self, change: &Change) -> bool {
-        change.record == self.step.source && change.key > self.current_key
+        Some(change.record) == self.source && change.key > self.current_key
     }
 
     pub(super) fn rows(&self) -> &TransactionView {

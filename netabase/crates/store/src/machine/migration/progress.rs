@@ -6,10 +6,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-use crate::command::{NoteKind, Refusal, StepFailure, StepPosition, StepWrite};
+use crate::command::{NoteKind, Refusal, StepPosition, StepWrite};
 use crate::machine::versions::Versions;
 use crate::schema::{Catalog, RecordId, StepDeclaration, codec};
-use crate::storage::{Rows, RowsExt as _, StoreError, Violations, layout};
+use crate::storage::{Rows, RowsExt as _, StepFailure, StoreError, Violations, layout};
 
 /// The first byte of the row. No row with the versions of a record type begins with it.
 const MARKER: u8 = 0;
@@ -112,7 +112,7 @@ impl Settled {
         let pending = Vec::from_iter(catalog.steps().iter().filter(|step| !progress.done.contains(&step.id())));
         if !pending.is_empty() {
             let is_rising = rows.versions_of(record)?.is_none_or(|(_, active)| active < newest.version);
-            if is_rising || pending.iter().any(|step| step.source == record) {
+            if is_rising || pending.iter().any(|step| step.source() == Some(record)) {
                 return Ok(Settled::NotYet);
             }
         }
@@ -146,7 +146,7 @@ impl Stage {
             let step = lacking.name.clone();
             return Stage::LacksStep(StepFailure {
                 step,
-                record: lacking.source,
+                record: lacking.source().unwrap_or(lacking.id()),
                 key: None,
                 reason: reason.to_owned(),
             });
@@ -158,16 +158,19 @@ impl Stage {
 
     /// Fails if the steps of this program wait for a switch that the last check has refused.
     pub fn check_not_blocked(catalog: &Catalog, versions: &Versions) -> Result<(), Error> {
-        let violations = versions.preparation().and_then(|preparation| preparation.violations.first());
-        let Some(Violations { name, reason, .. }) = violations else { return Ok(()) };
+        let Some(preparation) = versions.preparation() else { return Ok(()) };
+        let Some(Violations { name, reason, .. }) = preparation.violations.first() else { return Ok(()) };
         if Stage::of(catalog, versions) != Stage::BeforeSwitch {
             return Ok(());
+        }
+        if let Some(failure) = &preparation.failed_step {
+            return Err(failure.to_refusal());
         }
 
         let step = pending_steps(catalog, versions).first().copied().or(catalog.steps().last());
         let reason = format!(
-            "it cannot begin, because a `{name}` prevents the upgrade: {reason}. Do that with the previous program. A step for \
-             each `{name}` can also correct references and unique values"
+            "it cannot begin, because a `{name}` prevents the upgrade: {reason}. No record was changed, so do that with the \
+             previous program"
         );
         Err(Error::MigrationFailed { step: step.map(|step| step.name.clone()).unwrap_or_default(), key: None, reason })
     }
@@ -183,7 +186,7 @@ mod tests {
         let row =
             [0, 1, 1, 5, 1, 9, 1, 1, b's', 7, 1, 1, 4, 3, 1, 7, 1, 2, 7, 1, 1, b's', 7, 1, 1, b'k', 1, b'r', 1, 7, 6];
         let record = RecordId(7);
-        let declaration = StepDeclaration { name: "s".into(), source: record };
+        let declaration = StepDeclaration::new("s".into(), Some(record));
         let position = StepPosition { after: Some(Bytes::from_static(&[4])), visited_records: 3 };
         let migration = Migration {
             changed_round: 9,

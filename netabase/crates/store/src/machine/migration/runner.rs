@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use super::batch::{Program, StepBatch, StepRecord};
 use super::progress::{Migration, PendingStep, Stage};
+use super::release::StepRelease;
 use crate::batch_size::batch_size;
 use crate::collections::HashMap;
-use crate::command::{Action, BatchEnd, MigrationChange, MigrationCommand, NoteKind, StepFailure, StepWrite};
+use crate::command::{Action, BatchEnd, MigrationChange, MigrationCommand, NoteKind, StepPosition, StepWrite};
 use crate::error::{Error, Result};
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
 use crate::schema::{After, Catalog, Plan, RecordId, StepDeclaration, ValueVersion};
-use crate::storage::{Rows, RowsExt, View, layout, panic_message};
+use crate::storage::{Rows, RowsExt, StepFailure, View, layout, panic_message};
 
 /// A batch ends after the record with which it reaches one of these. It delays the rounds after it.
 const BATCH_RECORDS: usize = 2_048;
@@ -24,13 +25,32 @@ const HEAD_BYTES: usize = 32;
 /// The reason of a failure is replicated state.
 const REASON_CHARS_MAX: usize = 1_000;
 
-type Closure = dyn Fn(&mut StepBatch, StepRecord) -> Result<()> + Send + Sync;
+type RecordClosure = dyn Fn(&mut StepBatch, StepRecord) -> Result<()> + Send + Sync;
+type OnceClosure = dyn Fn(&mut StepBatch) -> Result<()> + Send + Sync;
 
 /// A migration step, without the types of the user.
 #[derive(Clone)]
 pub struct Step {
     pub declaration: StepDeclaration,
-    pub closure: Arc<Closure>,
+    pub closure: StepClosure,
+    pub release: StepRelease,
+}
+
+#[derive(Clone)]
+pub enum StepClosure {
+    ForEach(RecordId, Arc<RecordClosure>),
+    Once(Arc<OnceClosure>),
+    /// Like `Once`, and a new database runs it, too.
+    Seed(Arc<OnceClosure>),
+}
+
+impl StepClosure {
+    pub fn source(&self) -> Option<RecordId> {
+        match self {
+            StepClosure::ForEach(source, _) => Some(*source),
+            StepClosure::Once(_) | StepClosure::Seed(_) => None,
+        }
+    }
 }
 
 impl fmt::Debug for Step {
@@ -55,6 +75,14 @@ impl Migrator {
         }
     }
 
+    pub(in crate::machine) fn catalog(&self) -> &Catalog {
+        &self.program.catalog
+    }
+
+    pub(in crate::machine) fn rules(&self) -> &WriteRules {
+        &self.program.rules
+    }
+
     /// Returns `None` if there is nothing to do now. With `retries`, also continues after a failure. Call it on a thread that may block.
     pub fn next(&self, view: &View, retries: bool) -> Result<Option<MigrationCommand>> {
         let versions = Versions::load(view)?;
@@ -66,9 +94,9 @@ impl Migrator {
             (Stage::Finished | Stage::BeforeSwitch, _) => return Ok(None),
             (Stage::LacksStep(failure), _) => failed(failure),
             (Stage::Running, None) => self.remove_notes(view, &versions, migration)?,
-            (Stage::Running, Some(step)) => self.run_batch(view, &versions, migration, step).unwrap_or_else(|error| {
-                failed(self.failure(&step.declaration.name, step.declaration.source, None, &error.to_string()))
-            }),
+            (Stage::Running, Some(step)) => self
+                .run_batch(view, &versions, migration, step)
+                .unwrap_or_else(|error| failed(self.failure_of(&step.declaration, None, &error.to_string()))),
         };
         Ok(Some(MigrationCommand { changed_round: migration.changed_round, change }))
     }
@@ -82,79 +110,136 @@ impl Migrator {
     ) -> Result<MigrationChange> {
         let step =
             self.steps.iter().find(|step| step.declaration == *declaration).expect("the catalog declares these steps");
-        let source = declaration.source;
-        let plan = Plan { after: position.after.as_ref().map(|key| After::Key(key.to_vec())), ..Plan::all(source) };
-        let bytes_max = Action::bytes_max(self.program.record_bytes_max) - HEAD_BYTES;
-
-        let mut batch = StepBatch::new(&self.program, view, versions, migration, declaration);
+        let mut batch = StepBatch::new(&self.program, view, versions, migration, declaration, &step.release);
         let mut position = position.clone();
-        let mut end = BatchEnd::StepDone;
-        for (count, row) in view.select(&plan, batch.vtable(source))?.enumerate() {
-            if count == batch_size(BATCH_RECORDS) || batch.bytes >= BATCH_BYTES || batch.slow_calls >= BATCH_SLOW_CALLS
-            {
-                end = BatchEnd::More;
-                break;
+        let mut end = match &step.closure {
+            StepClosure::ForEach(source, closure) => {
+                self.visit_records(&mut batch, view, declaration, *source, &**closure, &mut position)?
             }
-            let row = row?;
-            let key = row.key.clone();
-            let Some(record) = batch.visit(row)? else {
-                position.after = Some(key);
-                continue;
-            };
-
-            let earlier_writes = batch.writes.len();
-            let mut reason = step.run(&mut batch, record);
-            if !batch.unpaused.is_empty() {
-                return Ok(MigrationChange::Pause(batch.unpaused.into_iter().collect()));
+            StepClosure::Once(closure) | StepClosure::Seed(closure) => {
+                self.run_once(&mut batch, declaration, &**closure)
             }
-
-            // Writes that are too large get a batch of their own before they count as a failure.
-            let is_too_large = batch.bytes + key.len() > bytes_max;
-            if is_too_large && earlier_writes == 0 {
-                reason.get_or_insert(format!(
-                    "its writes for this record take {} bytes, but a log entry holds only {bytes_max}: write less for each \
-                     record, or raise `Limits::record_bytes_max` on every node",
-                    batch.bytes
-                ));
-            }
-            if is_too_large || reason.is_some() {
-                batch.writes.truncate(earlier_writes);
-                let failure = reason.map(|reason| self.failure(&declaration.name, source, Some(&key), &reason));
-                end = failure.map_or(BatchEnd::More, BatchEnd::Failed);
-                break;
-            }
-
-            position.after = Some(key);
-            position.visited_records += 1;
+        };
+        if !batch.unpaused.is_empty() {
+            return Ok(MigrationChange::Pause(batch.unpaused.into_iter().collect()));
         }
 
         if end == BatchEnd::StepDone
             && migration.steps.len() == 1
-            && let Some(failure) = self.check_unwritten(&batch, versions, &declaration.name)?
+            && let Some(failure) = self.check_constraints(&batch, versions, &declaration.name)?
         {
+            // The writes of a step that runs once must not stay, since it runs again.
+            if declaration.source().is_none() {
+                batch.writes.clear();
+            }
             end = BatchEnd::Failed(failure);
         }
         Ok(MigrationChange::Batch { writes: batch.writes, position: Some(position), end })
     }
 
-    /// The switch has left the violations of new constraints to the steps. This finds one in a record that no step has written.
+    fn visit_records(
+        &self,
+        batch: &mut StepBatch,
+        view: &View,
+        step: &StepDeclaration,
+        source: RecordId,
+        closure: &RecordClosure,
+        position: &mut StepPosition,
+    ) -> Result<BatchEnd> {
+        let plan = Plan { after: position.after.as_ref().map(|key| After::Key(key.to_vec())), ..Plan::all(source) };
+        for (count, row) in view.select(&plan, batch.vtable(source))?.enumerate() {
+            if count == batch_size(BATCH_RECORDS) || batch.bytes >= BATCH_BYTES || batch.slow_calls >= BATCH_SLOW_CALLS
+            {
+                return Ok(BatchEnd::More);
+            }
+            let row = row?;
+            let key = row.key.clone();
+            let Some(record) = batch.visit(source, row)? else {
+                position.after = Some(key);
+                continue;
+            };
+
+            let earlier_writes = batch.writes.len();
+            let mut reason = failure_of_closure(batch, |batch| closure(batch, record));
+            if !batch.unpaused.is_empty() {
+                return Ok(BatchEnd::More);
+            }
+
+            // Writes that are too large get a batch of their own before they count as a failure.
+            let is_too_large = batch.bytes + key.len() > self.batch_bytes_max();
+            if is_too_large && earlier_writes == 0 {
+                reason.get_or_insert_with(|| {
+                    let remedy = "let a step visit the type of the records that this one writes or removes, and read this \
+                                  record there with `get_record`. Remove records that refer to others in an earlier step";
+                    self.too_large(batch, remedy)
+                });
+            }
+            if is_too_large || reason.is_some() {
+                batch.writes.truncate(earlier_writes);
+                let failure = reason.map(|reason| self.failure_of(step, Some(&key), &reason));
+                return Ok(failure.map_or(BatchEnd::More, BatchEnd::Failed));
+            }
+
+            position.after = Some(key);
+            position.visited_records += 1;
+        }
+        Ok(BatchEnd::StepDone)
+    }
+
+    fn run_once(&self, batch: &mut StepBatch, step: &StepDeclaration, closure: &OnceClosure) -> BatchEnd {
+        let mut reason = failure_of_closure(batch, closure);
+        if batch.bytes > self.batch_bytes_max() {
+            let parts = batch.bytes.div_ceil(self.batch_bytes_max()) + 1;
+            let remedy =
+                format!("divide it into {parts} steps with different names, or visit stored records with `for_each`");
+            reason.get_or_insert_with(|| self.too_large(batch, &remedy));
+        }
+
+        let Some(reason) = reason else { return BatchEnd::StepDone };
+        batch.writes.clear();
+        BatchEnd::Failed(self.failure_of(step, None, &reason))
+    }
+
+    fn batch_bytes_max(&self) -> usize {
+        Action::bytes_max(self.program.record_bytes_max) - HEAD_BYTES
+    }
+
+    fn too_large(&self, batch: &StepBatch, remedy: &str) -> String {
+        let bytes_max = self.batch_bytes_max();
+        format!(
+            "one call of its closure writes {} bytes, but a log entry holds only {bytes_max}: {remedy}",
+            batch.bytes
+        )
+    }
+
+    /// The switch has left the violations of new constraints to the steps. This finds one in a record that has no note.
     /// The conversion would find it too late, when the retired values that can correct it are erased.
-    fn check_unwritten(&self, batch: &StepBatch, versions: &Versions, last_step: &str) -> Result<Option<StepFailure>> {
+    fn check_constraints(
+        &self,
+        batch: &StepBatch,
+        versions: &Versions,
+        last_step: &str,
+    ) -> Result<Option<StepFailure>> {
         let Some(preparation) = versions.preparation() else { return Ok(None) };
         let rows = batch.rows();
-        for rising in preparation.plan.rising.iter().filter(|rising| !rising.constraints.is_empty()) {
+        for rising in &preparation.plan.rising {
             let record = rising.record;
-            let vtable = batch.vtable(record);
+            // An older step may have removed the target of a record that was valid when it was written.
+            let checks_written = self.steps.iter().any(|step| step.release.precedes_a_version(record));
+            if rising.constraints.is_empty() && !checks_written {
+                continue;
+            }
+
             let mut unclaimed = HashMap::default();
-            for row in rows.select(&Plan::all(record), vtable)? {
+            for row in rows.select(&Plan::all(record), batch.vtable(record))? {
                 let row = row?;
-                if ValueVersion::of(&row.value) != rising.version
+                if (checks_written || ValueVersion::of(&row.value) != rising.version)
                     && let Some(violation) =
                         self.program.rules.violation(rows, versions, record, &row.key, &mut unclaimed)?
                 {
                     let reason = format!(
-                        "it has visited all records, but no step has corrected this `{}`: {violation}. Do that in a new step",
-                        vtable.name
+                        "it is the last step, and none has corrected this `{}`: {violation}. Do that in a new step",
+                        self.program.catalog.rust_name(record)
                     );
                     return Ok(Some(self.failure(last_step, record, Some(&row.key), &reason)));
                 }
@@ -194,6 +279,15 @@ impl Migrator {
         Ok(MigrationChange::End)
     }
 
+    pub(in crate::machine) fn failure_of(
+        &self,
+        step: &StepDeclaration,
+        key: Option<&[u8]>,
+        reason: &str,
+    ) -> StepFailure {
+        self.failure(&step.name, step.source().unwrap_or(step.id()), key, reason)
+    }
+
     fn failure(&self, step: &str, record: RecordId, key: Option<&[u8]>, reason: &str) -> StepFailure {
         let mut characters = reason.chars();
         let mut reason: String = characters.by_ref().take(REASON_CHARS_MAX).collect();
@@ -209,16 +303,17 @@ impl Migrator {
     }
 }
 
-impl Step {
-    /// Returns the reason if the closure fails.
-    fn run(&self, batch: &mut StepBatch, record: StepRecord) -> Option<String> {
-        match catch_unwind(AssertUnwindSafe(|| (self.closure)(batch, record))) {
-            Ok(Ok(())) => None,
-            Ok(Err(Error::Aborted(reason))) => Some(reason.to_string()),
-            Ok(Err(error)) => Some(error.to_string()),
-            Err(panic) => Some(format!("it panicked: {}", panic_message(&*panic))),
-        }
-    }
+/// Returns the reason if the closure fails.
+fn failure_of_closure(batch: &mut StepBatch, closure: impl FnOnce(&mut StepBatch) -> Result<()>) -> Option<String> {
+    let reason = match catch_unwind(AssertUnwindSafe(|| closure(batch))) {
+        Ok(Ok(())) => None,
+        Ok(Err(Error::Aborted(reason))) => Some(reason.to_string()),
+        Ok(Err(error)) => Some(error.to_string()),
+        Err(panic) => Some(format!("it panicked: {}", panic_message(&*panic))),
+    };
+
+    let hint = batch.hint.take();
+    batch.failure.take().or_else(|| Some(Vec::from_iter([reason?].into_iter().chain(hint)).join(". ")))
 }
 
 fn failed(failure: StepFailure) -> MigrationChange {

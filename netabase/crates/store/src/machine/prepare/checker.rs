@@ -10,7 +10,7 @@ use crate::collections::HashMap;
 use crate::command::{CheckedRecord, Claim, PrepareStep, truncate_reason};
 use crate::machine::claims::{Clash, clash};
 use crate::machine::write_rules::WriteRules;
-use crate::schema::{IndexId, IndexVtable, RecordId, RecordVtable, expiry_key};
+use crate::schema::{IndexId, RecordId, RecordVtable, ValueVersion, expiry_key};
 use crate::storage::layout::{self, UpgradeRow};
 use crate::storage::{Cause, RisingType, Rows, RowsExt, UpgradePlan, View, Violations, as_slice};
 
@@ -20,12 +20,13 @@ const STEP_RESULTS: usize = 256;
 /// With the claims of one more record, a step still fits into the smallest log entry.
 const STEP_BYTES: usize = 128 << 10;
 const CLAIM_BYTES_MAX: usize = 768 << 10;
+const FURTHER_REASONS_MAX: usize = 9;
+/// What an index row takes besides its two keys.
+const INDEX_ROW_BYTES: usize = 8;
 
 pub(super) struct Pass {
     /// Whether it reads all records, and not only the unchecked ones.
     reads_all: bool,
-    /// The record types that switch with their violating records.
-    accepted: Vec<RecordId>,
     /// The record types whose duplicates and missing references are left to migration steps.
     migrated: Vec<RecordId>,
     /// The round after which it has begun.
@@ -36,20 +37,41 @@ pub(super) struct Pass {
     rest: Option<(Bound<Bytes>, Bytes)>,
     /// The number of records that it has read.
     pub(super) reads: usize,
-    pub(super) violations: Vec<Violations>,
+    pub(super) findings: Findings,
+}
+
+/// What a pass has found out about the records.
+#[derive(Clone, Debug, Default)]
+pub(in crate::machine) struct Findings {
+    pub(in crate::machine) violations: Vec<Violations>,
+    /// The key, the cause and the remedy for some violations besides the first one, each with its type.
+    pub(in crate::machine) further_reasons: Vec<String>,
+    /// About how much the conversion adds to the rows.
+    pub(in crate::machine) growth_bytes: u64,
+}
+
+impl Findings {
+    fn add(&mut self, violation: Violations) {
+        if !self.violations.is_empty() && self.further_reasons.len() < FURTHER_REASONS_MAX {
+            self.further_reasons.push(format!("`{}`: {}", violation.name, violation.reason));
+        }
+        match self.violations.last_mut().filter(|known| known.name == violation.name) {
+            Some(known) => known.records += 1,
+            None => self.violations.push(violation),
+        }
+    }
 }
 
 impl Pass {
-    pub(super) fn new(view: &View, reads_all: bool, accepted: Vec<RecordId>, migrated: Vec<RecordId>) -> Pass {
+    pub(super) fn new(view: &View, reads_all: bool, migrated: Vec<RecordId>) -> Pass {
         Pass {
             reads_all,
-            accepted,
             migrated,
             round: view.applied(),
             position: 0,
             rest: None,
             reads: 0,
-            violations: Vec::new(),
+            findings: Findings::default(),
         }
     }
 
@@ -64,7 +86,9 @@ impl Pass {
         while let Some(rising) = plan.rising.get(self.position) {
             if let Some(vtable) = rules.vtable(rising.record) {
                 let mut step = Step::new(view, rules, rising, vtable, record_bytes_max);
-                if let Some(records) = self.check_next(&mut step)? {
+                let records = self.check_next(&mut step)?;
+                self.findings.growth_bytes += step.growth_bytes as u64;
+                if let Some(records) = records {
                     return Ok(Some(PrepareStep::Checked { record: rising.record, round: view.applied(), records }));
                 }
             }
@@ -97,16 +121,12 @@ impl Pass {
 
             let claims = match step.check(&key)? {
                 Checked::Valid(claims) => Some(claims),
-                Checked::Violates(_) if self.accepted.contains(&record) => Some(step.possible_claims(&key)?),
                 // A violation without a second record is one of the conversion. No step could read that record.
                 Checked::Violates(violation) if self.migrated.contains(&record) && violation.causes.len() > 1 => {
                     Some(step.possible_claims(&key)?)
                 }
                 Checked::Violates(violation) => {
-                    match self.violations.last_mut().filter(|known| known.name == violation.name) {
-                        Some(known) => known.records += 1,
-                        None => self.violations.push(violation),
-                    }
+                    self.findings.add(violation);
                     None
                 }
             };
@@ -141,6 +161,7 @@ pub(super) struct Step<'s> {
     /// The unique claims of this step, which the view lacks, each with the key of its record.
     taken: HashMap<Claim, Bytes>,
     ignores_stored_claims: bool,
+    growth_bytes: usize,
 }
 
 impl<'s> Step<'s> {
@@ -151,7 +172,8 @@ impl<'s> Step<'s> {
         vtable: &'s RecordVtable,
         record_bytes_max: usize,
     ) -> Self {
-        Step { view, rules, rising, vtable, record_bytes_max, taken: HashMap::default(), ignores_stored_claims: false }
+        let taken = HashMap::default();
+        Step { view, rules, rising, vtable, record_bytes_max, taken, ignores_stored_claims: false, growth_bytes: 0 }
     }
 
     /// For a step that reads all records. The stored claims may then be those of another upgrade.
@@ -190,7 +212,7 @@ impl<'s> Step<'s> {
                     let mut reason = self.rules.orphan(record, key, name, (target, index_key));
                     if self.view.versions_of(target)?.is_none() {
                         reason.push_str(
-                            ". That type is new, and a trial cannot write it: first start without `upgrade_trial`",
+                            ". That type is new, so only a step can store such a record before the upgrade ends (`Migrations::seed`)",
                         );
                     }
                     self.violation(key, Some(layout::record_key(target, index_key)), reason)
@@ -207,37 +229,17 @@ impl<'s> Step<'s> {
         self.taken.extend(claims.iter().filter(is_unique).map(|claim| (claim.clone(), key.clone())));
     }
 
-    /// Returns the claims of a violating record that clash with nothing. If it cannot be converted, they come from its old keys.
+    /// Returns the claims of a violating record that clash with nothing.
     fn possible_claims(&mut self, key: &Bytes) -> Result<Vec<Claim>, Error> {
         let Some((_, value)) = self.view.stored(self.rising.record, key)? else { return Ok(Vec::new()) };
         let mut possible = Vec::new();
-        for claim in self.claims(&value).ok().or_else(|| self.old_claims(&value)).unwrap_or_default() {
+        for claim in self.claims(&value).unwrap_or_default() {
             if !self.taken.contains_key(&claim) && clash(self.view, self.rising, key, &claim)?.is_none() {
                 possible.push(claim);
             }
         }
         self.take(key, &possible);
         Ok(possible)
-    }
-
-    fn old_claims(&self, value: &[u8]) -> Option<Vec<Claim>> {
-        let (old, rows) = self.vtable.stored_rows(value).ok()?;
-        let new = self.vtable.at(self.rising.version)?;
-        let mut claims = Vec::new();
-        for constraint in self.rising.constraints.iter().filter(|it| it.index != IndexId::expiry()) {
-            let index = new.index(constraint.index)?;
-            let is_renamed = |before: &IndexVtable| {
-                old.index(constraint.index).is_none()
-                    && new.index(IndexId::named(before.name)).is_none()
-                    && (before.unique, before.reference.map(|it| it.name))
-                        == (index.unique, index.reference.map(|it| it.name))
-            };
-            let mut before = old.indexes.iter().zip(&rows.index_keys).filter(|(it, _)| it.has_form_of(index));
-            if let Some((_, keys)) = before.find(|(it, _)| it.name == index.name || is_renamed(it)) {
-                claims.extend(keys.iter().map(|key| (constraint.index, Bytes::copy_from_slice(key))));
-            }
-        }
-        (claim_bytes(&claims) <= CLAIM_BYTES_MAX).then_some(claims)
     }
 
     /// An expired record is removed, and never converted. It claims its old expiry time, so that no new `ttl` brings it back.
@@ -247,7 +249,7 @@ impl<'s> Step<'s> {
         Ok(Vec::from_iter(expires_at_ms.map(|at_ms| (IndexId::expiry(), Bytes::copy_from_slice(&expiry_key(at_ms))))))
     }
 
-    fn claims(&self, value: &[u8]) -> Result<Vec<Claim>, String> {
+    fn claims(&mut self, value: &[u8]) -> Result<Vec<Claim>, String> {
         let converted = self.rules.convert(self.rising.record, self.rising.version, value)?;
         if converted.len() > self.record_bytes_max {
             return Err(format!(
@@ -258,8 +260,15 @@ impl<'s> Step<'s> {
         }
 
         let (version, rows) = self.vtable.stored_rows(&converted)?;
+        let old = ValueVersion::of(value).number().and_then(|number| self.vtable.at(number));
+        self.growth_bytes += converted.len().saturating_sub(value.len());
+
         let mut claims = Vec::new();
         for (index, index_keys) in version.indexes.iter().map(|it| IndexId::named(it.name)).zip(rows.index_keys) {
+            if old.is_some_and(|old| old.index(index).is_none()) {
+                let row_bytes = index_keys.iter().map(|index_key| index_key.len() + rows.key.len() + INDEX_ROW_BYTES);
+                self.growth_bytes += row_bytes.sum::<usize>();
+            }
             if self.rising.constraints.iter().any(|constraint| constraint.index == index) {
                 claims.extend(index_keys.into_iter().map(|index_key| (index, index_key.into())));
             }

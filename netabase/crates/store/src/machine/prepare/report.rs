@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::checker::{Checked, Step};
-use super::preparer::new_constraints;
+use super::plan::new_constraints;
 use crate::Error;
 use crate::machine::migration::pending_steps;
 use crate::machine::versions::Versions;
@@ -52,7 +52,7 @@ pub fn planned_changes(view: &View, catalog: &Catalog, record_bytes_max: usize) 
         let to = (!vtable.retired).then_some(vtable.version);
 
         let mut steps = pending_steps(catalog, &versions);
-        steps.retain(|step| step.source == record);
+        steps.retain(|step| step.source() == Some(record));
 
         let Effects { added, mut converted, erased } = match (from, to) {
             _ if from == to && steps.is_empty() => continue,

@@ -298,7 +298,7 @@ impl RecordType {
             let removed = self.remove(rows, stored, key, round, &mut changes)?;
             return match removed {
                 Ok(_) => Ok(Ok(changes)),
-                Err(refusal) => unconvertible(format!("it cannot be removed: {refusal:?}")),
+                Err(_) => unconvertible("it has expired, and its row is damaged".to_owned()),
             };
         }
         if let Some(index) = self.missing_reference(rows, old.checked(stored), &new)? {

@@ -70,16 +70,12 @@ impl References {
         }
     }
 
-    /// Leaves only the cascades that this version has.
-    pub(super) fn restrict_cascades_before(&mut self, record: RecordId, version: u8) {
-        let cascades = |it: &Referrer| it.record == record && it.rule == OnRemoval::Cascade;
-        for referrers in self.0.values_mut() {
-            let kept =
-                Vec::from_iter(referrers.iter().filter(|it| cascades(it) && it.version == version).map(|it| it.index));
-            for ended in referrers.iter_mut().filter(|it| cascades(it) && !kept.contains(&it.index)) {
-                ended.rule = OnRemoval::Restrict;
-            }
+    pub(super) fn without(&self, is_ignored: impl Fn(RecordId, IndexId) -> bool) -> References {
+        let mut kept = self.0.clone();
+        for referrers in kept.values_mut() {
+            referrers.retain(|referrer| !is_ignored(referrer.record, referrer.index));
         }
+        References(kept)
     }
 
     pub(super) fn lead_to(&self, record: RecordId) -> bool {

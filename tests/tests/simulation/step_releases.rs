@@ -1,0 +1,118 @@
+//! A step runs under the references and unique indexes of its own release, or the upgrade is refused with advice that works.
+
+use netabase::prelude::*;
+use netabase::store::Store;
+use netabase::{Migrations, Schema};
+use netabase_tests::record;
+use tempfile::TempDir;
+
+record!(Folder(name = "folder") {});
+record!(Plain(name = "note") { folder: u64 });
+record!(Cascading(name = "note") { #[netabase(references(Folder, cascade, since = 2))] folder: u64 });
+record!(Restricting(name = "note") { #[netabase(references(Folder, since = 2))] folder: u64 });
+record!(Unique(name = "note") { #[netabase(unique(since = 2))] folder: u64 });
+record!(Released(name = "note") { #[netabase(references(Folder, cascade, since = 2, retired = 3))] folder: u64 });
+
+macro_rules! apps {
+    ($($app:ident with $note:ident),*) => {
+        $(#[derive(NetabaseSchema)] enum $app { Folder(Folder), Note($note) })*
+    };
+}
+apps!(WithPlain with Plain, WithCascade with Cascading, WithRestrict with Restricting, WithUnique with Unique, WithEnded with Released);
+
+/// Has the folders 1 and 2, each with the note of its own number.
+fn first_release() -> Result<TempDir, Error> {
+    let directory = tempfile::tempdir().or_abort()?;
+    let store = open(&directory, Migrations::<WithPlain>::new())?;
+    store.put_records([1, 2].map(|id| Folder { id }))?;
+    store.put_records([1, 2].map(|id| Plain { id, folder: id }))?;
+    Ok(directory)
+}
+
+fn open<S: Schema>(directory: &TempDir, steps: Migrations<S>) -> Result<Store<S>, Error> {
+    Store::open_with_migrations(directory.path().join("store"), StoreKind::Redb, steps)
+}
+
+#[track_caller]
+fn assert_refused<S: Schema>(directory: &TempDir, steps: Migrations<S>, advice: &str) {
+    let error = open(directory, steps).expect_err("the upgrade is refused").to_string();
+    assert!(error.contains(advice), "{error}");
+}
+
+#[test]
+fn a_new_cascade_needs_a_mark_also_if_the_step_ignores_the_error() -> Result<(), Error> {
+    let drop_folder =
+        |steps: Migrations<WithCascade>| steps.once("drop", |tx| tx.remove_record::<Folder>(2).or(Ok(())));
+    let directory = first_release()?;
+    assert_refused(&directory, drop_folder(Migrations::new()), "`.since::<Cascading>(2)`");
+
+    let older = drop_folder(Migrations::new());
+    assert_refused(&directory, older.clone().since::<Cascading>(2), "store a `folder` with the key 2");
+    let moved = older.once("move", |tx| tx.put_record(Cascading { id: 2, folder: 1 })).since::<Cascading>(2);
+    assert_eq!(open(&directory, moved)?.count(Cascading::by_folder(1))?, 2);
+
+    let newer = drop_folder(Migrations::new().since::<Cascading>(2));
+    assert_eq!(open(&first_release()?, newer)?.query(Cascading::all())?, [Cascading { id: 1, folder: 1 }]);
+    Ok(())
+}
+
+#[test]
+fn a_removal_that_no_new_cascade_follows_needs_no_mark() -> Result<(), Error> {
+    let steps = Migrations::<WithCascade>::new().once("drop", |tx| {
+        tx.remove_record::<Cascading>(2)?;
+        tx.remove_record::<Folder>(2)
+    });
+    assert_eq!(open(&first_release()?, steps)?.query(Folder::all())?, [Folder { id: 1 }]);
+    Ok(())
+}
+
+#[test]
+fn a_mark_frees_an_older_step_from_a_new_restriction() -> Result<(), Error> {
+    let steps = Migrations::<WithRestrict>::new().once("drop", |tx| {
+        tx.remove_record::<Folder>(2)?;
+        tx.remove_record::<Restricting>(2)
+    });
+    let directory = first_release()?;
+    assert_refused(&directory, steps.clone(), "`.since::<Restricting>(2)`");
+    assert_eq!(open(&directory, steps.since::<Restricting>(2))?.count(Restricting::all())?, 1);
+    Ok(())
+}
+
+#[test]
+fn a_mark_frees_an_older_step_from_a_new_unique_index() -> Result<(), Error> {
+    let steps = Migrations::<WithUnique>::new()
+        .for_each("swap", |tx, note: Unique| tx.put_record(Unique { folder: 3 - note.folder, ..note }));
+    let directory = first_release()?;
+    assert_refused(&directory, steps.clone(), "`.since::<Unique>(2)`");
+    assert_eq!(
+        open(&directory, steps.since::<Unique>(2))?.first(Unique::by_folder(2))?,
+        Some(Unique { id: 1, folder: 2 })
+    );
+    Ok(())
+}
+
+#[test]
+fn a_step_does_not_silently_lose_a_cascade_that_has_ended() -> Result<(), Error> {
+    let directory = first_release()?;
+    drop(open(&directory, Migrations::<WithCascade>::new())?);
+
+    let steps = Migrations::<WithEnded>::new().once("drop", |tx| tx.remove_record::<Folder>(2));
+    assert_refused(&directory, steps.clone(), "`.since::<Released>(3)`");
+    assert_refused(&directory, steps.since::<Released>(3), "first remove or change those records itself");
+
+    let steps = Migrations::<WithEnded>::new().once("drop", |tx| {
+        tx.remove_record::<Released>(2)?;
+        tx.remove_record::<Folder>(2)
+    });
+    assert_eq!(open(&directory, steps.since::<Released>(3))?.count(Released::all())?, 1);
+    Ok(())
+}
+
+#[test]
+fn a_mark_must_name_a_change_in_the_order_of_the_releases() -> Result<(), Error> {
+    let directory = first_release()?;
+    let steps = Migrations::<WithEnded>::new;
+    assert_refused(&directory, steps().since::<Released>(4), "which has the version 3");
+    assert_refused(&directory, steps().since::<Released>(3).since::<Released>(2), "in the order of the releases");
+    Ok(())
+}
