@@ -51,7 +51,9 @@ async fn a_disk_without_room_refuses_the_upgrade() -> Result<()> {
     cluster.restart(0).await?;
     assert_eq!(cluster.node(0).count(Old::all()).await?, 30);
 
-    // Without the step, the upgrade copies nothing.
+    // Without the step, the upgrade copies nothing, and the node keeps only 16 MiB free.
+    cluster.stop(0).await?;
+    cluster.set_disk_size(0, cluster.disk_bytes_used(0) + (18 << 20));
     roll_out(&mut cluster, Migrations::new()).await?;
     cluster.set_disk_size(0, 1 << 30);
     assert_eq!(

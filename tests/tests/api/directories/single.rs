@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use netabase::store::Store;
-use netabase::{Error, Netabase, Record, Result, StoreKind};
+use netabase::{Error, Migrations, Netabase, Record, Result, StoreKind};
 use netabase_tests::{Note, NoteV2};
 
 use super::records::{Account, Bank, Voucher, account, accounts, vouchers};
@@ -37,6 +37,27 @@ async fn stores_and_killed_nodes_open_with_each_engine() {
                 "store" => use_store(&folder.join(&name), kind)?,
                 _ => use_node(Netabase::start().data_dir(folder.join(&name)).store(kind)).await?,
             }
+        }
+        Ok(())
+    })
+    .await;
+}
+
+/// The old release must still open the directory, so the formats of these files and the protocol level in the log must not rise.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_upgrade_leaves_the_metadata_and_the_log_of_a_killed_node_unchanged() {
+    for_each_release("engines", |folder| async move {
+        for (name, kind) in [("node-redb", StoreKind::Redb), ("node-memory", StoreKind::Memory)] {
+            let directory = folder.join(name);
+            let files = || ["node", "log.redb", "log.journal"].map(|file| std::fs::read(directory.join(file)).ok());
+            let before = files();
+
+            let start = Netabase::<Bank>::start().data_dir(&directory).store(kind);
+            let steps = Migrations::new().for_each("fail", |_, _: Account| Err(Error::abort("a bug")));
+            let refused = start.clone().migrations(steps).await;
+            assert!(matches!(refused, Err(Error::MigrationFailed { .. })), "{name}: {refused:?}");
+            assert!(files() == before, "{name}");
+            use_node(start).await?;
         }
         Ok(())
     })

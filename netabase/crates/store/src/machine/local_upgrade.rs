@@ -99,17 +99,15 @@ impl LocalUpgrade {
 
     /// Returns the error for the records that have prevented the switch, if there are any.
     pub fn refusal(&self) -> Option<Error> {
-        let mut first = self.versions.preparation()?.violations.first()?.clone();
+        let first = self.versions.preparation()?.violations.first()?;
         if let Err(error) = Stage::check_not_blocked(self.migrator.catalog(), &self.versions) {
             return Some(error);
         }
 
-        for further in &self.preparer.findings().further_reasons {
-            first.reason += &format!("\n- also {further}");
-        }
-        first.reason += "\nThis start has changed nothing. Correct the records with the program that last opened them, or in a \
-                         migration step (`Migrations::for_each`)";
-        Some(first.to_error())
+        let further = self.preparer.findings().further_reasons.iter().map(|reason| format!("\n- also {reason}"));
+        let remedy = "\nThis start has changed nothing. Correct the records with the program that last opened them, or in a \
+                      migration step (`Migrations::for_each`)";
+        Some(first.with_remedy(&(String::from_iter(further) + remedy)))
     }
 
     pub(super) fn migrator(&self) -> &Arc<Migrator> {

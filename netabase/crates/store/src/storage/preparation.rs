@@ -151,7 +151,15 @@ impl Violations {
     }
 
     pub fn to_error(&self) -> Error {
-        Error::ConversionStuck { record: self.name.clone(), records: self.records, reason: self.reason.clone() }
+        self.with_remedy(". A cluster then continues by itself, and a trial when you finish it")
+    }
+
+    pub(crate) fn with_remedy(&self, remedy: &str) -> Error {
+        Error::ConversionStuck {
+            record: self.name.clone(),
+            records: self.records,
+            reason: self.reason.clone() + remedy,
+        }
     }
 }
 

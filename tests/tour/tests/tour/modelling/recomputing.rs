@@ -89,12 +89,11 @@ async fn duplicates_among_the_new_keys_prevent_the_switch() -> Result<()> {
     let offers = [Unique { id: 1, title: TITLE.into() }, Unique { id: 2, title: "Acme Rockets".into() }];
     cluster.node(0).put_records(offers).await?;
 
-    let db = upgrade::<UniqueV2>(&mut cluster).await?;
-    wait_until(|| async { db.status().await.is_ok_and(|status| status.records[0].stuck.is_some()) }).await;
-    assert_eq!(db.status().await?.records[0].active, Some(1));
+    let refused = upgrade::<UniqueV2>(&mut cluster).await;
+    assert!(matches!(refused, Err(Error::ConversionStuck { .. })), "{refused:?}");
 
-    db.remove_record::<UniqueV2>(2).await?;
-    wait_until(|| async { db.status().await.is_ok_and(|status| status.records[0].active == Some(2)) }).await;
+    upgrade::<Unique>(&mut cluster).await?.remove_record::<Unique>(2).await?;
+    let db = upgrade::<UniqueV2>(&mut cluster).await?;
     let duplicate = db.put_record(UniqueV2 { id: 3, title: "Acme Rockets".into() }).await;
     assert!(matches!(duplicate, Err(Error::UniqueViolation { .. })), "{duplicate:?}");
     cluster.shutdown().await

@@ -192,12 +192,12 @@ fn a_reference_can_be_added_to_stored_records() {
         cluster.node(0).put_records([(1, 2), (2, 3)].map(|(id, next)| before::Task { id, next: Some(next) })).await?;
         cluster.stop(0).await?;
         cluster.change_schema::<Task>()?;
-        cluster.restart(0).await?;
-        let db = cluster.node_with::<Task>(0);
-        let stuck = db.wait_for_index(Task::by_next(..)).await.unwrap_err().to_string();
-        assert!(stuck.contains("its `next` refers to a record that does not exist"), "{stuck}");
-        db.put_record(Task { id: 2, next: None }).await?;
-        db.wait_for_index(Task::by_next(..)).await?;
+        let refused = cluster.restart(0).await.unwrap_err().to_string();
+        assert!(refused.contains("its `next` refers to a record that does not exist"), "{refused}");
+
+        let old = netabase_tests::deploy::<before::Task>(&mut cluster, 0).await?;
+        old.put_record(before::Task { id: 2, next: None }).await?;
+        let db = netabase_tests::deploy::<Task>(&mut cluster, 0).await?;
         assert!(matches!(db.remove_record::<Task>(2).await, Err(Error::StillReferenced { .. })));
         cluster.shutdown().await
     });
