@@ -249,6 +249,7 @@ pub(crate) struct StepList {
 impl StepList {
     fn push(&mut self, name: String, closure: StepClosure) {
         let mut release = StepRelease::default();
+        release.runs_in_new_database = self.first_seed().is_some() || matches!(closure, StepClosure::Seed(_));
         for (record, version) in &self.marks {
             release.follow(*record, *version);
         }
@@ -265,8 +266,11 @@ impl StepList {
     /// Returns the catalog of a program with these steps.
     pub(crate) fn declare_in(&self, catalog: Catalog) -> Result<Catalog> {
         self.check_marks(&catalog).map_err(|reason| Error::Configuration { option: "migrations", reason })?;
-        let first_seed = self.steps.iter().position(|step| matches!(step.closure, StepClosure::Seed(_)));
-        catalog.with_steps(self.steps.iter().map(|step| step.declaration.clone()).collect(), first_seed)
+        catalog.with_steps(self.steps.iter().map(|step| step.declaration.clone()).collect(), self.first_seed())
+    }
+
+    fn first_seed(&self) -> Option<usize> {
+        self.steps.iter().position(|step| matches!(step.closure, StepClosure::Seed(_)))
     }
 
     fn check_marks(&self, catalog: &Catalog) -> Result<(), String> {

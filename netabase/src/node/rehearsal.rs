@@ -13,8 +13,8 @@ use super::volume::Volume;
 use crate::directory::{FULL_BYTES, LOW_WATER_BYTES};
 use crate::error::Result;
 use crate::machine::{
-    Branch, Migrator, Preparer, Rehearsal, Rehearsals, Room, Verdict, Versions, WriteRules, is_upgrade_pending,
-    pending_steps,
+    Branch, Migrator, Preparer, Rehearsal, Rehearsals, Room, Verdict, Versions, WriteRules, conversion_growth,
+    is_upgrade_pending, pending_steps,
 };
 use crate::schema::Catalog;
 use crate::storage::Store;
@@ -38,6 +38,7 @@ impl NodeParts {
         let migrator = Migrator::new(&self.catalog, WriteRules::new(&self.catalog), &self.steps, record_bytes_max);
         let preparer = Preparer::new(&self.catalog, record_bytes_max, false, Rehearsals::Unneeded);
         let room = room_of(&self.volume, &self.catalog, &branch)?;
+        let room = Room { other_growth_bytes: self.eventual_growth(&versions)?, ..room };
         let mut rehearsal = Box::new(Rehearsal::new(branch, Arc::new(migrator), preparer, room)?);
         loop {
             let verdict;
@@ -46,6 +47,20 @@ impl NodeParts {
                 return verdict.into_result().map(|()| Rehearsals::Unneeded);
             }
         }
+    }
+
+    /// The start converts the eventually consistent records, too.
+    fn eventual_growth(&self, versions: &Versions) -> Result<u64> {
+        let mut rising =
+            Vec::from_iter(self.catalog.records().filter(|(_, vtable)| vtable.eventual && !vtable.retired));
+        rising.retain(|(record, vtable)| versions.active(*record).is_some_and(|active| active < vtable.version));
+        if rising.is_empty() || !self.volume.has_eventual_store() {
+            return Ok(0);
+        }
+
+        let store = Store::open(self.volume.open_eventual_store()?)?;
+        let rules = WriteRules::new(&self.catalog);
+        rising.into_iter().map(|(_, vtable)| conversion_growth(&store.view(), &rules, vtable)).sum()
     }
 }
 
@@ -56,6 +71,7 @@ pub(super) fn room_of(volume: &Arc<dyn Volume>, catalog: &Catalog, branch: &Bran
     Ok(Room {
         free_bytes: Box::new(move || volume.free_bytes()),
         reserved_bytes: if has_steps { LOW_WATER_BYTES } else { FULL_BYTES },
+        other_growth_bytes: 0,
     })
 }
 

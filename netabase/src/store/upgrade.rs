@@ -39,7 +39,11 @@ pub(super) fn rehearse(view: View, catalog: &Catalog, steps: &StepList, folder: 
     bind_standalone(&mut branch.store, catalog, &catalog.founding_versions())?;
 
     let migrator = migrator(&branch.store, catalog, steps)?;
-    let room = Room { free_bytes: Box::new(move || free_bytes_in(folder.as_deref()?)), reserved_bytes: RESERVED_BYTES };
+    let room = Room {
+        free_bytes: Box::new(move || free_bytes_in(folder.as_deref()?)),
+        reserved_bytes: RESERVED_BYTES,
+        other_growth_bytes: 0,
+    };
     let mut rehearsal = Rehearsal::new(branch, migrator, preparer(catalog), room)?;
     loop {
         if let Some(verdict) = rehearsal.advance()? {

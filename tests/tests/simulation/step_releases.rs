@@ -47,7 +47,7 @@ fn a_new_cascade_needs_a_mark_also_if_the_step_ignores_the_error() -> Result<(),
     assert_refused(&directory, drop_folder(Migrations::new()), "`.since::<Cascading>(2)`");
 
     let older = drop_folder(Migrations::new());
-    assert_refused(&directory, older.clone().since::<Cascading>(2), "store a `folder` with the key 2");
+    assert_refused(&directory, older.clone().since::<Cascading>(2), "store a `Folder` with the key 2");
     let moved = older.once("move", |tx| tx.put_record(Cascading { id: 2, folder: 1 })).since::<Cascading>(2);
     assert_eq!(open(&directory, moved)?.count(Cascading::by_folder(1))?, 2);
 
@@ -114,5 +114,60 @@ fn a_mark_must_name_a_change_in_the_order_of_the_releases() -> Result<(), Error>
     let steps = Migrations::<WithEnded>::new;
     assert_refused(&directory, steps().since::<Released>(4), "which has the version 3");
     assert_refused(&directory, steps().since::<Released>(3).since::<Released>(2), "in the order of the releases");
+    Ok(())
+}
+
+#[test]
+fn a_new_database_runs_an_old_step_without_a_later_cascade() -> Result<(), Error> {
+    let steps = Migrations::<WithCascade>::new()
+        .seed("seed", |tx| {
+            [1, 2].into_iter().try_for_each(|id| tx.put_record(Folder { id }))?;
+            tx.put_record(Cascading { id: 7, folder: 2 })
+        })
+        .once("drop", |tx| tx.remove_record::<Folder>(2));
+    let directory = tempfile::tempdir().or_abort()?;
+    assert_refused(&directory, steps.clone(), "`.since::<Cascading>(2)`");
+    assert_refused(&directory, steps.clone().since::<Cascading>(2), "store a `Folder` with the key 2");
+
+    let moved = steps.for_each("move", |tx, note: Cascading| tx.put_record(Cascading { folder: 1, ..note }));
+    assert_eq!(open(&directory, moved.since::<Cascading>(2))?.count(Cascading::by_folder(1))?, 1);
+    Ok(())
+}
+
+#[test]
+fn a_cascade_that_only_skipped_releases_had_is_not_silently_lost() -> Result<(), Error> {
+    for rewrites in [false, true] {
+        let steps = Migrations::<WithEnded>::new()
+            .for_each("rewrite", move |tx, note: Released| if rewrites { tx.put_record(note) } else { Ok(()) })
+            .since::<Released>(2)
+            .once("drop", |tx| tx.remove_record::<Folder>(2));
+        assert_refused(&first_release()?, steps.since::<Released>(3), "first remove or change those records itself");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_retired_type_restricts_no_step() -> Result<(), Error> {
+    #[derive(NetabaseSchema)]
+    enum WithoutNotes {
+        Folder(Folder),
+        #[netabase(retired)]
+        Note(Restricting),
+    }
+
+    let directory = first_release()?;
+    drop(open(&directory, Migrations::<WithRestrict>::new())?);
+    let steps = Migrations::<WithoutNotes>::new().once("drop", |tx| tx.remove_record::<Folder>(2));
+    assert_eq!(open(&directory, steps)?.query(Folder::all())?, [Folder { id: 1 }]);
+    Ok(())
+}
+
+#[test]
+fn the_refusal_names_each_record_that_the_steps_have_left() -> Result<(), Error> {
+    let steps =
+        Migrations::<WithRestrict>::new().for_each("drop", |tx, folder: Folder| tx.remove_record::<Folder>(folder.id));
+    let refused = open(&first_release()?, steps.since::<Restricting>(2));
+    let Err(Error::MigrationFailed { key: None, reason, .. }) = refused else { panic!("{refused:?}") };
+    assert!(reason.contains("record with the key 1") && reason.contains("records: `Restricting` 2"), "{reason}");
     Ok(())
 }

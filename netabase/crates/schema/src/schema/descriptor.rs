@@ -183,6 +183,11 @@ impl VersionDescriptor {
         Fingerprint::of(purpose, &codec::encode(&hashed).expect("plain data always encodes"))
     }
 
+    /// Returns the form in which people know the key, such as a UUID with its hyphens.
+    pub fn readable_key(&self) -> &KeyForm {
+        self.for_tools.readable_keys.first().unwrap_or(&self.key)
+    }
+
     /// Returns the forms of the key, of the indexes and of the filters.
     pub(super) fn key_forms(&mut self) -> impl Iterator<Item = &mut KeyForm> {
         let indexes = self.indexes.iter_mut().chain(&mut self.for_tools.filters);

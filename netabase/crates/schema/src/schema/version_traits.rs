@@ -24,7 +24,7 @@ impl<Before, T: From<Before>> UpgradeFrom<Before> for T {
         // The message of the panic may quote the record, and this error can reach users who may not read that.
         catch_unwind(AssertUnwindSafe(|| before.into())).map_err(|_| Error::Codec {
             record: record.to_owned(),
-            reason: "the `From` to a later version panicked, and printed its message to standard error".to_owned(),
+            reason: "the `From` or the `retyped` function of a later version panicked, and printed its message to standard error".to_owned(),
         })
     }
 }

@@ -105,9 +105,12 @@ impl LocalUpgrade {
         }
 
         let further = self.preparer.findings().further_reasons.iter().map(|reason| format!("\n- also {reason}"));
-        let remedy = "\nThis start has changed nothing. Correct the records with the program that last opened them, or in a \
-                      migration step (`Migrations::for_each`)";
-        Some(first.with_remedy(&(String::from_iter(further) + remedy)))
+        let mut remedy = String::from_iter(further);
+        remedy += "\nThis start has changed nothing. Correct the records with the program that last opened them";
+        if first.can_step_correct() {
+            remedy += ", or in a migration step (`Migrations::for_each`)";
+        }
+        Some(first.with_remedy(&remedy))
     }
 
     pub(super) fn migrator(&self) -> &Arc<Migrator> {

@@ -12,6 +12,7 @@
 //! - A command counts only for the state from which it was made. So each record counts once, whichever leaders have run its closure.
 
 mod batch;
+mod leftovers;
 mod progress;
 mod release;
 mod runner;

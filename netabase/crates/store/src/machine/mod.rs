@@ -62,8 +62,8 @@ pub use migration::{
 };
 pub use numbers::{last_number, take_number};
 pub use prepare::{
-    DifferentPrograms, Next, PlannedChange, Preparer, Rehearsals, VIOLATIONS_MAX, awaits_unchecked, planned_changes,
-    upgrade_plan,
+    DifferentPrograms, Next, PlannedChange, Preparer, Rehearsals, VIOLATIONS_MAX, awaits_unchecked, conversion_growth,
+    planned_changes, upgrade_plan,
 };
 pub use rehearsal::{Branch, Rehearsal, Room, Verdict};
 pub use schema::{bind_schema, stored_descriptor};

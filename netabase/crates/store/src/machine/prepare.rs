@@ -17,6 +17,7 @@ mod plan;
 mod preparer;
 mod report;
 
+pub use self::checker::conversion_growth;
 pub(crate) use self::plan::Programs;
 pub use self::plan::{DifferentPrograms, upgrade_plan};
 pub use self::preparer::{Next, Preparer, Rehearsals};

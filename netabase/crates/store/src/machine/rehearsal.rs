@@ -20,8 +20,9 @@ use crate::level::Level;
 use crate::schema::RecordId;
 use crate::storage::{BranchEngine, BranchSize, PendingRemoval, Rows, StepFailure, Store, View};
 
-/// The upgrade itself writes the rows of the branch once to the store, and once to the log or to new pages.
-const COPIES: u64 = 2;
+/// The upgrade takes up to this many times the size of its new rows: pages are half full after random inserts, a commit copies
+/// pages before it frees them, and a node also logs the rows.
+const ROOM_FACTOR: u64 = 4;
 
 /// A store whose writes are dropped with it.
 pub struct Branch {
@@ -57,6 +58,8 @@ pub struct Room {
     pub free_bytes: Box<dyn Fn() -> Option<u64> + Send>,
     /// What must stay free.
     pub reserved_bytes: u64,
+    /// What the upgrade adds to other files on this disk.
+    pub other_growth_bytes: u64,
 }
 
 /// The result of a rehearsal.
@@ -125,8 +128,9 @@ impl Rehearsal {
 
         // The space of the file returns before the upgrade.
         let BranchSize { memory_bytes, file_bytes } = self.size();
-        let needed_bytes = COPIES * (memory_bytes + file_bytes) + self.upgrade.growth_bytes();
-        self.check_room(needed_bytes - file_bytes)?;
+        let growth_bytes = self.upgrade.growth_bytes() + self.room.other_growth_bytes;
+        let needed_bytes = ROOM_FACTOR * (memory_bytes + file_bytes + growth_bytes);
+        self.check_room(needed_bytes - file_bytes, "")?;
         Ok(Some(Verdict::Passed))
     }
 
@@ -165,7 +169,7 @@ impl Rehearsal {
         if bytes < batch_size(store.view().memory().budget().batch_bytes()) {
             return Ok(());
         }
-        self.check_room(COPIES * bytes as u64)?;
+        self.check_room(2 * bytes as u64, "more than ")?;
         self.branch.store.flush()
     }
 
@@ -174,19 +178,22 @@ impl Rehearsal {
         BranchSize { memory_bytes: size.memory_bytes + self.branch.store.unflushed().memory as u64, ..size }
     }
 
-    fn check_room(&self, further_bytes: u64) -> Result<(), Error> {
+    /// `bound` says whether the rest of the rehearsal may need more.
+    fn check_room(&self, further_bytes: u64, bound: &str) -> Result<(), Error> {
         let Some(free_bytes) = (self.room.free_bytes)() else { return Ok(()) };
-        let wanted_bytes = further_bytes + self.room.reserved_bytes;
-        if free_bytes >= wanted_bytes {
+        let Room { reserved_bytes, .. } = self.room;
+        if free_bytes >= further_bytes + reserved_bytes {
             return Ok(());
         }
 
         let file_bytes = self.size().file_bytes;
         let reason = format!(
-            "the disk has no room for the schema upgrade, which needs at least {} MiB and has {} MiB: free twice the size of the \
-             records that it changes, then try again. No record was changed, and the previous program still works",
-            (wanted_bytes + file_bytes).div_ceil(1 << 20),
+            "the disk has no room for the schema upgrade, which needs {bound}{} MiB and has {} MiB. It takes {} MiB, plus \
+             {ROOM_FACTOR} times the size of what its steps write and of its new fields and indexes. Free that space, then try \
+             again. No record was changed, and the previous program still works",
+            (further_bytes + reserved_bytes + file_bytes).div_ceil(1 << 20),
             (free_bytes + file_bytes) >> 20,
+            reserved_bytes >> 20,
         );
         Err(Error::Storage { reason, source: None })
     }

@@ -19,7 +19,7 @@ use crate::Error;
 use crate::collections::SortedMap;
 use crate::level::Level;
 use crate::schema::{Catalog, Descriptor, IndexId, RecordId, RecordVtable, missing_version_remedy};
-use crate::storage::{ConversionPass, Preparation, Rows, StoreError, UpgradePhase, WriteSet, layout};
+use crate::storage::{ConversionPass, Preparation, Rows, StepFailure, StoreError, UpgradePhase, WriteSet, layout};
 
 /// The versions of every record type that may be written, and the active protocol level once it is above the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -174,7 +174,12 @@ impl Versions {
                 continue;
             }
             if key == layout::preparation_key() {
-                preparation = Some(Arc::new(Preparation::decode(&row)?));
+                let mut stored = Preparation::decode(&row)?;
+                if !stored.violations.is_empty() {
+                    let row = rows.get(&layout::failed_step_key())?;
+                    stored.failed_step = row.as_deref().map(StepFailure::decode).transpose()?;
+                }
+                preparation = Some(Arc::new(stored));
                 continue;
             }
             if let Some((record, period)) = layout::split_quiet_key(&key).zip(QuietPeriod::decode(&row)) {
@@ -204,6 +209,13 @@ impl Versions {
             Some(preparation) => rows.put(layout::preparation_key(), preparation.encode()),
             None => rows.remove(layout::preparation_key()),
         }
+        let failure_row = |preparation: Option<&Preparation>| Some(preparation?.failed_step.as_ref()?.encode());
+        let before = failure_row(self.preparation());
+        let after = failure_row(preparation.as_ref());
+        if before != after {
+            rows.replace(layout::failed_step_key(), before.as_deref(), after);
+        }
+
         self.preparation = preparation.map(Arc::new);
         self.copy_claimed();
         rows

@@ -371,10 +371,10 @@ impl WriteRules {
     ) -> String {
         let key = self.show_key(record, key);
         let missing = self.show_key(target, missing);
-        let target = self.vtable(target).map_or("?", |vtable| vtable.name);
+        let target = self.rust_name(target);
         format!(
             "the record with the key {key} cannot be converted (its `{index}` refers to a record that does not exist): change \
-             it, remove it, or store a `{target}` with the key {missing}. A new field takes no value before the switch, so \
+             it, remove it, or store a `{target}` with the key {missing}. If that field is new, \
              set it in a migration step (`Migrations::for_each`), or make it an `Option`"
         )
     }
@@ -386,6 +386,10 @@ impl WriteRules {
             "the records with the keys {first} and {second} have the same value in the unique index `{index}`: change or \
              remove one of them"
         )
+    }
+
+    pub(super) fn rust_name(&self, record: RecordId) -> &str {
+        self.records.get(&record).map_or("?", |record_type| &record_type.rust_name)
     }
 
     /// Formats the key of a record for a message.

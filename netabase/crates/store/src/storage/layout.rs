@@ -20,6 +20,7 @@
 //! mark     [0x08][RecordId BE4][1: remove | 2: clear][key]      -> nothing
 //! check    [0x08][RecordId BE4][UpgradeRow][key]                -> see `UpgradeRow`
 //! note     [0x08][RecordId BE4][NoteKind][key]                  -> see `NoteKind`
+//! failure  [0x08][RecordId::LEVEL][9]                           -> [1]codec(StepFailure)
 //! batch    [0x08][0][1: remove | 2: clear][height BE8]          -> codec(MarkBatch)
 //! removal  [0x08][0]                                            -> codec(PendingRemoval)
 //! erasure  [0x08][1]                                            -> codec(Erasure)
@@ -362,6 +363,11 @@ pub(crate) fn split_clock_row(row: &[u8]) -> Option<(u64, Option<ExpiryBacklog>)
         }
         _ => None,
     }
+}
+
+/// The row of the step that has failed in the last rehearsal. It is a note of the id that no record type has.
+pub(crate) fn failed_step_key() -> Bytes {
+    note_key(RecordId::LEVEL, 9, &[])
 }
 
 pub fn meta_key(name: &str) -> Bytes {

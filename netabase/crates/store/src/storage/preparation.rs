@@ -12,7 +12,7 @@ use crate::schema::{IndexId, RecordId, codec};
 
 /// The first byte of the row. No row with the versions of a record type begins with it.
 const MARKER: u8 = 0;
-/// The version of the failed step that may follow the other fields.
+/// The first byte of the row of a failed step.
 const FAILED_STEP_VERSION: u8 = 1;
 
 /// What an upgrade changes. This is plain data, so the old program can read it, too.
@@ -79,6 +79,7 @@ pub struct Preparation {
     /// Whether an operator has ended the trial. A violation takes that back.
     pub is_approved: bool,
     /// Set if the last report was that of a failed rehearsal, from protocol level 6 on. `violations` then describes it, too.
+    /// It has a row of its own, so that an earlier release can read this one, and reports the level instead of damage.
     #[serde(skip)]
     pub failed_step: Option<StepFailure>,
 }
@@ -104,6 +105,17 @@ impl StepFailure {
         self.with_remedy(
             "This was a rehearsal, and has changed no record: correct the step, or correct the data with the previous program",
         )
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        codec::encode(&(FAILED_STEP_VERSION, self)).expect("plain data always encodes").into()
+    }
+
+    pub(crate) fn decode(row: &[u8]) -> Result<StepFailure, Error> {
+        match codec::decode(row) {
+            Ok((FAILED_STEP_VERSION, failure)) => Ok(failure),
+            _ => Err(invalid_state()),
+        }
     }
 
     fn with_remedy(&self, remedy: &str) -> Error {
@@ -140,6 +152,11 @@ impl Cause {
 }
 
 impl Violations {
+    /// A violation without a second record is one of the conversion. No step could read that record.
+    pub(crate) fn can_step_correct(&self) -> bool {
+        self.causes.len() > 1
+    }
+
     /// Returns `false` once a write may have corrected the first one.
     pub(crate) fn still_hold(&self, rows: &(impl Rows + ?Sized)) -> Result<bool, Error> {
         for cause in &self.causes {
@@ -197,23 +214,19 @@ impl Preparation {
     }
 
     pub fn encode(&self) -> Bytes {
-        let row = match &self.failed_step {
-            None => codec::encode(&(MARKER, self)),
-            Some(failure) => codec::encode(&(MARKER, self, FAILED_STEP_VERSION, failure)),
-        };
-        row.expect("plain data always encodes").into()
+        codec::encode(&(MARKER, self)).expect("plain data always encodes").into()
     }
 
-    pub fn decode(mut row: &[u8]) -> Result<Preparation, Error> {
-        let invalid = || StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error();
-        let Ok((MARKER, preparation)) = codec::decode_from(&mut row) else { return Err(invalid()) };
-        if row.is_empty() {
-            return Ok(preparation);
+    pub fn decode(row: &[u8]) -> Result<Preparation, Error> {
+        match codec::decode(row) {
+            Ok((MARKER, preparation)) => Ok(preparation),
+            _ => Err(invalid_state()),
         }
-
-        let Ok((FAILED_STEP_VERSION, failure)) = codec::decode(row) else { return Err(invalid()) };
-        Ok(Preparation { failed_step: Some(failure), ..preparation })
     }
+}
+
+fn invalid_state() -> Error {
+    StoreError::Damaged("the state of the schema upgrade is invalid".to_owned()).into_error()
 }
 
 /// Returns the index and the index key of each claim of a record.
@@ -236,21 +249,9 @@ mod tests {
     /// The fixture of the failed step.
     #[test]
     fn a_stored_failure_of_a_rehearsal_stays_valid() {
-        let row = [0, 3, 0, 0, 0, 1, 9, 0, 4, 0, 1, 1, b's', 7, 1, 1, b'k', 1, b'r'];
+        let row = [1, 1, b's', 7, 1, 1, b'k', 1, b'r'];
         let failure = StepFailure { step: "s".into(), record: RecordId(7), key: Some("k".into()), reason: "r".into() };
-        let preparation = Preparation {
-            run: 3,
-            plan: UpgradePlan::default(),
-            phase: UpgradePhase::Checking,
-            checked_round: Some(9),
-            violations: Vec::new(),
-            requested_round: 4,
-            is_approved: false,
-            failed_step: Some(failure),
-        };
-
-        assert_eq!(Preparation::decode(&row).unwrap(), preparation);
-        assert_eq!(preparation.encode(), row[..]);
-        assert_eq!(Preparation { failed_step: None, ..preparation }.encode(), row[..10]);
+        assert_eq!(StepFailure::decode(&row).unwrap(), failure);
+        assert_eq!(failure.encode(), row[..]);
     }
 }

@@ -4,7 +4,6 @@ use netabase::Result;
 use netabase::Schema;
 use netabase::prelude::*;
 use netabase::testing::Cluster;
-use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
 
 /// More than one batch of a conversion.

@@ -26,7 +26,7 @@ impl VersionDescriptor {
         if self.encoding != other.encoding {
             if self.encoding == Encoding::Json { "in JSON" } else { "in bincode" }.to_owned()
         } else if (&self.key_fields, self.key.bare()) != (&other.key_fields, other.key.bare()) {
-            format!("with the key `{}: {}`", self.key_fields.join(", "), rust_type(&self.key))
+            format!("with the key `{}: {}`", self.key_fields.join(", "), rust_type(self.readable_key()))
         } else if self.bare_indexes() == other.bare_indexes() {
             format!("({})", self.exact_fingerprint().short())
         } else {
@@ -36,19 +36,20 @@ impl VersionDescriptor {
 
     /// Returns a text such as "`unique(lowercase)` on `email: String`, `references(User, cascade)` on `owner: u64`".
     fn show_indexes(&self, schema: &Descriptor) -> String {
-        let show = |index: &IndexDescriptor| {
+        let show = |(position, index): (usize, &IndexDescriptor)| {
             if index.name == EXPIRY {
                 return format!("`ttl = \"{}\"`", index.fields().join(", "));
             }
             let all = declarations(schema, self, &str::to_owned, &|other| other.name != index.name);
             let written = all.iter().filter(|declaration| !all.iter().any(|other| other.implies(declaration)));
             let items = Vec::from_iter(written.map(|declaration| declaration.text(None, None))).join(", ");
+            let key_type = rust_type(self.for_tools.readable_keys.get(1 + position).unwrap_or(&index.form));
             match all.first().map(|declaration| &declaration.place) {
-                Some(Place::Field(field)) => format!("`{items}` on `{field}: {}`", rust_type(&index.form)),
-                _ => format!("`{items}` over `{}`", rust_type(&index.form)),
+                Some(Place::Field(field)) => format!("`{items}` on `{field}: {key_type}`"),
+                _ => format!("`{items}` over `{key_type}`"),
             }
         };
-        let indexes: Vec<_> = self.indexes.iter().map(show).collect();
+        let indexes: Vec<_> = self.indexes.iter().enumerate().map(show).collect();
         if indexes.is_empty() { "no indexes".to_owned() } else { indexes.join(", ") }
     }
 }

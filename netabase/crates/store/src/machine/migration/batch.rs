@@ -58,8 +58,8 @@ pub struct StepBatch {
     pub(super) unpaused: SortedMap<RecordId, u8>,
     /// Why the closure has failed, even if it ignores the error of its call.
     pub(super) failure: Option<String>,
-    /// What may help if the closure fails after a refused call.
-    pub(super) hint: Option<String>,
+    /// About the last write, if it was refused. They may help if the closure then fails.
+    pub(super) hints: Vec<String>,
 }
 
 impl StepBatch {
@@ -87,7 +87,7 @@ impl StepBatch {
             slow_calls: 0,
             unpaused: SortedMap::new(),
             failure: None,
-            hint: None,
+            hints: Vec::new(),
         }
     }
 
@@ -130,6 +130,7 @@ impl StepBatch {
     /// Stores a record whose value has the newest version.
     pub fn put(&mut self, record: RecordId, new: StepRecord, may_replace: bool) -> Result<()> {
         let StepRecord { value, retired_values } = new;
+        self.hints.clear();
         let vtable = self.vtable(record);
         let bytes_max = self.program.record_bytes_max;
         if value.len() > bytes_max {
@@ -137,17 +138,22 @@ impl StepBatch {
         }
         self.require_pause(record, vtable.version);
 
-        let unchecked = StepWrite::Unchecked { record, value: value.clone() };
-        let mut write =
-            StepWrite::Record(if may_replace { Write::Put { record, value } } else { Write::Insert { record, value } });
+        let mut write = StepWrite::Record(if may_replace {
+            Write::Put { record, value: value.clone() }
+        } else {
+            Write::Insert { record, value: value.clone() }
+        });
         let (mut changes, mut outcome) =
             changes_of(&self.program.rules, &self.versions, &self.rows, &write, self.round())?;
         let is_unchecked = outcome.as_ref().is_err_and(|refusal| self.is_checked_later(refusal));
         if is_unchecked {
-            write = unchecked;
+            write = StepWrite::Unchecked { record, value: value.clone() };
             (changes, outcome) = changes_of(&self.program.rules, &self.versions, &self.rows, &write, self.round())?;
         }
-        outcome.map_err(|refusal| self.error_of(refusal))?;
+        if let Err(refusal) = outcome {
+            self.name_refused_record(record, value);
+            return Err(self.error_of(refusal));
+        }
 
         let change = changes.change.take();
         self.add(write, changes);
@@ -169,10 +175,18 @@ impl StepBatch {
         Ok(())
     }
 
+    /// The errors of writes have no keys, since those are not for clients. But the author of a step needs them.
+    fn name_refused_record(&mut self, record: RecordId, value: Bytes) {
+        let Some(key) = self.program.rules.key(&Write::Put { record, value }) else { return };
+        let key = self.program.rules.show_key(record, &key);
+        self.hints.insert(0, format!("The refused `{}` has the key {key}", self.program.catalog.rust_name(record)));
+    }
+
     pub fn remove(&mut self, record: RecordId, key: Bytes) -> Result<()> {
         // A retired type without a version has no records.
         let Some(active) = self.versions.active(record) else { return Ok(()) };
         self.require_pause(record, active);
+        self.hints.clear();
 
         let rules = &self.program.rules;
         let is_changed = |record, index| self.changed_references.iter().any(|it| it.is_in(record, index));
@@ -231,7 +245,7 @@ impl StepBatch {
                     rule.word()
                 ),
                 RuleOfStep::Unknown { since, may_write: false } => {
-                    self.hint = Some(how_to_state(catalog, reference.record, since));
+                    self.hints.push(how_to_state(catalog, reference.record, since));
                     return Err(self.error_of(restricted));
                 }
                 RuleOfStep::Unknown { since, may_write: true } => format!(
@@ -283,14 +297,14 @@ impl StepBatch {
         }
 
         if let Presence::Unknown { since } = presence {
-            self.hint = Some(how_to_state(&self.program.catalog, record, since));
+            self.hints.push(how_to_state(&self.program.catalog, record, since));
         }
         false
     }
 
     fn require_pause(&mut self, record: RecordId, version: u8) {
         let active = self.versions.active(record);
-        if !self.migration.paused.contains(&record) || active < Some(version) {
+        if !self.is_paused(record) || active < Some(version) {
             self.unpaused.insert(record, version);
         }
         if active < Some(version) {
@@ -329,6 +343,14 @@ impl StepBatch {
 
     pub(super) fn rows(&self) -> &TransactionView {
         &self.rows
+    }
+
+    pub(super) fn versions(&self) -> &Versions {
+        &self.versions
+    }
+
+    pub(super) fn is_paused(&self, record: RecordId) -> bool {
+        self.migration.paused.contains(&record)
     }
 
     pub(super) fn vtable(&self, record: RecordId) -> &'static RecordVtable {

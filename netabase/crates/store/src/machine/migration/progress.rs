@@ -167,6 +167,7 @@ impl Stage {
             return Err(failure.to_refusal());
         }
 
+        let name = catalog.record(RecordId::named(name)).map_or(&**name, |_| catalog.rust_name(RecordId::named(name)));
         let step = pending_steps(catalog, versions).first().copied().or(catalog.steps().last());
         let reason = format!(
             "it cannot begin, because a `{name}` prevents the upgrade: {reason}. No record was changed, so do that with the \

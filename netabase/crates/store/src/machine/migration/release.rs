@@ -16,14 +16,16 @@ use bytes::Bytes;
 
 use crate::Error;
 use crate::collections::{HashSet, SortedMap};
-use crate::machine::versions::Versions;
-use crate::schema::{Catalog, IndexId, IndexVtable, OnRemoval, RecordId, RecordVtable, ValueVersion};
+use crate::machine::versions::{StoredVersions, Versions};
+use crate::schema::{Catalog, IndexId, IndexVtable, OnRemoval, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Rows, RowsExt, WriteSet, layout};
 
 /// What a program has stated about the release of a step.
 #[derive(Clone, Debug, Default)]
 pub struct StepRelease {
     versions: SortedMap<RecordId, RangeInclusive<u8>>,
+    /// Such a database begins with the newest versions, which say nothing about the step.
+    pub runs_in_new_database: bool,
 }
 
 /// Whether the release of a step had a constraint of the newest version.
@@ -44,6 +46,8 @@ pub(super) struct ChangedReference {
     pub(super) target: RecordId,
     /// In the last version that has this reference.
     pub(super) index: &'static IndexVtable,
+    last: &'static RecordVtable,
+    newest: &'static RecordVtable,
     /// The ids of the index rows, for each version of the records that has such rows.
     rows: Vec<(u8, IndexId)>,
     pub(super) rule: RuleOfStep,
@@ -89,6 +93,7 @@ impl StepRelease {
         let oldest = newest.versions().last().map_or(newest.version, |oldest| oldest.version);
         let is_in_plan = versions.preparation().is_some_and(|it| it.plan.rising(record).is_some());
         let floor = match versions.get(record) {
+            _ if self.runs_in_new_database => oldest,
             // The switch gives a new type its newest version as the floor, although skipped releases had earlier ones.
             Some(stored) if stored.floor < stored.active || !is_in_plan => stored.floor.max(oldest),
             _ => oldest,
@@ -117,14 +122,15 @@ impl StepRelease {
 
     pub(super) fn changed_references(&self, catalog: &Catalog, versions: &Versions) -> Vec<ChangedReference> {
         let mut changed = Vec::new();
-        for (record, newest) in catalog.records().filter(|(_, vtable)| vtable.before.is_some()) {
+        for (record, newest) in catalog.records().filter(|(_, vtable)| vtable.before.is_some() || vtable.retired) {
             let possible = self.possible(newest, versions);
             for history in ReferenceHistory::all(catalog, newest) {
                 let Some(rule) = history.rule_of_step(&possible, newest) else { continue };
                 let rows =
                     newest.versions().filter_map(|it| Some((it.version, IndexId::named(history.index_in(it)?.name))));
                 let rows = rows.collect();
-                changed.push(ChangedReference { record, target: history.target, index: history.index, rows, rule });
+                let ReferenceHistory { last, index, target, .. } = history;
+                changed.push(ChangedReference { record, target, index, last, newest, rows, rule });
             }
         }
         changed
@@ -148,25 +154,73 @@ impl ChangedReference {
         let Some(stored) = versions.get(self.record) else { return Ok(None) };
 
         for target in removed().filter(|change| change.record == self.target) {
-            for &(version, index) in self.rows.iter().filter(|(version, _)| *version >= stored.floor) {
-                let mut families = vec![(index, Some(version))];
-                if version == stored.active && stored.is_claimed(index) {
-                    families.push((index.claims(), None));
-                }
-
-                for (family, version) in families {
-                    let prefix = layout::index_key_prefix(self.record, family, &target.key);
-                    for row in rows.scan_prefix(&prefix)? {
-                        let key = row?.0.slice(prefix.len()..);
-                        let Some((_, value)) = rows.stored(self.record, &key)? else { continue };
-                        if !gone.contains(&key) && version.is_none_or(|version| ValueVersion::of(&value) == version) {
-                            return Ok(Some(target.key.clone()));
-                        }
-                    }
-                }
+            if self.is_in_index(rows, stored, &target.key, &gone)?
+                || self.is_in_values(rows, stored, &target.key, &gone)?
+            {
+                return Ok(Some(target.key.clone()));
             }
         }
         Ok(None)
+    }
+
+    fn is_in_index(
+        &self,
+        rows: &dyn Rows,
+        stored: &StoredVersions,
+        target: &[u8],
+        gone: &HashSet<&Bytes>,
+    ) -> Result<bool, Error> {
+        let in_use = self.rows.iter().filter(|(version, _)| *version >= stored.floor);
+        let mut families = Vec::from_iter(in_use.map(|&(version, index)| (index, Some(version))));
+        let claimed = self.rows.iter().find(|(version, index)| *version == stored.active && stored.is_claimed(*index));
+        families.extend(claimed.map(|(_, index)| (index.claims(), None)));
+
+        for (family, version) in families {
+            let prefix = layout::index_key_prefix(self.record, family, target);
+            for row in rows.scan_prefix(&prefix)? {
+                let key = row?.0.slice(prefix.len()..);
+                let Some((_, value)) = rows.stored(self.record, &key)? else { continue };
+                if !gone.contains(&key) && version.is_none_or(|version| ValueVersion::of(&value) == version) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// After a reference has ended, some versions may have no index for it. Only then does this read all records.
+    fn is_in_values(
+        &self,
+        rows: &dyn Rows,
+        stored: &StoredVersions,
+        target: &[u8],
+        gone: &HashSet<&Bytes>,
+    ) -> Result<bool, Error> {
+        let has_rows = |version: u8| self.rows.iter().any(|(indexed, _)| *indexed == version);
+        if self.last.version == self.newest.version || (has_rows(stored.floor) && has_rows(stored.active)) {
+            return Ok(false);
+        }
+
+        for row in rows.select(&Plan::all(self.record), self.newest)? {
+            let row = row?;
+            if !gone.contains(&row.key)
+                && self.targets_of(&row.value).is_some_and(|keys| keys.iter().any(|it| it == target))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn targets_of(&self, value: &[u8]) -> Option<Vec<Vec<u8>>> {
+        let mut value = value.to_vec();
+        for later in self.newest.versions().take_while(|later| later.version > self.last.version) {
+            if ValueVersion::of(&value) == later.version {
+                value = (later.step_back)(&value)?;
+            }
+        }
+        let position = self.last.indexes.iter().position(|index| index.name == self.index.name)?;
+        Some((self.last.converted_keys)(&value).ok()?.into_iter().nth(position)?.into_iter().collect())
     }
 }
 
@@ -214,6 +268,10 @@ impl<'c> ReferenceHistory<'c> {
         let rules = Vec::from_iter(possible.iter().map(|vtable| self.rule_in(vtable)));
         let may_write = rules.iter().any(|rule| matches!(rule, Some(OnRemoval::Cascade | OnRemoval::Clear)));
         let newest_rule = self.rule_in(newest);
+        // No step can change these records, and the upgrade removes them.
+        if newest.retired && newest.records_moved_by.is_none() && newest_rule == Some(OnRemoval::Restrict) {
+            return Some(RuleOfStep::Known(None));
+        }
         // A `restrict` that has ended could only have made the step fail.
         if rules.iter().all(|rule| *rule == newest_rule) || (newest_rule.is_none() && !may_write) {
             return None;

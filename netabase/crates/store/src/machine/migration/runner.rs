@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use super::batch::{Program, StepBatch, StepRecord};
+use super::leftovers::Leftovers;
 use super::progress::{Migration, PendingStep, Stage};
 use super::release::StepRelease;
 use crate::batch_size::batch_size;
@@ -13,7 +14,7 @@ use crate::command::{Action, BatchEnd, MigrationChange, MigrationCommand, NoteKi
 use crate::error::{Error, Result};
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
-use crate::schema::{After, Catalog, Plan, RecordId, StepDeclaration, ValueVersion};
+use crate::schema::{After, Catalog, Plan, RecordId, StepDeclaration};
 use crate::storage::{Rows, RowsExt, StepFailure, View, layout, panic_message};
 
 /// A batch ends after the record with which it reaches one of these. It delays the rounds after it.
@@ -23,7 +24,7 @@ const BATCH_SLOW_CALLS: usize = 256;
 /// The most bytes of a command besides its writes, its key and its failure.
 const HEAD_BYTES: usize = 32;
 /// The reason of a failure is replicated state.
-const REASON_CHARS_MAX: usize = 1_000;
+const REASON_CHARS_MAX: usize = 1_500;
 
 type RecordClosure = dyn Fn(&mut StepBatch, StepRecord) -> Result<()> + Send + Sync;
 type OnceClosure = dyn Fn(&mut StepBatch) -> Result<()> + Send + Sync;
@@ -126,7 +127,7 @@ impl Migrator {
 
         if end == BatchEnd::StepDone
             && migration.steps.len() == 1
-            && let Some(failure) = self.check_constraints(&batch, versions, &declaration.name)?
+            && let Some(failure) = self.check_constraints(&batch, declaration)?
         {
             // The writes of a step that runs once must not stay, since it runs again.
             if declaration.source().is_none() {
@@ -169,8 +170,8 @@ impl Migrator {
             let is_too_large = batch.bytes + key.len() > self.batch_bytes_max();
             if is_too_large && earlier_writes == 0 {
                 reason.get_or_insert_with(|| {
-                    let remedy = "let a step visit the type of the records that this one writes or removes, and read this \
-                                  record there with `get_record`. Remove records that refer to others in an earlier step";
+                    let remedy = "keep the name of the step, but let it visit the type of the records that it writes or removes, \
+                                  and read this record there with `get_record`. A new step before it can remove those of a cascade";
                     self.too_large(batch, remedy)
                 });
             }
@@ -190,8 +191,10 @@ impl Migrator {
         let mut reason = failure_of_closure(batch, closure);
         if batch.bytes > self.batch_bytes_max() {
             let parts = batch.bytes.div_ceil(self.batch_bytes_max()) + 1;
-            let remedy =
-                format!("divide it into {parts} steps with different names, or visit stored records with `for_each`");
+            let remedy = format!(
+                "keep its name, and make it a `for_each` over the records that it changes. You can divide it into {parts} steps \
+                 instead, but each database runs a new name, also one that has run this step"
+            );
             reason.get_or_insert_with(|| self.too_large(batch, &remedy));
         }
 
@@ -212,40 +215,13 @@ impl Migrator {
         )
     }
 
-    /// The switch has left the violations of new constraints to the steps. This finds one in a record that has no note.
-    /// The conversion would find it too late, when the retired values that can correct it are erased.
-    fn check_constraints(
-        &self,
-        batch: &StepBatch,
-        versions: &Versions,
-        last_step: &str,
-    ) -> Result<Option<StepFailure>> {
-        let Some(preparation) = versions.preparation() else { return Ok(None) };
-        let rows = batch.rows();
-        for rising in &preparation.plan.rising {
-            let record = rising.record;
-            // An older step may have removed the target of a record that was valid when it was written.
-            let checks_written = self.steps.iter().any(|step| step.release.precedes_a_version(record));
-            if rising.constraints.is_empty() && !checks_written {
-                continue;
-            }
+    fn check_constraints(&self, batch: &StepBatch, last_step: &StepDeclaration) -> Result<Option<StepFailure>> {
+        let ignores_some = |record| self.steps.iter().any(|step| step.release.precedes_a_version(record));
+        let Some(found) = Leftovers::find(&self.program, batch, ignores_some)? else { return Ok(None) };
 
-            let mut unclaimed = HashMap::default();
-            for row in rows.select(&Plan::all(record), batch.vtable(record))? {
-                let row = row?;
-                if (checks_written || ValueVersion::of(&row.value) != rising.version)
-                    && let Some(violation) =
-                        self.program.rules.violation(rows, versions, record, &row.key, &mut unclaimed)?
-                {
-                    let reason = format!(
-                        "it is the last step, and none has corrected this `{}`: {violation}. Do that in a new step",
-                        self.program.catalog.rust_name(record)
-                    );
-                    return Ok(Some(self.failure(last_step, record, Some(&row.key), &reason)));
-                }
-            }
-        }
-        Ok(None)
+        // The key of another type would point at the wrong record.
+        let key = (last_step.source() == Some(found.record)).then_some(&found.key[..]);
+        Ok(Some(self.failure(&last_step.name, found.record, key, &found.describe(&self.program))))
     }
 
     /// After the last step: checks the records that a step has stored unchecked, and then removes the other notes.
@@ -312,8 +288,8 @@ fn failure_of_closure(batch: &mut StepBatch, closure: impl FnOnce(&mut StepBatch
         Err(panic) => Some(format!("it panicked: {}", panic_message(&*panic))),
     };
 
-    let hint = batch.hint.take();
-    batch.failure.take().or_else(|| Some(Vec::from_iter([reason?].into_iter().chain(hint)).join(". ")))
+    let hints = std::mem::take(&mut batch.hints);
+    batch.failure.take().or_else(|| Some(Vec::from_iter([reason?].into_iter().chain(hints)).join(". ")))
 }
 
 fn failed(failure: StepFailure) -> MigrationChange {

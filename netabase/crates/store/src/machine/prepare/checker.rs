@@ -51,9 +51,9 @@ pub(in crate::machine) struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, violation: Violations) {
+    fn add(&mut self, violation: Violations, rust_name: &str) {
         if !self.violations.is_empty() && self.further_reasons.len() < FURTHER_REASONS_MAX {
-            self.further_reasons.push(format!("`{}`: {}", violation.name, violation.reason));
+            self.further_reasons.push(format!("`{rust_name}`: {}", violation.reason));
         }
         match self.violations.last_mut().filter(|known| known.name == violation.name) {
             Some(known) => known.records += 1,
@@ -87,7 +87,7 @@ impl Pass {
             if let Some(vtable) = rules.vtable(rising.record) {
                 let mut step = Step::new(view, rules, rising, vtable, record_bytes_max);
                 let records = self.check_next(&mut step)?;
-                self.findings.growth_bytes += step.growth_bytes as u64;
+                self.findings.growth_bytes += step.growth_bytes;
                 if let Some(records) = records {
                     return Ok(Some(PrepareStep::Checked { record: rising.record, round: view.applied(), records }));
                 }
@@ -121,12 +121,11 @@ impl Pass {
 
             let claims = match step.check(&key)? {
                 Checked::Valid(claims) => Some(claims),
-                // A violation without a second record is one of the conversion. No step could read that record.
-                Checked::Violates(violation) if self.migrated.contains(&record) && violation.causes.len() > 1 => {
+                Checked::Violates(violation) if self.migrated.contains(&record) && violation.can_step_correct() => {
                     Some(step.possible_claims(&key)?)
                 }
                 Checked::Violates(violation) => {
-                    self.findings.add(violation);
+                    self.findings.add(violation, step.rules.rust_name(record));
                     None
                 }
             };
@@ -141,6 +140,19 @@ impl Pass {
         }
         Ok(self.rest.is_some().then_some(records))
     }
+}
+
+/// Returns about how much the conversion of a record type to its newest version adds to these rows. Runs the user's code.
+pub fn conversion_growth(view: &View, rules: &WriteRules, vtable: &RecordVtable) -> Result<u64, Error> {
+    let record = RecordId::named(vtable.name);
+    let rising = RisingType { record, version: vtable.version, constraints: Vec::new() };
+    let mut step = Step::new(view, rules, &rising, vtable, usize::MAX);
+    for row in view.scan_prefix(&layout::record_prefix(record))? {
+        let (_, value) = layout::split_record_value(&row?.1).unwrap_or_default();
+        // A record that cannot be converted stays as it is.
+        let _ = step.claims(&value);
+    }
+    Ok(step.growth_bytes)
 }
 
 fn claim_bytes(claims: &[Claim]) -> usize {
@@ -161,7 +173,7 @@ pub(super) struct Step<'s> {
     /// The unique claims of this step, which the view lacks, each with the key of its record.
     taken: HashMap<Claim, Bytes>,
     ignores_stored_claims: bool,
-    growth_bytes: usize,
+    growth_bytes: u64,
 }
 
 impl<'s> Step<'s> {
@@ -261,13 +273,13 @@ impl<'s> Step<'s> {
 
         let (version, rows) = self.vtable.stored_rows(&converted)?;
         let old = ValueVersion::of(value).number().and_then(|number| self.vtable.at(number));
-        self.growth_bytes += converted.len().saturating_sub(value.len());
+        self.growth_bytes += converted.len().saturating_sub(value.len()) as u64;
 
         let mut claims = Vec::new();
         for (index, index_keys) in version.indexes.iter().map(|it| IndexId::named(it.name)).zip(rows.index_keys) {
             if old.is_some_and(|old| old.index(index).is_none()) {
                 let row_bytes = index_keys.iter().map(|index_key| index_key.len() + rows.key.len() + INDEX_ROW_BYTES);
-                self.growth_bytes += row_bytes.sum::<usize>();
+                self.growth_bytes += row_bytes.sum::<usize>() as u64;
             }
             if self.rising.constraints.iter().any(|constraint| constraint.index == index) {
                 claims.extend(index_keys.into_iter().map(|index_key| (index, index_key.into())));

@@ -16,6 +16,8 @@ use crate::storage::{Change, InlineKey, Lifetimes, Rows, RowsExt, WriteSet, layo
 #[derive(Debug)]
 pub(super) struct RecordType {
     pub(super) id: RecordId,
+    /// The name of its struct, and the form of its key, for messages.
+    pub(super) rust_name: String,
     pub(super) key_form: Option<KeyForm>,
     /// The newest version first.
     versions: Vec<Version>,
@@ -116,9 +118,11 @@ impl RecordType {
         let version =
             |vtable: &'static RecordVtable| Version { vtable, indexes: vtable.indexes.iter().map(index).collect() };
         let described = catalog.descriptor().records().iter().find(|described| described.name == vtable.name);
-        let key_form = described.and_then(|described| described.versions.last()).map(|newest| newest.key.clone());
+        let key_form =
+            described.and_then(|described| described.versions.last()).map(|newest| newest.readable_key().clone());
         RecordType {
             id,
+            rust_name: catalog.rust_name(id).to_owned(),
             key_form,
             versions: std::iter::successors(Some(vtable), |vtable| vtable.before).map(version).collect(),
         }
