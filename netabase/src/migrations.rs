@@ -89,7 +89,7 @@ use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclarati
 /// Such a database runs all pending steps at once. Until the last one ends, retired fields and types keep what was stored, and what
 /// earlier steps have written to them.
 ///
-/// If a release adds, changes or retires a reference or a unique index, mark its place among the steps with [`since`](Self::since).
+/// If a release changes a reference, a unique index or a `ttl`, or has a hand-written `From`, mark its place among the steps with [`since`](Self::since).
 /// Older steps then run without its constraints.
 ///
 /// # Under rules for clients

@@ -35,7 +35,7 @@ impl<'b, S: Schema> MigrationTx<'b, S> {
     /// As for [`Store::get_record`](crate::store::Store::get_record).
     pub fn get_record<R: DeclaredIn<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Result<Option<R>> {
         let key = key.into_key().to_bytes();
-        self.batch.borrow().get(RecordId::named(R::__STORED_NAME), &key)?.map(decode).transpose()
+        self.batch.borrow_mut().get(RecordId::named(R::__STORED_NAME), &key)?.map(decode).transpose()
     }
 
     /// Returns the records that a query selects, in the order of the query.

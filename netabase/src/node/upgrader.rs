@@ -13,7 +13,8 @@ use crate::consensus::{LocalStatus, Replica};
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::machine::{
-    Branch, DifferentPrograms, Migrator, Next, Preparer, Rehearsal, Rehearsals, Step, Verdict, WriteRules, upgrade_plan,
+    Branch, DifferentPrograms, Migrator, Next, Preparer, Rehearsal, Rehearsals, Step, StepRun, Verdict, WriteRules,
+    upgrade_plan,
 };
 use crate::schema::Catalog;
 use crate::storage::View;
@@ -148,8 +149,8 @@ impl Upgrader {
         drop(replica);
 
         let migrator = Arc::clone(migrator);
-        let retries = time::now() >= *retry_at;
-        let Some(command) = tasks::spawn_blocking(move || migrator.next(&view, retries)).await?? else {
+        let run = if time::now() >= *retry_at { StepRun::Retry } else { StepRun::Usual };
+        let Some(command) = tasks::spawn_blocking(move || migrator.next(&view, run)).await?? else {
             return Ok(false);
         };
         if let Some(failure) = command.failure() {

@@ -7,7 +7,7 @@ use super::{RECORD_BYTES_MAX, Store, Writer};
 use crate::batch_size::batch_size;
 use crate::error::Result;
 use crate::machine::{
-    Branch, LocalUpgrade, Migrator, Preparer, Progress, Rehearsal, Rehearsals, Room, Versions, WriteRules,
+    Branch, LocalUpgrade, Migrator, Preparer, Progress, Rehearsal, Rehearsals, Room, StepRun, Versions, WriteRules,
     bind_standalone, is_upgrade_pending, stored_descriptor,
 };
 use crate::migrations::{Migrations, StepList};
@@ -61,7 +61,7 @@ pub(super) fn to_newest(
 ) -> Result<Versions> {
     let mut upgrade = LocalUpgrade::new(migrator(&writer.store, catalog, steps)?, preparer(catalog), versions);
     let failure = loop {
-        match upgrade.advance(&mut writer.store)? {
+        match upgrade.advance(&mut writer.store, StepRun::Retry)? {
             Progress::Continues => {}
             Progress::Ended => break upgrade.refusal(),
             Progress::StepFailed(failure) => break Some(failure.to_error()),

@@ -3,7 +3,7 @@
 use netabase::prelude::*;
 use netabase::store::Store;
 use netabase::{Migrations, Schema};
-use netabase_tests::record;
+use netabase_tests::{impl_from, record};
 use tempfile::TempDir;
 
 record!(Folder(name = "folder") {});
@@ -169,5 +169,42 @@ fn the_refusal_names_each_record_that_the_steps_have_left() -> Result<(), Error>
     let refused = open(&first_release()?, steps.since::<Restricting>(2));
     let Err(Error::MigrationFailed { key: None, reason, .. }) = refused else { panic!("{refused:?}") };
     assert!(reason.contains("record with the key 1") && reason.contains("records: `Restricting` 2"), "{reason}");
+    Ok(())
+}
+
+#[test]
+fn a_new_ttl_does_not_silently_end_records_before_their_step() -> Result<(), Error> {
+    record!(Expiring(name = "note", version = 2, from = Plain, ttl = "folder") { folder: u64 });
+    impl_from!(Plain => Expiring, |Plain { id, folder }| Expiring { id, folder });
+    apps!(WithTtl with Expiring);
+    let visit = |steps: Migrations<WithTtl>| steps.for_each("visit", |_, _: Expiring| Ok(()));
+    let look_up = Migrations::<WithTtl>::new().once("look up", |tx| tx.get_record::<Expiring>(1).map(drop));
+
+    let directory = first_release()?;
+    for steps in [visit(Migrations::new()), visit(Migrations::new()).since::<Expiring>(2), look_up] {
+        assert_refused(&directory, steps, "the new `ttl` of `Expiring` ends some records");
+    }
+    assert_eq!(open(&directory, visit(Migrations::new().since::<Expiring>(2)))?.count(Expiring::all())?, 0);
+
+    let unrelated = Migrations::<WithTtl>::new().for_each("folders", |_, _: Folder| Ok(()));
+    assert_eq!(open(&first_release()?, unrelated)?.count(Folder::all())?, 2);
+    Ok(())
+}
+
+#[test]
+fn a_later_from_does_not_silently_miss_the_write_of_a_step() -> Result<(), Error> {
+    record!(Derived(name = "note", version = 2, from = Plain) { folder: u64, is_in_inbox: bool });
+    impl_from!(Plain => Derived, |Plain { id, folder }| Derived { id, folder, is_in_inbox: folder == 1 });
+    apps!(WithFrom with Derived);
+
+    let directory = first_release()?;
+    let older = Migrations::<WithFrom>::new()
+        .for_each("move", |tx, note: Derived| tx.put_record(Derived { folder: 1, ..note }));
+    assert_refused(&directory, older.since::<Derived>(2), "also set the fields that this `From` derives");
+
+    let adapted = Migrations::<WithFrom>::new()
+        .since::<Derived>(2)
+        .for_each("move", |tx, note: Derived| tx.put_record(Derived { folder: 1, is_in_inbox: true, ..note }));
+    assert_eq!(open(&directory, adapted)?.get_record::<Derived>(2)?.map(|note| note.is_in_inbox), Some(true));
     Ok(())
 }

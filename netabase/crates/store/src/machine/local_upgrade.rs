@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::migration::{self, Migrator, Stage};
+use super::migration::{self, Migrator, Stage, StepRun};
 use super::prepare::{self, Next, Preparer};
 use super::versions::Versions;
 use super::{convert, upgrade};
@@ -35,11 +35,11 @@ impl LocalUpgrade {
     }
 
     /// Installs the next round, if there is one. Runs the user's code.
-    pub fn advance(&mut self, store: &mut Store) -> Result<Progress, Error> {
+    pub fn advance(&mut self, store: &mut Store, run: StepRun) -> Result<Progress, Error> {
         let catalog = self.migrator.catalog();
         let view = store.view();
         let next = self.preparer.next(&view, catalog, false)?;
-        let batch = if matches!(next, Next::Wait) { self.migrator.next(&view, true)? } else { None };
+        let batch = if matches!(next, Next::Wait) { self.migrator.next(&view, run)? } else { None };
         // With a view, the round would copy the rows that it changes in memory.
         drop(view);
 

@@ -22,7 +22,7 @@ pub(super) use self::progress::MigrationProgress;
 use self::progress::PendingStep;
 pub use self::progress::{Migration, Settled, Stage, pending_steps};
 pub use self::release::StepRelease;
-pub use self::runner::{Migrator, Step, StepClosure};
+pub use self::runner::{Migrator, Step, StepClosure, StepRun};
 use super::upgrade::activate;
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};

@@ -58,7 +58,7 @@ pub use identity::{
 };
 pub use local_upgrade::{LocalUpgrade, Progress, is_upgrade_pending};
 pub use migration::{
-    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, pending_steps,
+    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, StepRun, pending_steps,
 };
 pub use numbers::{last_number, take_number};
 pub use prepare::{

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::expire::{RemovalLimits, expire};
 use super::local_upgrade::{LocalUpgrade, Progress, is_upgrade_pending};
-use super::migration::{Migrator, pending_steps};
+use super::migration::{Migrator, StepRun, pending_steps};
 use super::prepare::Preparer;
 use super::removal;
 use super::versions::{StoredVersions, Versions};
@@ -113,7 +113,7 @@ impl Rehearsal {
         }
 
         if is_upgrade_pending(self.upgrade.migrator().catalog(), &self.upgrade.versions) {
-            match self.upgrade.advance(&mut self.branch.store)? {
+            match self.upgrade.advance(&mut self.branch.store, StepRun::Rehearsal)? {
                 Progress::Continues => return Ok(None),
                 Progress::StepFailed(failure) if self.have_steps_begun => {
                     return Ok(Some(Verdict::BegunStepFailed(failure)));

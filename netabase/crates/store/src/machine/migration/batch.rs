@@ -16,7 +16,7 @@ use crate::machine::numbers::last_number;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
 use crate::schema::{Catalog, IndexId, OnRemoval, Plan, RecordId, RecordVtable, StepDeclaration, ValueVersion};
-use crate::storage::{Change, Row, Rows, RowsExt, TransactionView, View, WriteSet, layout};
+use crate::storage::{Change, Lifetimes, Row, Rows, RowsExt, TransactionView, View, WriteSet, layout};
 
 /// What the closures of a program need besides the rows.
 #[derive(Debug)]
@@ -44,6 +44,8 @@ pub struct StepBatch {
     source: Option<RecordId>,
     release: StepRelease,
     changed_references: Vec<ChangedReference>,
+    /// The types of which a new `ttl` hides records from the step, each with the version that has brought it.
+    hidden: SortedMap<RecordId, u8>,
     rows: TransactionView,
     /// The key of the record that the step is visiting.
     current_key: Bytes,
@@ -79,6 +81,7 @@ impl StepBatch {
             source: step.source(),
             release: release.clone(),
             changed_references: release.changed_references(&program.catalog, versions),
+            hidden: SortedMap::new(),
             rows: TransactionView::new(view.clone()),
             current_key: Bytes::new(),
             has_written_ahead: false,
@@ -89,6 +92,49 @@ impl StepBatch {
             failure: None,
             hints: Vec::new(),
         }
+    }
+
+    /// Makes the step fail if it uses a type of which a new `ttl` has ended records. Only a rehearsal may do that, since more
+    /// records expire while the steps run.
+    pub(super) fn refuse_hidden_records(&mut self) -> Result<()> {
+        let Some((preparation, now_ms)) = self.versions.preparation().zip(self.rows.read_at_ms()) else {
+            return Ok(());
+        };
+        for rising in preparation.plan.rising.iter().filter(|rising| rising.changes_ttl()) {
+            let vtable = self.vtable(rising.record);
+            if let Some(version) = self.release.later_ttl(vtable, &self.versions)
+                && Lifetimes::of(&self.rows, rising.record, vtable)?.is_due(&self.rows, now_ms)?
+            {
+                self.hidden.insert(rising.record, version);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_not_hidden(&mut self, record: RecordId) -> Result<()> {
+        let Some(version) = self.hidden.get(&record) else { return Ok(()) };
+        let name = self.program.catalog.rust_name(record);
+        Err(self.fail(format!(
+            "the new `ttl` of `{name}` ends some records at the switch, before this step can see them. To keep them, let the \
+             `From` of version {version} set their time, or first run a release with this step and without that `ttl`. If they \
+             may go, put `.since::<{name}>({version})` before the step"
+        )))
+    }
+
+    /// The `From` has seen the record without this write. So what it has derived from the old values would stay.
+    fn check_not_converted_too_early(&mut self, record: RecordId) -> Result<()> {
+        let Some(version) = self.release.later_conversion(self.vtable(record), &self.versions) else { return Ok(()) };
+        let name = self.program.catalog.rust_name(record);
+        Err(self.fail(format!(
+            "it writes a `{name}`, but the `From` of the later version {version} has already run, and has not seen that write. \
+             Let the step also set the fields that this `From` derives, and then put `.since::<{name}>({version})` before it"
+        )))
+    }
+
+    /// Makes the step fail, whatever its closure does with the error.
+    fn fail(&mut self, reason: String) -> Error {
+        self.failure.get_or_insert_with(|| reason.clone());
+        Error::abort(reason)
     }
 
     /// Moves on to a row of the view, and returns its current record. `None` if the step has removed or added that.
@@ -103,18 +149,21 @@ impl StepBatch {
         self.with_retired_values(source, &row.key, row.value).map(Some)
     }
 
-    pub fn get(&self, record: RecordId, key: &[u8]) -> Result<Option<StepRecord>> {
+    pub fn get(&mut self, record: RecordId, key: &[u8]) -> Result<Option<StepRecord>> {
+        self.check_not_hidden(record)?;
         let found = self.rows.record(record, self.vtable(record), key)?;
         found.map(|(_, value)| self.with_retired_values(record, key, value)).transpose()
     }
 
     pub fn query(&mut self, plan: &Plan) -> Result<Vec<StepRecord>> {
+        self.check_not_hidden(plan.record)?;
         self.slow_calls += 1;
         let rows = self.rows.select(plan, self.vtable(plan.record))?;
         rows.map(|row| row.and_then(|row| self.with_retired_values(plan.record, &row.key, row.value))).collect()
     }
 
     pub fn count(&mut self, plan: &Plan) -> Result<u64> {
+        self.check_not_hidden(plan.record)?;
         self.slow_calls += 1;
         self.rows.count(plan, self.vtable(plan.record))
     }
@@ -131,6 +180,7 @@ impl StepBatch {
     pub fn put(&mut self, record: RecordId, new: StepRecord, may_replace: bool) -> Result<()> {
         let StepRecord { value, retired_values } = new;
         self.hints.clear();
+        self.check_not_converted_too_early(record)?;
         let vtable = self.vtable(record);
         let bytes_max = self.program.record_bytes_max;
         if value.len() > bytes_max {
@@ -253,8 +303,7 @@ impl StepBatch {
                     how_to_state(catalog, reference.record, since)
                 ),
             };
-            self.failure.get_or_insert_with(|| failure.clone());
-            return Err(Error::abort(failure));
+            return Err(self.fail(failure));
         }
         Ok(leaves_orphans)
     }

@@ -120,6 +120,19 @@ impl StepRelease {
         }
     }
 
+    /// Returns a version with a hand-written `From` that is stated to be later than the step.
+    pub(super) fn later_conversion(&self, newest: &'static RecordVtable, versions: &Versions) -> Option<u8> {
+        let own_from = newest.versions().find(|vtable| vtable.has_own_from)?;
+        (self.possible(newest, versions).first()?.version < own_from.version).then_some(own_from.version)
+    }
+
+    /// Returns the version that has brought the `ttl` of a type, unless the release of the step is known to have it.
+    pub(super) fn later_ttl(&self, newest: &'static RecordVtable, versions: &Versions) -> Option<u8> {
+        let has_ttl = |vtable: &RecordVtable| newest.same_index_in(IndexId::expiry(), vtable).is_some();
+        let first = newest.versions().take_while(|vtable| has_ttl(vtable)).last()?;
+        (self.presence(newest, versions, has_ttl) != Presence::Present).then_some(first.version)
+    }
+
     pub(super) fn changed_references(&self, catalog: &Catalog, versions: &Versions) -> Vec<ChangedReference> {
         let mut changed = Vec::new();
         for (record, newest) in catalog.records().filter(|(_, vtable)| vtable.before.is_some() || vtable.retired) {

@@ -60,6 +60,15 @@ impl fmt::Debug for Step {
     }
 }
 
+/// Why the next command of a migration is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepRun {
+    /// Makes none after a failure.
+    Usual,
+    Retry,
+    Rehearsal,
+}
+
 /// It has no state of its own, so any node can continue a migration.
 #[derive(Debug)]
 pub struct Migrator {
@@ -84,10 +93,12 @@ impl Migrator {
         &self.program.rules
     }
 
-    /// Returns `None` if there is nothing to do now. With `retries`, also continues after a failure. Call it on a thread that may block.
-    pub fn next(&self, view: &View, retries: bool) -> Result<Option<MigrationCommand>> {
+    /// Returns `None` if there is nothing to do now. Call it on a thread that may block.
+    pub fn next(&self, view: &View, run: StepRun) -> Result<Option<MigrationCommand>> {
         let versions = Versions::load(view)?;
-        let Some(migration) = versions.migration().filter(|migration| retries || migration.failure.is_none()) else {
+        let Some(migration) =
+            versions.migration().filter(|migration| run != StepRun::Usual || migration.failure.is_none())
+        else {
             return Ok(None);
         };
 
@@ -96,7 +107,7 @@ impl Migrator {
             (Stage::LacksStep(failure), _) => failed(failure),
             (Stage::Running, None) => self.remove_notes(view, &versions, migration)?,
             (Stage::Running, Some(step)) => self
-                .run_batch(view, &versions, migration, step)
+                .run_batch(view, &versions, migration, step, run)
                 .unwrap_or_else(|error| failed(self.failure_of(&step.declaration, None, &error.to_string()))),
         };
         Ok(Some(MigrationCommand { changed_round: migration.changed_round, change }))
@@ -108,10 +119,14 @@ impl Migrator {
         versions: &Versions,
         migration: &Migration,
         PendingStep { declaration, position }: &PendingStep,
+        run: StepRun,
     ) -> Result<MigrationChange> {
         let step =
             self.steps.iter().find(|step| step.declaration == *declaration).expect("the catalog declares these steps");
         let mut batch = StepBatch::new(&self.program, view, versions, migration, declaration, &step.release);
+        if run == StepRun::Rehearsal {
+            batch.refuse_hidden_records()?;
+        }
         let mut position = position.clone();
         let mut end = match &step.closure {
             StepClosure::ForEach(source, closure) => {
@@ -147,6 +162,10 @@ impl Migrator {
         closure: &RecordClosure,
         position: &mut StepPosition,
     ) -> Result<BatchEnd> {
+        if let Some(reason) = failure_of_closure(batch, |batch| batch.check_not_hidden(source)) {
+            return Ok(BatchEnd::Failed(self.failure_of(step, None, &reason)));
+        }
+
         let plan = Plan { after: position.after.as_ref().map(|key| After::Key(key.to_vec())), ..Plan::all(source) };
         for (count, row) in view.select(&plan, batch.vtable(source))?.enumerate() {
             if count == batch_size(BATCH_RECORDS) || batch.bytes >= BATCH_BYTES || batch.slow_calls >= BATCH_SLOW_CALLS
