@@ -46,7 +46,7 @@ async fn a_trial_finishes_after_its_records_are_corrected() -> Result {
     cli.fails("finish-upgrade", 1, "a trial when you finish it").await?;
     cli.fails("count user --index email --equals ada", 2, "finish the upgrade first").await?;
     cli.text(r#"put user {"id":2,"email":"bob","boss":null}"#).await?;
-    cli.fails("check-upgrade", 1, "store a `user` with the key 9").await?;
+    cli.fails("check-upgrade", 1, "store a `User` with the key 9").await?;
     cli.text(r#"put user {"id":9,"email":"joe","boss":null}"#).await?;
 
     let checked = cli.json("check-upgrade").await?.remove(0);
