@@ -26,6 +26,7 @@ mod import;
 #[cfg(feature = "json")]
 mod json;
 mod live;
+mod merged_put;
 mod origin;
 mod pipeline;
 mod read;

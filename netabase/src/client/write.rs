@@ -14,10 +14,10 @@ use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::Round;
-use crate::cluster::client_message::{Read, Request, ServerError, WriteId};
-use crate::command::{Outcome, Refusal, RequestId, Write};
+use crate::cluster::client_message::{Read, Request, ServerError, ValueHash, WriteId};
+use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::{MERGED_BYTES_MAX, READ_EARLIER};
+use crate::eventual::{Basis, MERGED_BYTES_MAX};
 use crate::level::Level;
 use crate::schema::Plan;
 use crate::schema::merge::{self, Stamp, StampChange, StampSource};
@@ -32,17 +32,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Shared {
-    /// Makes a write to an eventually consistent record. With `replaced`, this must still be the stored value. Otherwise
-    /// changes nothing and returns `None`. A member of protocol level 3 detects the repetition of a `request`.
+    /// Makes a write to an eventually consistent record. A member of protocol level 3 detects the repetition of a `request`.
     ///
     /// # Errors
     /// [`Error::ConnectionLost`] or [`Error::Timeout`] if a member has received the write and its answer is lost.
-    pub(crate) async fn write(
-        &self,
-        request: Option<RequestId>,
-        replaced: Option<Bytes>,
-        write: Write,
-    ) -> Result<Option<Outcome>> {
+    pub(crate) async fn write(&self, request: Option<RequestId>, basis: Basis, write: Write) -> Result<Applied> {
         if let Some(refusal) = self.submitter.refusal() {
             return Err(refusal);
         }
@@ -52,30 +46,41 @@ impl Shared {
             let record = known.map(|vtable| vtable.name.to_owned()).unwrap_or_default();
             return Err(Error::RecordTooLarge { record, bytes, bytes_max });
         }
-        let replaces = || {
-            // A member below protocol level 5 refuses an insert with a mark.
-            if matches!(write, Write::Insert { .. }) && !self.member_supports(Level::FIFTH) {
-                return None;
-            }
-            replaced.as_ref().map(|value| self.hash_for_member(value))
-        };
-        let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
-            Some(request) => Request::WriteOnce { id, request, replaces: replaces(), write: self.for_member(&write) },
-            None => Request::Write { id, replaces: replaces(), write: self.for_member(&write) },
+
+        let mut outcome = self.send_on(request, &basis, &write).await?;
+        if outcome.is_none() && basis.may_undo_removal() {
+            // A member of 0.1.3 has taken the basis for the hash of another value, and has changed nothing.
+            outcome = self.send_on(request, &Basis::Nothing, &write).await?;
+        }
+        let applied = match (outcome, basis) {
+            (Some(outcome), _) => outcome.map_err(|refusal| refusal.into_error(&self.catalog))?,
+            (None, Basis::Stored(_)) => return Err(Error::Conflict),
+            // The member breaks the protocol.
+            (None, _) => return Err(Error::ConnectionLost),
         };
 
-        // An older member gets no stamp, and would store the record.
-        let is_merged = self.catalog.record(write.record()).is_some_and(|vtable| vtable.merged.is_some());
-        let only_asks = is_merged && write.value().is_some_and(|value| Stamp::of(value).only_asks());
-        let level = if only_asks { Level::FIFTH } else { Level::FIRST };
-        let outcome = self.send_write(level, bytes, message).await?;
-
-        if let Some(Ok(applied)) = &outcome
-            && let Some((change, member)) = applied.number.zip(self.used_member())
-        {
+        if let Some((change, member)) = applied.number.zip(self.used_member()) {
             lock(&self.own_marks).add(StampChange::from(change).mark, member);
         }
-        Ok(outcome)
+        Ok(applied)
+    }
+
+    /// Returns `None` if the member has another value than that of the basis.
+    async fn send_on(&self, request: Option<RequestId>, basis: &Basis, write: &Write) -> Result<Option<Outcome>> {
+        let replaces = || self.hash_for_member(basis, write);
+        let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
+            Some(request) => Request::WriteOnce { id, request, replaces: replaces(), write: self.for_member(write) },
+            None => Request::Write { id, replaces: replaces(), write: self.for_member(write) },
+        };
+
+        let record = write.record();
+        let is_merged = self.catalog.record(record).is_some_and(|vtable| vtable.merged.is_some());
+        if is_merged && write.value().is_some_and(|value| Stamp::of(value).only_asks()) {
+            // An older member gets no stamp, and would store the record.
+            let answer = self.send_write(Level::FIFTH, write.payload_bytes(), message).await?;
+            return Ok(answer.or(Some(Err(Refusal::AlreadyExists { record }))));
+        }
+        self.send_write(Level::FIRST, write.payload_bytes(), message).await
     }
 
     /// Adjusts the stamp of a write to the current member.
@@ -104,12 +109,15 @@ impl Shared {
         }
     }
 
-    /// A mark of edited fields is sent as it is. A member below protocol level 5 stores all fields instead.
-    fn hash_for_member(&self, replaced: &[u8]) -> [u8; 32] {
-        match merge::EditedFields::of_mark(replaced).and(<[u8; 32]>::try_from(replaced).ok()) {
-            Some(mark) if self.member_supports(Level::FIFTH) => mark,
-            Some(_) => blake3::hash(&READ_EARLIER).into(),
-            None => blake3::hash(replaced).into(),
+    /// A message has each basis in the place of the hash of a stored value. No value is empty.
+    fn hash_for_member(&self, basis: &Basis, write: &Write) -> Option<ValueHash> {
+        match basis {
+            Basis::Nothing => None,
+            Basis::Stored(value) => Some(blake3::hash(value).into()),
+            Basis::Edit(edited) if self.member_supports(Level::FIFTH) => Some(edited.to_mark()),
+            // An older member refuses an insert with a basis, and stores all fields of a put.
+            Basis::Edit(_) if matches!(write, Write::Insert { .. }) => None,
+            Basis::Edit(_) | Basis::EarlierRead => Some(blake3::hash(&[]).into()),
         }
     }
 
@@ -129,16 +137,15 @@ impl Shared {
     pub(crate) async fn remove_selected(&self, plan: &Plan, keys: Vec<Bytes>, removed: &mut u64) -> Result<()> {
         let bytes = keys.iter().map(Bytes::len).sum();
         let request = |id| Request::Remove { id, plan: plan.clone(), keys: keys.clone() };
-        let into_error = |refusal: Refusal| refusal.into_error(&self.catalog);
         if let Some(outcome) = self.send_write(Level::THIRD, bytes, request).await? {
-            *removed += outcome.map_err(into_error)?.number.unwrap_or(0);
+            *removed += outcome.map_err(|refusal| refusal.into_error(&self.catalog))?.number.unwrap_or(0);
             return Ok(());
         }
 
-        let remove = |key| self.write(None, None, Write::Remove { record: plan.record, key });
+        let remove = |key| self.write(None, Basis::Nothing, Write::Remove { record: plan.record, key });
         let outcomes = join_all(keys.into_iter().map(remove)).await;
-        *removed += outcomes.iter().filter(|it| matches!(it, Ok(Some(Ok(applied))) if applied.existed)).count() as u64;
-        outcomes.into_iter().try_for_each(|outcome| outcome?.transpose().map(drop).map_err(into_error))
+        *removed += outcomes.iter().flatten().filter(|applied| applied.existed).count() as u64;
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
     /// Sends a request with `bytes` of keys and values. Returns `None` without a change if the member lacks `level`.

@@ -12,6 +12,7 @@ use crate::cluster::client_message::ServerError;
 use crate::cluster::tool_message::{RemovedRecords, UndoRequest};
 use crate::command::Action;
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::machine::{RemovalRounds, Removals, Undo, UndoBatch, UndoReport};
 use crate::rights::Access;
 use crate::storage::View;
@@ -117,10 +118,11 @@ impl<'r> Records<'r> {
     async fn commit(&self, batch: &mut UndoBatch) -> Result<u64> {
         let transaction = std::mem::take(&mut batch.transaction);
         if self.are_eventual {
-            let insert = |write| self.parts.gate.write_eventual(self.access, None, None, None, write, async { false });
+            let insert =
+                |write| self.parts.gate.write_eventual(self.access, None, None, Basis::Nothing, write, async { false });
             let outcomes = try_join_all(transaction.writes.into_iter().map(insert)).await?;
             for (write, outcome) in outcomes.into_iter().enumerate() {
-                if let Some(Err(refusal)) = outcome {
+                if let Err(refusal) = outcome {
                     batch.on_refusal(write, refusal, &self.parts.catalog);
                 }
             }

@@ -23,7 +23,7 @@ use super::vtables::{check_removal, record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
 use crate::command::{Refusal, RequestId, Write};
 use crate::error::Error;
-use crate::eventual::{READ_EARLIER, REMOVAL_KEYS_MAX};
+use crate::eventual::{Basis, REMOVAL_KEYS_MAX};
 use crate::level::Level;
 use crate::rights::ValueForm;
 use crate::schema::merge::EditedFields;
@@ -141,23 +141,20 @@ impl EventualWrites {
         if is_retired && self.parts.replica.versions().active(record).is_none() {
             return Ok(Some(Err(Refusal::UnknownRecord { record })));
         }
-        let replaced = match replaces {
-            None => None,
-            Some(seen) if seen == hash(&READ_EARLIER) => Some(READ_EARLIER),
-            Some(seen) if EditedFields::of_mark(&seen).is_some() => Some(Bytes::copy_from_slice(&seen)),
+        let basis = match replaces.map(|seen| (seen, EditedFields::of_mark(&seen))) {
+            None => Basis::Nothing,
+            Some((_, Some(edited))) => Basis::Edit(edited),
+            Some((seen, None)) if seen == hash(&[]) => Basis::EarlierRead,
             // The answer must not confirm a guess of a value that the client may not read.
-            Some(seen) => match self.value_behind(client, &write, seen, older_version)? {
-                Some(value) => Some(value),
+            Some((seen, None)) => match self.value_behind(client, &write, seen, older_version)? {
+                Some(value) => Basis::Stored(value),
                 None => return Ok(None),
             },
         };
 
         let catch_up = self.parts.catches_up_from(self.parts.replica.applied());
-        self.parts
-            .gate
-            .write_eventual(access, older_version, request, replaced, write, catch_up)
-            .await
-            .map_err(write_error)
+        let outcome = self.parts.gate.write_eventual(access, older_version, request, basis, write, catch_up).await;
+        Ok(Some(outcome.map_err(write_error)?).filter(|outcome| *outcome != Err(Refusal::Conflict)))
     }
 
     /// Returns the current value of the record, if a get would return it with this hash.

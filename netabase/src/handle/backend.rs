@@ -36,7 +36,7 @@ use crate::cluster::Event;
 use crate::command::{Applied, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
-use crate::eventual::ExchangedRecords;
+use crate::eventual::{Author, Basis, ExchangedRecords};
 use crate::memory::Memory;
 use crate::network::Network;
 use crate::schema::{Plan, RecordId, RecordVtable};
@@ -95,15 +95,9 @@ pub(crate) trait Running: Backend {
         false
     }
 
-    /// Makes a write to an eventually consistent record. With `replaced`, this must still be the stored value. Otherwise
-    /// changes nothing and returns `None`. Repetitions with the same request id count once in each copy.
-    fn write_eventual(
-        &self,
-        request: Option<RequestId>,
-        replaced: Option<Bytes>,
-        write: Write,
-    ) -> BoxFuture<'_, Result<Option<Applied>>> {
-        Box::pin(write_to_copy(self, request, replaced, write))
+    /// Makes a write to an eventually consistent record. Repetitions with the same request id count once in each copy.
+    fn write_eventual(&self, request: Option<RequestId>, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
+        Box::pin(write_to_copy(self, request, basis, write))
     }
 
     /// Returns the plain fields of an eventually consistent record, if a program with a later version has written them.
@@ -158,12 +152,12 @@ impl dyn Backend {
 async fn write_to_copy(
     backend: &(impl Running + ?Sized),
     request: Option<RequestId>,
-    replaced: Option<Bytes>,
+    basis: Basis,
     write: Write,
-) -> Result<Option<Applied>> {
+) -> Result<Applied> {
     let records = backend.exchanged("write")?.records;
-    let outcome = records.write(request, replaced, write).await?;
-    outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
+    let outcome = records.write(Author::default(), request, basis, write).await?;
+    outcome.map_err(|refusal| refusal.into_error(records.catalog()))
 }
 
 async fn later_fields_in_copy(

@@ -10,9 +10,9 @@ use futures::future::join_all;
 use tokio::sync::Semaphore;
 
 use super::encode::{encode, encode_unmarked};
+use super::merged_put::put_merged;
 use super::origin::Origin;
 use super::pipeline::{Grouping, IN_FLIGHT_MAX, Keyed, Outcomes, run_all, run_in_groups};
-use super::save::{IfExists, save};
 use super::write::submit;
 use super::{Answer, Receipt};
 use crate::command::{Transaction, Write};
@@ -38,7 +38,7 @@ pub(super) fn put_all<S: Schema, R: RecordOf<S>>(
             )
         });
         let window = origin.window();
-        let put = move |record| save::<S, R>(origin.clone(), record, IfExists::Merge);
+        let put = move |record| Answer::pending(put_merged::<S, R>(origin.clone(), record));
         return Answer::pending(run_all(sized, IN_FLIGHT_MAX, window, put));
     }
 

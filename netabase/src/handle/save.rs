@@ -1,52 +1,73 @@
-//! The put or the insert of a record with merged fields. `schema/merge/save.rs` has its rules.
+//! The one way in which a call changes an eventually consistent record that it must read first.
+//!
+//! ```text
+//! read ─▶ the change of the call ─▶ write
+//!   ▲                                 │
+//!   └──── another write was first ────┘
+//! ```
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
-use super::encode::encode;
 use super::origin::Origin;
-use super::{Answer, Receipt};
-use crate::command::Write;
+use crate::command::{Applied, Write};
 use crate::error::{Error, Result};
-use crate::eventual::READ_EARLIER;
+use crate::eventual::Basis;
 use crate::read::StoredType;
-use crate::schema::merge::{Save, Stamp, check_assigned};
-use crate::schema::{Key, RecordOf, Schema};
 
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum IfExists {
-    Merge,
-    Fail,
+/// Where a call reads and writes, with its request id and its rights.
+pub(super) trait Target: Sync {
+    fn read_value(&self, record: StoredType, key: Vec<u8>) -> BoxFuture<'_, Result<Option<Bytes>>>;
+
+    fn write_on(&self, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>>;
 }
 
-pub(super) fn save<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R, if_exists: IfExists) -> Answer<Receipt> {
-    Answer::pending(async move {
-        let stored_type = StoredType::of::<S, R>();
-        let save = Save::begin(&mut record).await?;
-        let mut value = save.stamp().attach(&encode::<S, R>(&origin, &record)?);
-        let insert = Write::Insert { record: stored_type.id, value: value.clone() };
-        if if_exists == IfExists::Fail {
-            return send(&origin, &save, insert).await;
-        }
+impl Target for Origin {
+    fn read_value(&self, record: StoredType, key: Vec<u8>) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(self.get(record, key))
+    }
 
-        if save.has_foreign_value() {
-            let key = record.key().to_bytes();
-            let mut stored = origin.get(stored_type, key.clone()).await?;
-            // A put would ignore the value if another call creates the record first.
-            if stored.is_none() {
-                match send(&origin, &save, insert).await {
-                    Err(Error::AlreadyExists { .. }) => stored = origin.get(stored_type, key).await?,
-                    inserted => return inserted,
-                }
-            }
-            if let Some(stored) = stored {
-                check_assigned(&mut record, &stored)?;
-                if *save.stamp() == Stamp::default() {
-                    value = Stamp::of_plain(&value).attach(&value);
-                }
-            }
-        }
-        send(&origin, &save, Write::Put { record: stored_type.id, value }).await
-    })
+    fn write_on(&self, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
+        self.write_eventual(None, basis, write)
+    }
+}
+
+/// What a call makes of the stored value.
+pub(super) enum Change {
+    None,
+    /// Takes the place of the value that was read. If there was none, the key must still have none.
+    Replace(Bytes),
+    /// Is stored whatever the key has by then.
+    Put(Basis, Bytes),
+}
+
+/// Stores a change of the record with this key. Returns `None` for [`Change::None`].
+pub(super) async fn save<Fut: Future<Output = Result<Change>>>(
+    target: &dyn Target,
+    record_type: StoredType,
+    key: &[u8],
+    change: impl Fn(Option<Bytes>) -> Fut,
+) -> Result<Option<Applied>> {
+    let record = record_type.id;
+    let mut was_insert_refused = false;
+    loop {
+        let stored = target.read_value(record_type, key.to_vec()).await?;
+        let (basis, write) = match (change(stored.clone()).await?, stored) {
+            (Change::None, _) => return Ok(None),
+            (Change::Put(basis, value), _) => (basis, Write::Put { record, value }),
+            (Change::Replace(value), Some(stored)) => (Basis::Stored(stored), Write::Put { record, value }),
+            // The rules hide the record, so no insert would ever succeed.
+            (Change::Replace(value), None) if was_insert_refused => (Basis::Nothing, Write::Put { record, value }),
+            (Change::Replace(value), None) => (Basis::Nothing, Write::Insert { record, value }),
+        };
+
+        let is_insert = matches!(write, Write::Insert { .. });
+        was_insert_refused = match target.write_on(basis, write).await {
+            Err(Error::Conflict) => false,
+            Err(Error::AlreadyExists { .. }) if is_insert => true,
+            outcome => return outcome.map(Some),
+        };
+    }
 }
 
 /// A put finds an existing record in its way only if that may have replaced the one which it has read.
@@ -57,44 +78,4 @@ pub(super) fn explain_replaced(error: Error) -> Error {
          have read: read it again, or store yours under a new key"
     );
     Error::InvalidCall { call: "write", reason }
-}
-
-async fn send(origin: &Origin, save: &Save, write: Write) -> Result<Receipt> {
-    // An insert stores the values as they are, also if the removed record had newer ones.
-    let replaced = (save.was_read_here() && matches!(write, Write::Put { .. })).then_some(READ_EARLIER);
-    send_marked(origin, save, replaced, write).await
-}
-
-/// `replaced` is no stored value, but a mark that says what the write has read.
-pub(super) async fn send_marked(
-    origin: &Origin,
-    save: &Save,
-    replaced: Option<Bytes>,
-    write: Write,
-) -> Result<Receipt> {
-    match write_once(origin, save, replaced, write.clone()).await? {
-        Some(receipt) => Ok(receipt),
-        // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
-        None => write_once(origin, save, None, write).await?.ok_or(Error::ConnectionLost),
-    }
-}
-
-/// The value of the write must have the stamp of the save. Returns `None` if the stored value is no longer `replaced`.
-pub(super) async fn write_once(
-    origin: &Origin,
-    save: &Save,
-    replaced: Option<Bytes>,
-    write: Write,
-) -> Result<Option<Receipt>> {
-    let is_put = matches!(write, Write::Put { .. });
-    save.on_send();
-    let outcome = origin.write_eventual(None, replaced, write).await;
-    match &outcome {
-        Ok(Some(applied)) => save.on_stored(applied.number),
-        Err(error) if error.may_have_happened() => {}
-        Ok(None) | Err(_) => save.on_refused(),
-    }
-
-    let outcome = if is_put { outcome.map_err(explain_replaced) } else { outcome };
-    Ok(outcome?.map(Receipt::local))
 }

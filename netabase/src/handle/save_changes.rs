@@ -1,11 +1,14 @@
 //! Stores the difference between two versions of a record. `schema/merge/changes.rs` finds it.
 
+use bytes::Bytes;
+
 use super::encode::{encode, encode_unmarked};
+use super::merged_put::Tracked;
 use super::origin::Origin;
-use super::save::{send_marked, write_once};
+use super::save::{Change, explain_replaced, save};
 use super::{Answer, Netabase, Receipt};
-use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::read::StoredType;
 use crate::schema::merge::{Changes, IfMissing, Stamp, StampSource};
 use crate::schema::{Key, RecordOf, RecordVtable, Schema};
@@ -45,38 +48,37 @@ impl<S: Schema> Netabase<S> {
 }
 
 async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, mut after: R) -> Result<Receipt> {
-    let (changes, save) = Changes::begin(&mut before, &mut after).await?;
+    let (changes, begun) = Changes::begin(&mut before, &mut after).await?;
     if changes.is_empty() {
         return Ok(Receipt::nothing());
     }
 
-    let stored_type = StoredType::of::<S, R>();
-    let put = |value| Write::Put { record: stored_type.id, value };
-    let key = after.key().to_bytes();
     // Only once, since a second encoding would mark the texts as a repetition.
     let mut value = encode::<S, R>(&origin, &after)?;
     if R::__VTABLE.merged.is_some() {
-        value = save.stamp().clone().with_source(StampSource::ThisDatabase).attach(&value);
+        value = begun.stamp().clone().with_source(StampSource::ThisDatabase).attach(&value);
     }
+    let lacks_stamp = R::__VTABLE.merged.is_some() && begun.stamp().last().is_none();
+    let target = Tracked { origin, save: begun };
 
-    let lacks_stamp = R::__VTABLE.merged.is_some() && save.stamp().last().is_none();
-    while let Some(stored) = origin.get(stored_type, key.clone()).await? {
-        let mut changed = changes.apply(&after, &value, &stored, |record| encode_unmarked::<S, R>(&origin, record))?;
+    let change = async |stored: Option<Bytes>| {
+        let Some(stored) = stored else {
+            // The rules may hide a record.
+            let whole = lacks_stamp.then(|| Stamp::of_unstamped(None, true, IfMissing::Wait).attach(&value));
+            return Ok(Change::Put(
+                Basis::Edit(changes.edited_fields(R::__VTABLE.version)),
+                whole.unwrap_or(value.clone()),
+            ));
+        };
+        let mut changed = changes.apply(&after, &value, &stored, |it| encode_unmarked::<S, R>(&target.origin, it))?;
         if lacks_stamp {
             let lacks_plain = !Changes::knows_plain_fields([&before, &after], &stored)?;
             changed = Stamp::of_unstamped(None, lacks_plain, IfMissing::Copy).attach(&changed);
         }
-        if let Some(receipt) = write_once(&origin, &save, Some(stored), put(changed)).await? {
-            return Ok(receipt);
-        }
-    }
-
-    // The rules may hide a record.
-    if lacks_stamp {
-        value = Stamp::of_unstamped(None, true, IfMissing::Wait).attach(&value);
-    }
-    let mark = changes.edited_fields(R::__VTABLE.version).to_mark();
-    send_marked(&origin, &save, Some(mark), put(value)).await
+        Ok(Change::Replace(changed))
+    };
+    let applied = save(&target, StoredType::of::<S, R>(), &after.key().to_bytes(), &change).await;
+    Ok(applied.map_err(explain_replaced)?.map_or_else(Receipt::nothing, Receipt::local))
 }
 
 pub(super) fn agreed_type(vtable: &RecordVtable) -> Error {

@@ -12,6 +12,7 @@ use super::write::submit;
 use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::read::StoredType;
 use crate::schema::merge::EditedFields;
 use crate::schema::{IntoKey, Key, RecordOf, Schema};
@@ -131,7 +132,7 @@ pub(super) fn restore(
         let has_field_times = has_merged_fields || vtable.separate.is_some();
         let edited =
             if has_field_times { EditedFields::none(vtable.version) } else { EditedFields::all(vtable.version) };
-        let mark = Some(edited.to_mark());
+        let basis = Basis::Edit(edited);
         // An insert would store a copy of the merged fields.
         let write_of =
             |value| if has_merged_fields { Write::Put { record, value } } else { Write::Insert { record, value } };
@@ -139,15 +140,11 @@ pub(super) fn restore(
         match later_fields {
             Some(later) if has_copy => {
                 let copy = origin.exchanged("restore_record")?.records;
-                copy.write_with_later_fields(mark, write_of(value), later).await.map(Receipt::local)
+                copy.write_with_later_fields(basis, write_of(value), later).await.map(Receipt::local)
             }
             later => {
                 let write = write_of(later.map(|later| vtable.with_plain(&value, &later)).unwrap_or(value));
-                match origin.write_eventual(None, mark, write.clone()).await? {
-                    Some(applied) => Ok(Receipt::local(applied)),
-                    // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
-                    None => submit(origin, vtable, None, write).await,
-                }
+                origin.write_eventual(None, basis, write).await.map(Receipt::local)
             }
         }
     })

@@ -1,16 +1,23 @@
 //! Writes: each one returns after it is durable and applied here.
 
+use std::sync::Mutex;
+
 use bytes::Bytes;
 
 use super::bulk::put_all;
 use super::encode::{check_size, encode, encode_update};
+use super::merged_put::{insert_merged, put_merged};
 use super::origin::Origin;
-use super::save::{IfExists, save};
+use super::save::{Change, save};
 use super::{Answer, Netabase, Receipt};
 use crate::command::{RequestId, Write};
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::eventual::Basis;
 use crate::read::StoredType;
 use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, merge};
+use crate::sync::lock;
 
 impl<S: Schema> Netabase<S> {
     /// Stores a record. Replaces the record with the same key, if there is one.
@@ -106,7 +113,7 @@ impl<S: Schema> Netabase<S> {
     /// [`request_id`](Self::request_id).
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
         if const { R::__VTABLE.merged.is_some() } {
-            return save::<S, R>(self.origin.clone(), record, IfExists::Merge);
+            return Answer::pending(put_merged::<S, R>(self.origin.clone(), record));
         }
         let value = encode::<S, R>(&self.origin, &record);
         submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Put { record, value })
@@ -138,7 +145,7 @@ impl<S: Schema> Netabase<S> {
     /// [`put_record`](Self::put_record).
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
         if const { R::__VTABLE.merged.is_some() } {
-            return save::<S, R>(self.origin.clone(), record, IfExists::Fail);
+            return Answer::pending(insert_merged::<S, R>(self.origin.clone(), record));
         }
         let value = encode::<S, R>(&self.origin, &record);
         submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Insert { record, value })
@@ -315,36 +322,32 @@ async fn run_write(
         return super::agreed_write::submit(&origin, vtable, request.map(super::request::Request::new).as_ref(), write)
             .await;
     }
-    // Only a member that breaks the protocol returns `None` here.
-    origin.write_eventual(request, None, write).await?.map(Receipt::local).ok_or(Error::ConnectionLost)
+    origin.write_eventual(request, Basis::Nothing, write).await.map(Receipt::local)
 }
 
-/// Updates an eventually consistent record. Starts again if another write on the same node changed it in the meantime.
 async fn update_eventual<S: Schema, R: RecordOf<S>>(
     origin: &Origin,
     key: &R::Key,
     change: &(impl Fn(&mut R) + Send + Sync),
 ) -> Result<Option<(Receipt, R)>> {
-    let (record_id, key) = (RecordId::of_member::<S, R>(), key.to_bytes());
-    loop {
-        let Some(before) = origin.get(StoredType::of::<S, R>(), key.clone()).await? else { return Ok(None) };
-        let merge::Update { mut record, value, is_exact } = merge::update(
-            &before,
-            |record| apply_change(record, change),
-            |record| encode_update::<S, R>(origin, record, Some(&before)),
-        )?;
-        if let Some(applied) =
-            origin.write_eventual(None, Some(before.clone()), Write::Put { record: record_id, value }).await?
-        {
-            merge::mark_updated(&mut record, &before, applied.number);
-            // The write has happened, so a failed read must not make the caller repeat it.
-            if !is_exact
-                && let Ok(Some(stored)) = origin.get(StoredType::of::<S, R>(), key).await
-                && let Ok(joined) = merge::with_merged_fields(Ok(record.__clone()), &stored)
-            {
-                record = joined;
-            }
-            return Ok(Some((Receipt::local(applied), record)));
-        }
+    let key = key.to_bytes();
+    let last = Mutex::new(None);
+    let update = async |stored: Option<Bytes>| {
+        let Some(before) = stored else { return Ok(Change::None) };
+        let encode = |record: &R| encode_update::<S, R>(origin, record, Some(&before));
+        let update = merge::update(&before, |record| apply_change(record, change), encode)?;
+        Ok(Change::Replace(lock(&last).insert((before, update)).1.value.clone()))
+    };
+    let applied = save(origin, StoredType::of::<S, R>(), &key, &update).await?;
+    let Some((applied, (before, mut update))) = applied.zip(lock(&last).take()) else { return Ok(None) };
+
+    merge::mark_updated(&mut update.record, &before, applied.number);
+    // The write has happened, so a failed read must not make the caller repeat it.
+    if !update.is_exact
+        && let Ok(Some(stored)) = origin.get(StoredType::of::<S, R>(), key).await
+        && let Ok(joined) = merge::with_merged_fields(Ok(update.record.__clone()), &stored)
+    {
+        update.record = joined;
     }
+    Ok(Some((Receipt::local(applied), update.record)))
 }

@@ -15,7 +15,7 @@ use super::watch_filter::GuardedWatcher;
 use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::{Hub, Start, Watcher};
-use crate::eventual::{DeviceUser, EventualRecords, serve_device};
+use crate::eventual::{Basis, DeviceUser, EventualRecords, serve_device};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Plan, RecordVtable};
 use crate::storage::Views;
@@ -104,11 +104,11 @@ impl Gate {
         access: &Access,
         older_version: Option<u8>,
         request: Option<RequestId>,
-        replaced: Option<Bytes>,
+        basis: Basis,
         write: Write,
         catch_up: impl Future<Output = bool>,
-    ) -> Result<Option<Outcome>> {
-        access.write_eventual(self.records()?, older_version, request, replaced, write, catch_up).await
+    ) -> Result<Outcome> {
+        access.write_eventual(self.records()?, older_version, request, basis, write, catch_up).await
     }
 
     pub(crate) async fn remove_eventual(

@@ -1,12 +1,10 @@
 //! Applies the rights of a user to writes.
 
-use bytes::Bytes;
-
 use super::access::Access;
 use super::removal_order::{Checked, RemovalOrder};
 use crate::command::{Outcome, OwnerId, Refusal, RequestId, Write};
 use crate::error::Result;
-use crate::eventual::{Author, EventualRecords};
+use crate::eventual::{Author, Basis, EventualRecords};
 use crate::machine::{OpenTransaction, WriteRules, last_number};
 use crate::schema::{RecordId, RecordVtable};
 use crate::storage::{Rows, as_number};
@@ -24,17 +22,17 @@ impl Access {
         records: &EventualRecords,
         older_version: Option<u8>,
         request: Option<RequestId>,
-        replaced: Option<Bytes>,
+        basis: Basis,
         write: Write,
         catch_up: impl Future<Output = bool>,
-    ) -> Result<Option<Outcome>> {
+    ) -> Result<Outcome> {
         let request = request.map(|request| self.user().map_or(request, |user| of_user(request, user)));
         let author = Author { rights: self.rights(), older_version };
-        let commit = || records.write_as(author.clone(), request, replaced.clone(), write.clone());
+        let commit = || records.write(author.clone(), request, basis.clone(), write.clone());
         let outcome = commit().await?;
 
         let reads_agreed = |record| self.write_rule_reads(record) || self.scoped_type(record).is_some();
-        let may_be_outdated = matches!(outcome, Some(Err(Refusal::NotAllowed { record })) if reads_agreed(record));
+        let may_be_outdated = matches!(outcome, Err(Refusal::NotAllowed { record }) if reads_agreed(record));
         if may_be_outdated && catch_up.await { commit().await } else { Ok(outcome) }
     }
 

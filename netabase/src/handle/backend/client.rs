@@ -17,7 +17,7 @@ use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
-use crate::eventual::ExchangedRecords;
+use crate::eventual::{Basis, ExchangedRecords};
 use crate::handle::create::NumberPool;
 #[cfg(feature = "json")]
 use crate::handle::json::KeptStamps;
@@ -138,20 +138,12 @@ impl Running for ClientBackend {
         true
     }
 
-    fn write_eventual(
-        &self,
-        request: Option<RequestId>,
-        replaced: Option<Bytes>,
-        write: Write,
-    ) -> BoxFuture<'_, Result<Option<Applied>>> {
+    fn write_eventual(&self, request: Option<RequestId>, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
         let shared = &self.client.shared;
         if shared.stores(write.record()) {
-            return Box::pin(write_to_copy(self, request, replaced, write));
+            return Box::pin(write_to_copy(self, request, basis, write));
         }
-        Box::pin(async move {
-            let outcome = shared.write(request, replaced, write).await?;
-            outcome.transpose().map_err(|refusal| refusal.into_error(&shared.catalog))
-        })
+        Box::pin(shared.write(request, basis, write))
     }
 
     fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {

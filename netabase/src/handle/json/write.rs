@@ -19,6 +19,7 @@ mod web_page;
 mod whole;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde_json::Value;
 
 #[cfg(feature = "tools")]
@@ -27,14 +28,19 @@ use super::{JsonQuery, JsonRecords, RecordType, invalid};
 #[cfg(doc)]
 use crate::Netabase;
 use crate::command::{Applied, Write};
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::eventual::Basis;
 use crate::handle::Receipt;
 use crate::handle::bulk::write_all;
 use crate::handle::create::new_key;
 use crate::handle::encode::check_size;
 use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
 use crate::handle::removal::remove_all;
+use crate::handle::save::{Change, Target, save};
 use crate::handle::write::submit;
+use crate::read::StoredType;
 use crate::schema::Generator;
 
 impl JsonRecords {
@@ -72,7 +78,7 @@ impl JsonRecords {
             return self.submit(record_type, insert).await;
         }
 
-        let applied = self.origin()?.write_eventual(self.request, None, insert).await?.ok_or(Error::ConnectionLost)?;
+        let applied = self.write_on(Basis::Nothing, insert).await?;
         self.stamps(record_type).on_stored(record, None, applied.number);
         Ok(Receipt::local(applied))
     }
@@ -205,51 +211,44 @@ impl JsonRecords {
         if !record_type.newest()?.has_merged_fields() {
             return self.submit(record_type, Write::Put { record: record_type.id, value }).await;
         }
-        let origin = self.origin()?;
-        let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
-        let applied = self.put_merged(record_type, record, || self.stored(record_type, key.clone()), commit).await?;
+        let Some(applied) = self.put_merged(self, record_type, &key, record).await? else {
+            return Ok(Receipt::nothing());
+        };
         self.stamps(record_type).on_stored(record, None, applied.number);
         Ok(Receipt::local(applied))
     }
 
-    /// Changes the merged fields from their current values to those of `record`. `commit` gets the value that the write
-    /// replaces, and returns `None` if that has changed meanwhile.
-    pub(super) async fn put_merged<
-        ReadFut: Future<Output = Result<Option<Bytes>>>,
-        Fut: Future<Output = Result<Option<Applied>>>,
-    >(
+    /// Changes the merged fields from their current values to those of `record`.
+    pub(super) async fn put_merged(
         &self,
+        target: &dyn Target,
         record_type: RecordType<'_>,
+        key: &[u8],
         record: &Value,
-        read: impl Fn() -> ReadFut,
-        commit: impl Fn(Option<Bytes>, Write) -> Fut,
-    ) -> Result<Applied> {
+    ) -> Result<Option<Applied>> {
         // A new record with a text counts as read: it can undo a removal, and equal templates count once. Two first likes must add up.
         let has_text =
             record_type.newest()?.merged_names().any(|name| record[name].as_str().is_some_and(|text| !text.is_empty()));
         let as_read = has_text.then_some(record);
 
-        let mut was_insert_refused = false;
-        loop {
-            let before = read().await?;
-            let json = before.as_ref().map(|before| record_type.to_json(before));
-            let (_, value) = self.checked(record_type, record, json.as_ref().or(as_read)).await?;
-
-            // Two puts of a new record with 2 likes would store 4, so the second one must fail and read again. If it still
-            // finds nothing, the rules hide the record, and no insert would ever succeed.
-            let inserts = before.is_none() && !was_insert_refused;
-            let record = record_type.id;
-            let write = if inserts { Write::Insert { record, value } } else { Write::Put { record, value } };
-            was_insert_refused = match commit(before, write).await {
-                Ok(Some(applied)) => return Ok(applied),
-                Ok(None) => false,
-                Err(Error::AlreadyExists { .. }) if inserts => true,
-                Err(error) => return Err(error),
-            };
-        }
+        let change = async |stored: Option<Bytes>| {
+            let before = stored.map(|stored| record_type.to_json(&stored));
+            Ok(Change::Replace(self.checked(record_type, record, before.as_ref().or(as_read)).await?.1))
+        };
+        save(target, record_type.stored_type(), key, &change).await
     }
 
     pub(super) async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {
         submit(self.origin()?, record_type.vtable, self.request, write).await
+    }
+}
+
+impl Target for JsonRecords {
+    fn read_value(&self, record: StoredType, key: Vec<u8>) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(self.backend.records(record.vtable).get(record, key))
+    }
+
+    fn write_on(&self, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
+        Box::pin(async move { self.origin()?.write_eventual(self.request, basis, write).await })
     }
 }

@@ -2,6 +2,7 @@
 
 mod comebacks;
 mod late_writes;
+mod missing_records;
 mod other_reads;
 
 use std::time::Duration;

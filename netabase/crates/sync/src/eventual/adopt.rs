@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::local_copy::{CopyRole, LocalCopy};
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::schema::Catalog;
 use crate::storage::{Engine, Rows, StoreError, View, layout};
 
@@ -34,7 +35,9 @@ pub fn adopt_records(
             {
                 batch_bytes += key.len() + row.len();
                 let (_, value) = layout::split_record_value(&row).ok_or_else(damaged)?;
-                batch.write(&Write::Put { record, value })?.map_err(|refusal| refusal.into_error(catalog))?;
+                batch
+                    .write(&Basis::Nothing, &Write::Put { record, value })?
+                    .map_err(|refusal| refusal.into_error(catalog))?;
             }
             batch.install()?;
             copy.flush()?;

@@ -17,10 +17,11 @@ use self::pruner::{FreeBytes, Pruner};
 pub(super) use self::read_wait::OtherNodes;
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 pub(super) use self::unsent::Unsent;
+use super::basis::Basis;
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
 use super::layout::{self, WriteKind};
-use super::local_copy::{Batch, FormCheck, LocalCopy, PushOutcome, READ_EARLIER, Received, Rights, load_unread};
+use super::local_copy::{Batch, FormCheck, LocalCopy, PushOutcome, Received, Rights, load_unread};
 use super::message::Page;
 use super::row::{Row, Vector};
 use super::scopes::EarlierForms;
@@ -34,7 +35,6 @@ use crate::machine::ArchiveSource;
 use crate::memory::Memory;
 use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
-use crate::schema::merge::EditedFields;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Engine, Rows, View, Views};
 use crate::tasks::{self, Thread, time};
@@ -122,30 +122,19 @@ impl EventualRecords {
         self.upgrades.follow(Box::new(source));
     }
 
-    /// Stores or removes a record. Returns when that is durable here. With `replaced`, this must still be the stored value.
-    /// Otherwise changes nothing and returns `None`. With a request id, does this once: repetitions change nothing and return the
-    /// outcome of the first call.
+    /// Stores or removes a record, if the rights of its author allow it. Returns when that is durable here. With a request id, does this
+    /// once: repetitions change nothing and return the outcome of the first call.
     pub async fn write(
-        &self,
-        request: Option<RequestId>,
-        replaced: Option<Bytes>,
-        write: Write,
-    ) -> Result<Option<Outcome>> {
-        self.write_as(Author::default(), request, replaced, write).await
-    }
-
-    /// Like [`write`](Self::write), if the rights of a user allow it.
-    pub async fn write_as(
         &self,
         author: Author,
         request: Option<RequestId>,
-        replaced: Option<Bytes>,
+        basis: Basis,
         mut write: Write,
-    ) -> Result<Option<Outcome>> {
+    ) -> Result<Outcome> {
         let began = time::now();
         loop {
-            let outcome = self.try_write(author.clone(), request, replaced.clone(), write.clone(), None).await?;
-            if !matches!(outcome, Some(Err(Refusal::UnknownRead { .. }))) {
+            let outcome = self.try_write(author.clone(), request, basis.clone(), write.clone(), None).await?;
+            if !matches!(outcome, Err(Refusal::UnknownRead { .. })) {
                 return Ok(outcome);
             }
             match read_wait::next_attempt(write, began, self.other_nodes.as_ref()).await {
@@ -160,17 +149,17 @@ impl EventualRecords {
         &self,
         author: Author,
         request: Option<RequestId>,
-        replaced: Option<Bytes>,
+        basis: Basis,
         mut write: Write,
         retried: Option<u64>,
-    ) -> Result<Option<Outcome>> {
+    ) -> Result<Outcome> {
         let _timer = self.writes.start();
         let vtable = self.catalog.record(write.record());
         let mut writer = match vtable.map(|vtable| self.upgrades.convert(vtable, &mut write)).transpose() {
             Ok(converted) => author.older_version.map(Writer::OlderProgram).or(converted.flatten()),
-            Err(refusal) => return Ok(Some(Err(refusal))),
+            Err(refusal) => return Ok(Err(refusal)),
         };
-        if replaced.is_some() {
+        if basis != Basis::Nothing {
             writer = writer.or_else(|| Writer::of_update(vtable?, write.value()?));
         }
 
@@ -180,7 +169,7 @@ impl EventualRecords {
             if let Some(error) = batch.scope_error(&write)? {
                 return Ok(Err(error));
             }
-            if replaced.as_ref().is_some_and(|mark| *mark == READ_EARLIER || EditedFields::of_mark(mark).is_some())
+            if basis.may_undo_removal()
                 && let Some(error) = batch.early_save_error(&write)?
             {
                 return Ok(Err(error));
@@ -188,13 +177,13 @@ impl EventualRecords {
             let write_kind = WriteKind::of(&write);
             if let Err(error) = pauses.check() {
                 // After an error, a client would repeat a stored write at another node.
-                let earlier = request.map(|request| batch.once(request, write_kind, |_| Ok(None))).transpose()?;
-                return Ok(earlier.filter(Option::is_some).ok_or(error));
+                let earlier = request.map(|request| batch.earlier_result(request, write_kind)).transpose()?;
+                return Ok(earlier.flatten().ok_or(error));
             }
 
             let store = |batch: &mut Batch<'_>, write: &Write| match writer {
-                Some(writer) => batch.write_in_part(writer, replaced.as_ref(), write),
-                None => batch.write_or_replace(replaced.as_ref(), write),
+                Some(writer) => batch.write_in_part(writer, &basis, write),
+                None => batch.write(&basis, write),
             };
             let apply = |batch: &mut Batch<'_>| match retried {
                 Some(id) => batch.retry_refused(id, write, store),
@@ -214,17 +203,17 @@ impl EventualRecords {
     }
 
     /// Stores a removed record again. This program shows the value of the write, and other nodes get its `later` fields.
-    pub async fn write_with_later_fields(&self, mark: Option<Bytes>, write: Write, later: Bytes) -> Result<Applied> {
+    pub async fn write_with_later_fields(&self, basis: Basis, write: Write, later: Bytes) -> Result<Applied> {
         let _timer = self.writes.start();
         let make = move |batch: &mut Batch<'_>| {
             if let Some(error) = batch.scope_error(&write)?.or(batch.early_save_error(&write)?) {
                 return Ok(Err(error));
             }
-            let outcome = batch.write_or_replace(mark.as_ref(), &write)?;
-            if matches!(outcome, Some(Ok(_))) {
+            let outcome = batch.write(&basis, &write)?;
+            if outcome.is_ok() {
                 batch.add_later_fields(&write, later)?;
             }
-            Ok(outcome.ok_or(Error::Conflict))
+            Ok(Ok(outcome))
         };
         self.change(make).await??.map_err(|refusal| refusal.into_error(&self.catalog))
     }

@@ -19,6 +19,7 @@ use super::message::{Answer, Message, Page, Request, SessionStart, Then, WritePo
 use super::row::{Content, DroppedTombstones, HybridTime, Row, Vector, WriterId};
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::machine::{WriteRules, verify};
 use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::{Engine, MemoryEngine, RowsExt, View};
@@ -160,7 +161,7 @@ impl CheckedCopy {
         let current = key.and_then(|key| self.expected.rows.get(&(write.record(), key)));
         let is_fixed = |row: &Row| self.needs_other_program(row) || row.timestamp.time == HybridTime::MAX;
         let is_valid = self.catalog.record(write.record()).is_some() && !current.is_some_and(is_fixed);
-        let outcome = self.commit(|batch| batch.write(write));
+        let outcome = self.commit(|batch| batch.write(&Basis::Nothing, write));
         assert_eq!(outcome.is_ok(), is_valid, "{write:?}: {outcome:?}");
         self.check();
     }
@@ -409,8 +410,8 @@ pub fn apply_any(catalog: &Catalog, write: &Write) {
         let stored = key.as_ref().and_then(|key| stored_value(&copy.durable_view(), write.record(), key));
         let mut batch = copy.begin_at(0);
         match stored.filter(|_| is_replacement) {
-            Some(stored) => drop(batch.replace(&stored, write).expect("reads cannot fail")),
-            None => drop(batch.write(write).expect("reads cannot fail")),
+            Some(stored) => drop(batch.write(&Basis::Stored(stored), write).expect("reads cannot fail")),
+            None => drop(batch.write(&Basis::Nothing, write).expect("reads cannot fail")),
         }
         install(batch);
         copy.flush().expect("writes cannot fail");

@@ -107,7 +107,6 @@ pub use self::lost::lose_records;
 pub use self::merged::MERGED_BYTES_MAX;
 use self::merged::Merges;
 use self::own_writers::OwnWriters;
-pub use self::own_writes::READ_EARLIER;
 pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 use self::parts::Parts;
 pub use self::pending_versions::reset_pending_versions;

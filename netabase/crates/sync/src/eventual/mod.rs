@@ -27,6 +27,7 @@
 
 mod adopt;
 mod audit;
+mod basis;
 mod checkpoint;
 mod committer;
 mod content_hash;
@@ -71,12 +72,13 @@ mod write_refusal;
 
 pub use self::adopt::adopt_records;
 pub use self::audit::Audit;
+pub use self::basis::Basis;
 pub use self::committer::{Author, EventualRecords};
 pub use self::copy_status::CopyStatus;
 pub use self::events::{SyncEvent, SyncEvents};
 pub use self::local_copy::{
-    MERGED_BYTES_MAX, READ_EARLIER, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck,
-    has_removed_fields, reset_pending_versions, stuck_reasons, stuck_records,
+    MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, has_removed_fields,
+    reset_pending_versions, stuck_reasons, stuck_records,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::{keep_tombstones, lose_records};

@@ -30,6 +30,7 @@ use super::row::{Row, Timestamp, Vector, WriterId};
 use crate::clock::skew_thread_clock;
 use crate::command::{Outcome, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::schema::{Catalog, Key, QueryInternal as _, Record, RecordId};
 use crate::storage::{Engine, MemoryEngine, RowsExt};
 use crate::testing::Random;
@@ -96,7 +97,7 @@ impl Node {
 
     /// Writes, and returns the row to push.
     fn write(&mut self, write: &Write) -> Result<Vec<Row>> {
-        self.commit(|batch| batch.write(write))
+        self.commit(|batch| batch.write(&Basis::Nothing, write))
     }
 
     /// Commits a write of this node, and returns the rows for other nodes.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -16,11 +17,14 @@ use super::{Caller, Condition, Tag};
 use crate::client_server::CATCH_UP_TIMEOUT;
 use crate::command::{Applied, CallKind, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::handle::encode::check_size;
 use crate::handle::json::{RecordType, invalid};
 use crate::handle::removal::with_cascade;
 use crate::handle::request::{Request, transact_once};
+use crate::handle::save::Target;
 use crate::handle::transaction::{Run, TransactOptions, transact};
+use crate::read::StoredType;
 use crate::schema::{RecordId, unreadable_value};
 use crate::tasks::time;
 
@@ -90,6 +94,16 @@ struct Outcome {
 }
 
 type OperationResult = (Option<Vec<u8>>, Option<Tag>);
+
+impl Target for Caller {
+    fn read_value(&self, record: StoredType, key: Vec<u8>) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(async move { self.stored(self.records.record_type(record.vtable.name)?, key).await })
+    }
+
+    fn write_on(&self, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
+        Box::pin(self.commit_eventual(basis, write))
+    }
+}
 
 impl Caller {
     /// The outcome of more might exceed the 4 KiB that are stored for a repetition.
@@ -217,26 +231,23 @@ impl Caller {
     }
 
     async fn write_eventual(&self, Encoded { operation, record_type, key, write }: &Encoded<'_>) -> Result<()> {
-        let read = || self.stored(*record_type, key.clone());
-        let commit = |replaced, write| self.commit_eventual(replaced, write);
         match (&operation.kind, write) {
             (OperationKind::Patch { patch, .. }, _) => {
-                let applied = self.records.update_eventual(*record_type, key, patch, read, commit).await?;
+                let applied = self.records.update_eventual(self, *record_type, key, patch).await?;
                 applied.map(drop).ok_or_else(|| Error::abort(Rejection::Missing(0)))
             }
             (OperationKind::Put { record, .. }, _) if record_type.newest()?.has_merged_fields() => {
-                self.records.put_merged(*record_type, record, read, commit).await.map(drop)
+                self.records.put_merged(self, *record_type, key, record).await.map(drop)
             }
-            // Only a member that breaks the protocol returns `None` here.
-            (_, Some(write)) => commit(None, write.clone()).await?.map(drop).ok_or(Error::ConnectionLost),
+            (_, Some(write)) => self.write_on(Basis::Nothing, write.clone()).await.map(drop),
             (_, None) => Ok(()),
         }
     }
 
-    async fn commit_eventual(&self, replaced: Option<Bytes>, write: Write) -> Result<Option<Applied>> {
+    async fn commit_eventual(&self, basis: Basis, write: Write) -> Result<Applied> {
         let origin = self.records.origin()?;
         if self.access.is_unlimited() {
-            return origin.write_eventual(None, replaced, write).await;
+            return origin.write_on(basis, write).await;
         }
 
         if self.access.login_reads() {
@@ -246,8 +257,8 @@ impl Caller {
 
         let records = origin.exchanged("write")?.records;
         let catch_up = async { matches!(time::timeout(CATCH_UP_TIMEOUT, origin.confirm_reads()).await, Ok(Ok(()))) };
-        let outcome = access.write_eventual(&records, None, None, replaced, write, catch_up).await?;
-        outcome.transpose().map_err(|refusal| refusal.into_error(records.catalog()))
+        let outcome = access.write_eventual(&records, None, None, basis, write, catch_up).await?;
+        outcome.map_err(|refusal| refusal.into_error(records.catalog()))
     }
 
     async fn transact(

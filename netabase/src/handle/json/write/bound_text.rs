@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use data_encoding::BASE64;
 use serde_json::Value;
 
-use crate::command::Write;
 use crate::error::Result;
 use crate::handle::json::{JsonRecords, invalid};
-use crate::handle::save::explain_replaced;
+use crate::handle::save::{Change, explain_replaced, save};
 use crate::schema::codec;
 use crate::schema::merge::{IfMissing, Merge, Stamp, StampSource, Text};
 
@@ -54,8 +54,8 @@ impl JsonRecords {
         }
         text.__begin_write();
 
-        let origin = self.origin()?;
-        while let Some(stored) = self.stored(record_type, key.clone()).await? {
+        let change = async |stored: Option<Bytes>| {
+            let Some(stored) = stored else { return Ok(Change::None) };
             let record = record_type.to_json(&stored);
             let (_, unchanged) = self.checked(record_type, &record, Some(&record)).await?;
             let value = self.written_version(record_type)?.with_text(&unchanged, field, &text);
@@ -69,12 +69,9 @@ impl JsonRecords {
                 Some(_) if record[field].as_str() != Some(before) => Stamp::of_unstamped(None, true, IfMissing::Copy),
                 Some(_) | None => Stamp::default(),
             };
-            let write = Write::Put { record: record_type.id, value: stamp.attach(&value.into()) };
-            if origin.write_eventual(self.request, Some(stored), write).await.map_err(explain_replaced)?.is_some() {
-                break;
-            }
-        }
-        Ok(())
+            Ok(Change::Replace(stamp.attach(&value.into())))
+        };
+        save(self, record_type.stored_type(), &key, &change).await.map(drop).map_err(explain_replaced)
     }
 }
 

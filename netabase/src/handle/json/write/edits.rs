@@ -8,9 +8,10 @@ use super::read_facts::ReadFacts;
 use crate::Netabase;
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::handle::import::insert_missing;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
-use crate::handle::save::explain_replaced;
+use crate::handle::save::{Change, explain_replaced, save};
 use crate::handle::save_changes::agreed_type;
 use crate::handle::undo::{Token, restore, take};
 use crate::handle::{Receipt, RemovedRecord};
@@ -47,28 +48,20 @@ impl JsonRecords {
             return Ok(Receipt::nothing());
         }
 
-        let origin = self.origin()?;
         let facts = ReadFacts::of(self, record_type, &key, before, after).await;
         let edited = |value| with_edits(record_type, value, before, after);
-        while let Some(stored) = self.stored(record_type, key.clone()).await? {
+        let change = async |stored: Option<Bytes>| {
+            let Some(stored) = stored else {
+                let basis = Basis::Edit(EditedFields::between(record_type.vtable, &read, &whole));
+                return Ok(Change::Put(basis, facts.attach_to_save(edited(whole.clone())?, None).await?));
+            };
             let mut changed = with_changes(record_type.to_json(&stored), before, after);
             record_type.newest()?.take_merged_fields(&mut changed, after);
             let (_, value) = self.checked(record_type, &changed, Some(before)).await?;
-            let put = facts.save(edited(value)?, Some(&stored)).await?;
-            if let Some(applied) =
-                origin.write_eventual(self.request, Some(stored), put).await.map_err(explain_replaced)?
-            {
-                return Ok(facts.on_saved(applied));
-            }
-        }
-
-        let mark = EditedFields::between(record_type.vtable, &read, &whole).to_mark();
-        let undo = facts.save(edited(whole)?, None).await?;
-        match origin.write_eventual(self.request, Some(mark), undo.clone()).await.map_err(explain_replaced)? {
-            Some(applied) => Ok(facts.on_saved(applied)),
-            // A member of 0.1.3 has compared the mark with the record, and has changed nothing.
-            None => self.submit(record_type, undo).await,
-        }
+            Ok(Change::Replace(facts.attach_to_save(edited(value)?, Some(&stored)).await?))
+        };
+        let applied = save(self, record_type.stored_type(), &key, &change).await.map_err(explain_replaced)?;
+        Ok(applied.map_or_else(Receipt::nothing, |applied| facts.on_saved(applied)))
     }
 
     /// Removes a record, and returns a token for its undo, as [`Netabase::take_record`] does. A request id has no effect on this call.

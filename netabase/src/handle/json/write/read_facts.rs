@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::edits::with_changes;
 use crate::command::{Applied, Write};
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType};
 use crate::schema::merge::{IfMissing, Stamp};
@@ -38,12 +39,9 @@ impl<'a> ReadFacts<'a> {
         facts
     }
 
-    /// Returns the write of `save_changes`.
-    pub(super) async fn save(&self, mut value: Bytes, stored: Option<&Bytes>) -> Result<Write> {
-        if self.can_send_stamp(stored)? {
-            value = self.stamp(stored).await?.attach(&value);
-        }
-        Ok(Write::Put { record: self.record_type.id, value })
+    /// Returns the value of `save_changes`.
+    pub(super) async fn attach_to_save(&self, value: Bytes, stored: Option<&Bytes>) -> Result<Bytes> {
+        Ok(if self.can_send_stamp(stored)? { self.stamp(stored).await?.attach(&value) } else { value })
     }
 
     /// Returns the value of `put_changed_record`.
@@ -78,7 +76,7 @@ impl<'a> ReadFacts<'a> {
         let (_, value) = self.records.checked(self.record_type, self.after, Some(self.before)).await?;
         let value = Stamp::of_unstamped(None, true, IfMissing::Report).attach(&value);
         let question = Write::Put { record: self.record_type.id, value };
-        match self.records.origin()?.write_eventual(None, None, question).await {
+        match self.records.origin()?.write_eventual(None, Basis::Nothing, question).await {
             Ok(_) | Err(Error::AlreadyExists { .. } | Error::NotAuthorized { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -9,9 +9,10 @@ use super::read_facts::ReadFacts;
 use crate::Netabase;
 use crate::command::{Applied, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::handle::Receipt;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
-use crate::handle::save::explain_replaced;
+use crate::handle::save::{Change, Target, explain_replaced, save};
 use crate::schema::merge::{EditedFields, Stamp, has_read_part, record_hash};
 use crate::schema::{evolution, unreadable_value};
 
@@ -52,12 +53,7 @@ impl JsonRecords {
             return self.update_agreed(record_type, key, patch).await;
         }
 
-        let origin = self.origin()?;
-        let commit = |replaced, write| origin.write_eventual(self.request, replaced, write);
-        Ok(self
-            .update_eventual(record_type, &key, patch, || self.stored(record_type, key.clone()), commit)
-            .await?
-            .map(Receipt::local))
+        Ok(self.update_eventual(self, record_type, &key, patch).await?.map(Receipt::local))
     }
 
     #[cfg(feature = "client")]
@@ -87,25 +83,18 @@ impl JsonRecords {
         Ok(has_existed.then(|| receipt.of_update()))
     }
 
-    /// `commit` gets the value that the write replaces, and returns `None` if that has changed meanwhile.
-    pub(in crate::handle::json) async fn update_eventual<
-        ReadFut: Future<Output = Result<Option<Bytes>>>,
-        Fut: Future<Output = Result<Option<Applied>>>,
-    >(
+    pub(in crate::handle::json) async fn update_eventual(
         &self,
+        target: &dyn Target,
         record_type: RecordType<'_>,
         key: &[u8],
         patch: &Value,
-        read: impl Fn() -> ReadFut,
-        commit: impl Fn(Option<Bytes>, Write) -> Fut,
     ) -> Result<Option<Applied>> {
-        loop {
-            let Some(stored) = read().await? else { return Ok(None) };
-            let write = self.patched(record_type, key, &stored, patch).await?;
-            if let Some(applied) = commit(Some(stored), write).await? {
-                return Ok(Some(applied));
-            }
-        }
+        let change = async |stored: Option<Bytes>| {
+            let Some(stored) = stored else { return Ok(Change::None) };
+            Ok(Change::Replace(self.patched(record_type, key, &stored, patch).await?.payload().clone()))
+        };
+        save(target, record_type.stored_type(), key, &change).await
     }
 
     /// Returns the write that applies a patch to this stored value.
@@ -157,15 +146,15 @@ impl JsonRecords {
         (source != key).then(|| record_hash(record_type.vtable.name, &source))
     }
 
-    /// Returns the mark with which a put of `value` undoes a removal. `None` if `before` may be a template for a new record.
-    async fn undo_mark(&self, record_type: RecordType<'_>, key: &[u8], before: &Value, value: &[u8]) -> Option<Bytes> {
+    /// Returns the edit with which a put of `value` undoes a removal. `None` if `before` may be a template for a new record.
+    async fn edit_of(&self, record_type: RecordType<'_>, key: &[u8], before: &Value, value: &[u8]) -> Option<Basis> {
         let vtable = record_type.vtable;
         let (read_key, read) = self.checked(record_type, before, Some(before)).await.ok()?;
         let was_read = match vtable.merged {
             Some(fields) => has_read_part(fields, &read) == Ok(true),
             None => vtable.separate.is_some(),
         };
-        (was_read && read_key == key).then(|| EditedFields::between(vtable, &read, value).to_mark())
+        (was_read && read_key == key).then(|| Basis::Edit(EditedFields::between(vtable, &read, value)))
     }
 
     /// Stores a record as an update, so that a change to merged fields alone replaces no concurrent write to the others. With
@@ -183,47 +172,33 @@ impl JsonRecords {
         let is_unchanged = |name| record_type.vtable.separate.is_some() && before.get(name) == record.get(name);
         let unchanged: Vec<_> = plain.iter().filter(|name| is_unchanged(*name)).collect();
 
-        let origin = self.origin()?;
         let facts = ReadFacts::of(self, record_type, key, before, record).await;
-        let mut may_send_mark = true;
-        loop {
-            let stored = self.stored(record_type, key.to_vec()).await?;
+        let change = async |stored: Option<Bytes>| {
             let mut record = record.clone();
-            match stored.as_ref().map(|stored| record_type.to_json(stored)) {
-                None if unchanged.len() == plain.len() => {
-                    if facts.wait_for_record().await? {
-                        continue;
-                    }
-                    return Ok(Receipt::nothing());
+            if let Some(mut current) = stored.as_ref().map(|stored| record_type.to_json(stored)) {
+                for name in &unchanged {
+                    current.get_mut(name).into_iter().for_each(|value| record[name] = value.take());
                 }
-                None => {}
-                Some(mut current) => {
-                    for name in &unchanged {
-                        current.get_mut(name).into_iter().for_each(|value| record[name] = value.take());
-                    }
-                }
+                let (_, value) = self.checked(record_type, &record, Some(before)).await?;
+                return Ok(Change::Replace(facts.attach_to_put(value, stored.as_ref()).await?));
+            }
+            if unchanged.len() == plain.len() {
+                return Ok(Change::None);
             }
 
-            let (_, mut value) = self.checked(record_type, &record, Some(before)).await?;
-            let mut replaced = stored.clone();
-            // A member of 0.1.3 compares a mark with the record, and changes nothing.
-            if stored.is_none() && std::mem::take(&mut may_send_mark) {
-                replaced = self.undo_mark(record_type, key, before, &value).await;
-            }
+            let (_, value) = self.checked(record_type, &record, Some(before)).await?;
+            let basis = self.edit_of(record_type, key, before, &value).await.unwrap_or(Basis::Nothing);
+            Ok(match self.other_key(record_type, key, before).await {
+                Some(source) => Change::Put(basis, Stamp::of_copy(Some(source)).attach(&value)),
+                None => Change::Put(basis, facts.attach_to_put(value, None).await?),
+            })
+        };
 
-            if stored.is_none()
-                && let Some(source) = self.other_key(record_type, key, before).await
-            {
-                value = Stamp::of_copy(Some(source)).attach(&value);
-            } else {
-                value = facts.attach_to_put(value, stored.as_ref()).await?;
-            }
-            let write = Write::Put { record: record_type.id, value };
-            if let Some(applied) =
-                origin.write_eventual(self.request, replaced, write).await.map_err(explain_replaced)?
-            {
-                return Ok(facts.on_put(applied));
-            }
+        let put = async || save(self, record_type.stored_type(), key, &change).await.map_err(explain_replaced);
+        let mut applied = put().await?;
+        if applied.is_none() && facts.wait_for_record().await? {
+            applied = put().await?;
         }
+        Ok(applied.map_or_else(Receipt::nothing, |applied| facts.on_put(applied)))
     }
 }

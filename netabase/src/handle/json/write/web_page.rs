@@ -6,10 +6,11 @@ use serde_json::Value;
 use super::check::Checked;
 use crate::cluster::Window;
 use crate::command::Write;
-use crate::error::{Error, Result};
-use crate::eventual::EventualRecords;
+use crate::error::Result;
+use crate::eventual::{Basis, EventualRecords};
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::run_all;
+use crate::handle::save::Target as _;
 use crate::handle::undo::{Token, read_with_token};
 use crate::handle::{Receipt, RemovedRecord};
 use crate::schema::{RecordId, codec};
@@ -27,10 +28,7 @@ impl JsonRecords {
         // The future of `Self::put` has several kilobytes, and the memory of WebAssembly never shrinks.
         let put = |value| {
             let origin = origin.clone();
-            async move {
-                let applied = origin.write_eventual(None, None, Write::Put { record, value }).await?;
-                applied.map(Receipt::local).ok_or(Error::ConnectionLost)
-            }
+            async move { origin.write_on(Basis::Nothing, Write::Put { record, value }).await.map(Receipt::local) }
         };
         run_all(writes, EventualRecords::BATCH_WRITES_MAX, Window::for_local_writes(origin.memory().budget()), put)
             .await

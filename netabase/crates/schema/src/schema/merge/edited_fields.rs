@@ -1,10 +1,8 @@
 //! Tells a copy which plain fields a put has changed since its read. If the put brings a removed record back, the others keep their values.
 
-use bytes::Bytes;
-
 use crate::schema::record::RecordVtable;
 
-/// Sets a mark apart from a stored value and from its hash.
+/// Sets a mark apart from the hash of a stored value.
 const PREFIX: &[u8; 15] = b"\xffedited fields\0";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +47,12 @@ impl EditedFields {
         }
     }
 
-    /// Returns 32 bytes, which a write has in the place of the replaced value. A client sends them in the place of its hash.
-    pub fn to_mark(self) -> Bytes {
-        [&PREFIX[..], &[self.version], &self.bits.to_be_bytes()].concat().into()
+    /// Returns what a client sends in the place of the hash of a replaced value.
+    pub fn to_mark(self) -> [u8; 32] {
+        let mut mark = [self.version; 32];
+        mark[..15].copy_from_slice(PREFIX);
+        mark[16..].copy_from_slice(&self.bits.to_be_bytes());
+        mark
     }
 
     pub fn of_mark(mark: &[u8]) -> Option<Self> {
@@ -69,6 +70,6 @@ mod tests {
     fn sent_marks_stay_valid() {
         let mark = [&b"\xffedited fields\0\x02"[..], &[0; 15], &[5]].concat();
         assert_eq!(EditedFields::of_mark(&mark), Some(EditedFields::at(2, &[0, 2])));
-        assert_eq!(EditedFields::at(2, &[0, 2]).to_mark(), mark);
+        assert_eq!(EditedFields::at(2, &[0, 2]).to_mark()[..], mark);
     }
 }

@@ -21,7 +21,7 @@ use super::fetch::{Fetching, PushOutcome, Received};
 use super::generations::drop_revivals;
 use super::moves::undo_incomplete_moves;
 use super::old_moves::refuse_move;
-use super::own_writes::{self, READ_EARLIER};
+use super::own_writes;
 use super::parts::Parts;
 use super::received::RefusedRow;
 use super::removal::remove_selected;
@@ -33,11 +33,11 @@ use super::unseen::complete_write;
 use super::uploads::{UploadRules, decide};
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::layout;
 use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
 use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
+use crate::eventual::{Basis, layout};
 use crate::network::ClusterId;
 use crate::schema::evolution::Writer;
 use crate::schema::merge::{EditedFields, Stamp};
@@ -80,76 +80,56 @@ impl<'c> Batch<'c> {
         changed
     }
 
+    pub(in crate::eventual) fn earlier_result(&self, request: RequestId, kind: WriteKind) -> Result<Option<Outcome>> {
+        earlier_result(&self.parts.draft, request, kind)
+    }
+
     /// Makes a write, unless this request was made before. Then returns the outcome of that time.
     pub(in crate::eventual) fn once(
         &mut self,
         request: RequestId,
         kind: WriteKind,
-        write: impl FnOnce(&mut Self) -> Result<Option<Outcome>>,
-    ) -> Result<Option<Outcome>> {
-        if let Some(outcome) = earlier_result(&self.parts.draft, request, kind)? {
-            return Ok(Some(outcome));
+        write: impl FnOnce(&mut Self) -> Result<Outcome>,
+    ) -> Result<Outcome> {
+        if let Some(outcome) = self.earlier_result(request, kind)? {
+            return Ok(outcome);
         }
 
         let outcome = write(self)?;
-        if let Some(Ok(applied)) = outcome {
+        if let Ok(applied) = outcome {
             store_request(&mut self.parts.draft, request, kind, applied);
         }
         Ok(outcome)
     }
 
-    pub(in crate::eventual) fn write(&mut self, write: &Write) -> Result<Outcome> {
-        own_writes::write(&mut self.parts, &self.user, write)
-    }
-
-    pub(in crate::eventual) fn replace(&mut self, before: &Bytes, write: &Write) -> Result<Option<Outcome>> {
-        own_writes::replace(&mut self.parts, &self.user, before, write)
-    }
-
-    pub(in crate::eventual) fn write_or_replace(
-        &mut self,
-        before: Option<&Bytes>,
-        write: &Write,
-    ) -> Result<Option<Outcome>> {
-        match before {
-            Some(before) => self.replace(before, write),
-            None => self.write(write).map(Some),
-        }
+    pub(in crate::eventual) fn write(&mut self, basis: &Basis, write: &Write) -> Result<Outcome> {
+        own_writes::write(&mut self.parts, &self.user, basis, write)
     }
 
     /// Does the same for an author that has not seen all fields.
-    pub(in crate::eventual) fn write_in_part(
-        &mut self,
-        writer: Writer,
-        before: Option<&Bytes>,
-        write: &Write,
-    ) -> Result<Option<Outcome>> {
+    pub(in crate::eventual) fn write_in_part(&mut self, by: Writer, basis: &Basis, write: &Write) -> Result<Outcome> {
         let Parts { draft, writes, merges, .. } = &mut self.parts;
         merges.join_replaced(draft, writes, write)?;
-        match complete_write(draft, writer, write)? {
-            Ok(write) => match writer {
-                Writer::OlderProgram(version) => self.write_for_old_client(version, before, &write),
-                _ => self.write_or_replace(before, &write),
-            },
+        match (complete_write(draft, by, write)?, by) {
+            (Ok(write), Writer::OlderProgram(version)) => self.write_for_old_client(version, basis, &write),
+            (Ok(write), _) => self.write(basis, &write),
             // The reason must not tell a user about a record that the rules protect.
-            Err(_) if !self.user.may_write(draft, write)? => {
-                Ok(Some(Err(Refusal::NotAllowed { record: write.record() })))
-            }
-            Err(refusal) => Ok(Some(Err(refusal))),
+            _ if !self.user.may_write(draft, write)? => Ok(Err(Refusal::NotAllowed { record: write.record() })),
+            (Err(refusal), _) => Ok(Err(refusal)),
         }
     }
 
-    fn write_for_old_client(&mut self, version: u8, before: Option<&Bytes>, write: &Write) -> Result<Option<Outcome>> {
+    fn write_for_old_client(&mut self, version: u8, basis: &Basis, write: &Write) -> Result<Outcome> {
         if write.value().is_none()
             && self.user.may_write(&self.parts.draft, write)?
             && let Some(refusal) = refuse_move(&mut self.parts, write, Some(version))?
         {
-            return Ok(Some(Err(refusal)));
+            return Ok(Err(refusal));
         }
 
-        let mark = before.is_some_and(|before| *before == READ_EARLIER).then(|| EditedFields::all(version).to_mark());
-        let outcome = self.write_or_replace(mark.as_ref().or(before), write)?;
-        if matches!(outcome, Some(Ok(_)))
+        let own_fields = Basis::Edit(EditedFields::all(version));
+        let outcome = self.write(if *basis == Basis::EarlierRead { &own_fields } else { basis }, write)?;
+        if outcome.is_ok()
             && let Some(source) = Stamp::of(write.payload()).copied_from()
         {
             self.parts.merges.moves.name_old_client(source, version);
@@ -311,13 +291,13 @@ impl<'c> Batch<'c> {
         &mut self,
         id: u64,
         write: Write,
-        store: impl FnOnce(&mut Self, &Write) -> Result<Option<Outcome>>,
-    ) -> Result<Option<Outcome>> {
+        store: impl FnOnce(&mut Self, &Write) -> Result<Outcome>,
+    ) -> Result<Outcome> {
         let times = KeptTimes::load(&self.parts.draft, id, &write)?;
         let write = restore_kept(&mut self.parts, id, write)?;
 
         let outcome = store(self, &write)?;
-        if let (Some(Ok(_)), Some(times)) = (&outcome, times) {
+        if let (Ok(_), Some(times)) = (&outcome, times) {
             times.apply(&mut self.parts, &write)?;
         }
         Ok(outcome)

@@ -21,19 +21,10 @@ use super::stuck::stuck_mark;
 use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
 use crate::schema::ValueVersion;
 use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange, StampSource};
-
-/// On what the changes in a write build.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Basis {
-    Unknown,
-    /// A read under the same key.
-    EarlierRead,
-    /// The write is an update.
-    StoredValue,
-}
 
 /// Applies a write of this node that stores a record with merged fields. An update does not write plain fields that
 /// it has not changed.
@@ -42,14 +33,14 @@ pub(super) fn write_merged(
     user: &User,
     fields: NewMergedFields,
     write: &Write,
-    basis: Basis,
+    basis: &Basis,
 ) -> Result<Outcome> {
     let sent_stamp = Stamp::of(write.payload());
-    let is_update = basis == Basis::StoredValue;
-    let may_bring_back = basis != Basis::Unknown && *sent_stamp.source() != StampSource::Binding;
+    let is_update = matches!(basis, Basis::Stored(_));
+    let may_bring_back = *basis != Basis::Nothing && *sent_stamp.source() != StampSource::Binding;
     // An update has a stamp only if its merged fields come from an earlier read.
     let stamp = (may_bring_back && sent_stamp.last().is_some()).then_some(&sent_stamp);
-    let was_read_here = basis == Basis::EarlierRead || stamp.is_some();
+    let was_read_here = basis.may_undo_removal() || stamp.is_some();
     if (was_read_here || !is_update) && matches!(write, Write::Put { .. }) {
         restore_erased(parts, fields, write, stamp)?;
     }

@@ -9,7 +9,7 @@ use super::draft::CopyDraft;
 use super::effect::Effect;
 use super::fate::plain_hash;
 use super::fields::times_after;
-use super::merged_write::{Basis, write_merged};
+use super::merged_write::write_merged;
 use super::moves::Moved;
 use super::old_edits::{name_program, version_of_comeback};
 use super::old_moves::refuse_move;
@@ -23,6 +23,7 @@ use super::stuck::stuck_mark;
 use super::unread::{count_unread, refuse_unread};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Row};
@@ -30,17 +31,33 @@ use crate::schema::merge::EditedFields;
 use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
 
-/// In the place of the value that a write replaces: its record was read under the same key, at any time. No record has this value.
-pub const READ_EARLIER: Bytes = Bytes::new();
-
 /// Applies a write of this node.
-pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result<Outcome> {
+pub(super) fn write(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
     parts.merges.join_replaced(&mut parts.draft, parts.writes, write)?;
 
+    let program = parts.draft.program();
+    let edited = match basis {
+        Basis::Nothing => return write_checked(parts, user, basis, write),
+        Basis::Stored(value) => {
+            // Without a key, the write is refused later.
+            if let Some(key) = program.key_of(write)
+                && !has_value(&parts.draft, write.record(), &key, value)?
+            {
+                return Ok(Err(Refusal::Conflict));
+            }
+            return write_checked(parts, user, basis, write);
+        }
+        Basis::EarlierRead => EditedFields::all(program.catalog().record(write.record()).map_or(0, |it| it.version)),
+        Basis::Edit(edited) => *edited,
+    };
+    write_after_read(parts, user, write, edited)
+}
+
+fn write_checked(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
     if let Some(fields) = parts.draft.program().merged_fields(write.record())
         && matches!(write, Write::Put { .. } | Write::Insert { .. })
     {
-        return write_merged(parts, user, fields, write, Basis::Unknown);
+        return write_merged(parts, user, fields, write, basis);
     }
     if !user.may_write(&parts.draft, write)? {
         // A repeated removal finds nothing. It leaves no tombstone, which could remove a record that has not arrived here yet.
@@ -60,34 +77,12 @@ pub(super) fn write(parts: &mut Parts<'_>, user: &User, write: &Write) -> Result
     write_unmerged(parts, write)
 }
 
-/// Applies a write of this node if the value that it replaces is still `before`.
-pub(super) fn replace(parts: &mut Parts<'_>, user: &User, before: &Bytes, update: &Write) -> Result<Option<Outcome>> {
-    parts.merges.join_replaced(&mut parts.draft, parts.writes, update)?;
-
-    let program = parts.draft.program();
-    if *before == READ_EARLIER {
-        let version = program.catalog().record(update.record()).map_or(0, |vtable| vtable.version);
-        return write_after_read(parts, user, update, EditedFields::all(version)).map(Some);
-    }
-    if let Some(edited) = EditedFields::of_mark(before) {
-        return write_after_read(parts, user, update, edited).map(Some);
-    }
-
-    // Without a key, the write is refused below.
-    if let Some(key) = program.key_of(update)
-        && !has_value(&parts.draft, update.record(), &key, before)?
-    {
-        return Ok(None);
-    }
-    write_on(parts, user, update, Basis::StoredValue).map(Some)
-}
-
 /// Applies a write whose record was read under its key, and may have been removed since.
 fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: EditedFields) -> Result<Outcome> {
     let comeback = Comeback::of(parts, user, write, edited)?;
     let version = version_of_comeback(&parts.draft, parts.writes.scopes().role(), write)?;
 
-    let outcome = write_on(parts, user, comeback.as_ref().map_or(write, |it| &it.write), Basis::EarlierRead)?;
+    let outcome = write_checked(parts, user, &Basis::EarlierRead, comeback.as_ref().map_or(write, |it| &it.write))?;
     if outcome.is_ok() && (comeback.is_some() || version.is_some()) {
         parts.own.set_last_times(&mut parts.draft, parts.writes, |time| {
             let mut times = comeback.map_or(FieldTimes::all(time), |it| it.times(time));
@@ -98,13 +93,6 @@ fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: E
         });
     }
     Ok(outcome)
-}
-
-fn write_on(parts: &mut Parts<'_>, user: &User, update: &Write, basis: Basis) -> Result<Outcome> {
-    match parts.draft.program().merged_fields(update.record()) {
-        Some(fields) => write_merged(parts, user, fields, update, basis),
-        None => write(parts, user, update),
-    }
 }
 
 /// Returns whether a record has this value, in the version of the copy or as it was written.

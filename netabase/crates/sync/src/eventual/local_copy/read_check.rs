@@ -15,10 +15,10 @@ use super::draft::CopyDraft;
 use super::fate::{Removal, mark_of, plain_hash};
 use super::fields::times_of;
 use super::join::Join;
-use super::merged_write::Basis;
 use super::rights::User;
 use crate::command::Refusal;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::field_times::FieldId;
 use crate::eventual::row::CurrentWrite;
 use crate::schema::merge::{self, IfMissing, JoinedFields, Mark, NewMergedFields, Stamp, StampSource, UnstampedRead};
@@ -38,7 +38,7 @@ pub(super) struct ReadCheck<'c, 'd> {
     pub(super) join: &'c Join,
     pub(super) written: &'c Bytes,
     pub(super) stamp: &'c Stamp,
-    pub(super) basis: Basis,
+    pub(super) basis: &'c Basis,
 }
 
 impl ReadCheck<'_, '_> {
@@ -160,7 +160,7 @@ impl ReadCheck<'_, '_> {
 
         let read_plain = match self.stamp.source() {
             StampSource::Plain(plain) => plain.clone(),
-            _ if self.basis == Basis::EarlierRead => merge::plain(self.written).unwrap_or_default(),
+            _ if self.basis.may_undo_removal() => merge::plain(self.written).unwrap_or_default(),
             _ => return Ok(false),
         };
         if self.is_hidden(stored) {
@@ -239,7 +239,7 @@ impl ReadCheck<'_, '_> {
     }
 
     fn is_update(&self) -> bool {
-        self.basis == Basis::StoredValue
+        matches!(self.basis, Basis::Stored(_))
     }
 
     fn is_of_this_database(&self) -> bool {

@@ -11,6 +11,7 @@ use super::ScopeId;
 use super::goal::Goals;
 use crate::command::{RequestId, Write};
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::eventual::local_copy::{Batch, Subscription, check_retry, refused_after, subscriptions, to_store_again};
 use crate::eventual::progress::{Progress, SyncProgress};
 use crate::eventual::row::Vector;
@@ -238,11 +239,8 @@ impl Device {
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
         // Overlapping calls have computed the same changes, which must count once.
         let request = RequestId(super::hash(b"retry", &id.to_be_bytes()));
-        if let Some(Err(refusal)) =
-            self.records.try_write(Author::default(), Some(request), None, write, Some(id)).await?
-        {
-            return Err(refusal.into_error(self.records.catalog()));
-        }
+        let outcome = self.records.try_write(Author::default(), Some(request), Basis::Nothing, write, Some(id)).await?;
+        outcome.map_err(|refusal| refusal.into_error(self.records.catalog()))?;
         self.dismiss(id).await
     }
 

@@ -12,6 +12,7 @@ use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, merged, put, record, r
 use crate::directory::Directory;
 use crate::error::Result;
 use crate::event::EventBus;
+use crate::eventual::Basis;
 use crate::eventual::audit::{AuditError, AuditedNodes, Repaired, Sessions, answer, compare};
 use crate::eventual::local_copy::{LEVELS, load_dropped, load_vector, lose_records};
 use crate::eventual::message::{AuditAnswer, AuditRequest, KeyRange, Message, Request};
@@ -105,7 +106,9 @@ fn peer() -> PeerId {
 /// Two nodes with the same notes, a removed one, and a post that both have liked.
 fn same_nodes(notes: u64) -> Result<[Node; 2]> {
     let mut nodes = [0, 0].map(Node::new);
-    nodes[0].apply(|batch| (0..notes).try_for_each(|id| batch.write(&put(id, &format!("note {id}"))).map(drop)))?;
+    nodes[0].apply(|batch| {
+        (0..notes).try_for_each(|id| batch.write(&Basis::Nothing, &put(id, &format!("note {id}"))).map(drop))
+    })?;
     nodes[0].write(&remove(3))?;
     nodes[0].put(&merged::new_post("first", 1))?;
     fetch(&mut nodes, 0, 1, usize::MAX)?;

@@ -3,6 +3,7 @@
 use super::merged::{self, exchange, new_post, shown};
 use super::{Node, Note, put, remove};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::local_copy::PushOutcome;
 use crate::eventual::message::{Page, SessionStart};
 use crate::eventual::row::{DroppedTombstones, HybridTime, Row, Timestamp};
@@ -78,7 +79,7 @@ fn a_write_fails_if_there_is_no_later_time() -> Result<()> {
     let mut node = Node::new(0);
     assert_eq!(node.receive(&[last])?, PushOutcome::Stored);
     for write in [put(1, "lost"), remove(1)] {
-        assert!(node.apply(|batch| batch.write(&write))?.0.is_err());
+        assert!(node.apply(|batch| batch.write(&Basis::Nothing, &write))?.0.is_err());
     }
     assert_eq!(node.notes(), [note(1, "last")]);
     Ok(())

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::eventual::committer::{Committer, Unsent};
 use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::row::Row;
+use crate::eventual::{Author, Basis};
 use crate::storage::{Engine, MemoryEngine};
 
 /// Opens the copy on this disk. Also returns the receiver of its own writes.
@@ -23,8 +24,8 @@ fn open(disk: &Arc<dyn Engine>) -> Result<(Committer, mpsc::Receiver<Vec<Row>>)>
 async fn a_copy_without_an_exchange_keeps_its_writes() -> Result<()> {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let (committer, mut own_rows) = open(&disk)?;
-    let outcome = committer.records().write(None, None, put(1, "offline")).await?;
-    assert!(outcome.is_some_and(|outcome| outcome.is_ok()));
+    let outcome = committer.records().write(Author::default(), None, Basis::Nothing, put(1, "offline")).await?;
+    assert!(outcome.is_ok());
     assert_eq!(own_rows.try_recv().map(|rows| rows.len()), Ok(1), "a durable write is ready for the exchange");
     let hash = committer.records().content_hash()?;
     committer.close().await;
@@ -41,13 +42,13 @@ async fn a_request_that_replaces_a_value_counts_once() -> Result<()> {
     let (committer, _own_rows) = open(&disk)?;
     let records = committer.records();
     let (before, after) = (put(1, "before"), put(1, "after"));
-    records.write(None, None, before.clone()).await?;
+    records.write(Author::default(), None, Basis::Nothing, before.clone()).await?;
     let replace = || {
         let request = RequestId([7; 16]);
-        records.write(Some(request), Some(before.payload().clone()), after.clone())
+        records.write(Author::default(), Some(request), Basis::Stored(before.payload().clone()), after.clone())
     };
     let first = replace().await?;
-    assert!(first.is_some(), "the value was replaced");
+    assert!(first.is_ok(), "the value was replaced");
     assert_eq!(replace().await?, first, "although the record has another value now");
     committer.close().await;
     Ok(())

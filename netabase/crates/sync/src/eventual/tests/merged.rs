@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Node, fetch};
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::eventual::local_copy::{PushOutcome, RefusedRow, page};
 use crate::eventual::row::{Content, Contribution, Row, Timestamp, Vector, WriterId};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
@@ -55,7 +56,7 @@ impl Node {
         };
         let merge::Update { value, .. } = merge::update(&stored, changed, |post| Ok(post.__encode()?.into()))?;
         let write = Write::Put { record: record(), value };
-        self.commit(|batch| Ok(batch.replace(&stored, &write)?.expect("the record has not changed")))
+        self.commit(|batch| batch.write(&Basis::Stored(stored), &write))
     }
 
     pub(super) fn post(&self) -> Option<Post> {
@@ -119,7 +120,7 @@ fn a_put_adds_its_changes_and_resets_nothing() -> Result<()> {
     assert_eq!(node.shown(), shown("second", 5));
     let mut batch = node.copy.begin();
     let insert = Write::Insert { record: record(), value: new_post("third", 1).__encode()?.into() };
-    assert_eq!(batch.write(&insert)?, Err(Refusal::AlreadyExists { record: record() }));
+    assert_eq!(batch.write(&Basis::Nothing, &insert)?, Err(Refusal::AlreadyExists { record: record() }));
     batch.install()?;
     assert!(node.copy.is_durable(), "nothing was installed");
     Ok(())
@@ -283,7 +284,8 @@ fn a_contribution_that_is_too_large_is_refused() -> Result<()> {
 fn a_node_refuses_its_own_contribution_if_others_would() -> Result<()> {
     let mut node = Node::new(0);
     let mut batch = node.copy.begin();
-    let outcome = batch.write(&Write::Put { record: record(), value: large_post().__encode()?.into() })?;
+    let outcome =
+        batch.write(&Basis::Nothing, &Write::Put { record: record(), value: large_post().__encode()?.into() })?;
     assert!(matches!(outcome, Err(Refusal::Undecodable { .. })));
     batch.install()?;
     assert!(node.copy.is_durable(), "nothing was installed");
@@ -357,7 +359,7 @@ fn a_record_above_the_limit_keeps_all_changes_and_cannot_grow() -> Result<()> {
     assert!(posts.iter().all(|post| post.tags.len() == 3 && *post == posts[0]), "each write has returned `Ok`");
     let more = Post { tags: Set::from_iter(["more".to_owned()]), ..new_post("large", 0) };
     let more = Write::Put { record: record(), value: more.__encode()?.into() };
-    let (outcome, rows) = nodes[0].apply(|batch| batch.write(&more))?;
+    let (outcome, rows) = nodes[0].apply(|batch| batch.write(&Basis::Nothing, &more))?;
     assert!(matches!(outcome, Err(Refusal::Undecodable { .. })) && rows.is_empty(), "{outcome:?}");
     nodes[0].update(|post| _ = post.tags.remove(&"a".repeat(3 << 20)))?;
     nodes[0].write(&more)?;

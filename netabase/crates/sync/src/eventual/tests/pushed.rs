@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::Text;
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::message::Request;
 use crate::eventual::pushed::Pushed;
@@ -43,7 +44,7 @@ fn edit(copy: &mut LocalCopy, change: impl FnOnce(&mut Text)) -> Result<Vec<Row>
     let stored = stored.map_or(empty, |(_, value)| value);
     let merge::Update { value, .. } = merge::update(&stored, changed, |page| Ok(page.__encode()?.into()))?;
     let mut batch = copy.begin();
-    batch.write(&Write::Put { record, value })?.expect("the write is valid");
+    batch.write(&Basis::Nothing, &Write::Put { record, value })?.expect("the write is valid");
     batch.install()
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, open, put, remove};
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::local_copy::{LocalCopy, PushOutcome, load_vector, lose_records, page};
 use crate::eventual::message::WriteRange;
 use crate::eventual::row::WriterId;
@@ -276,7 +277,7 @@ fn with_many_removals() -> Result<[Node; 3]> {
 
 impl Node {
     fn write_all(&mut self, mut writes: impl Iterator<Item = Write>) -> Result<()> {
-        self.apply(|batch| writes.try_for_each(|write| batch.write(&write).map(drop)))?;
+        self.apply(|batch| writes.try_for_each(|write| batch.write(&Basis::Nothing, &write).map(drop)))?;
         Ok(())
     }
 }

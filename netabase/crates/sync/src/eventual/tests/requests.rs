@@ -8,6 +8,7 @@ use super::{Node, Note, put, record, remove};
 use crate::clock;
 use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::layout;
 use crate::eventual::layout::{RequestRow, WriteKind, request_value, split_request_value};
 use crate::schema::Record as _;
@@ -28,8 +29,8 @@ fn insert(id: u64, text: &str) -> Write {
 impl Node {
     fn write_once(&mut self, request: RequestId, write: &Write) -> Result<Outcome> {
         let (outcome, _) =
-            self.apply(|batch| batch.once(request, WriteKind::of(write), |batch| batch.write(write).map(Some)))?;
-        Ok(outcome.expect("no value was to be replaced"))
+            self.apply(|batch| batch.once(request, WriteKind::of(write), |batch| batch.write(&Basis::Nothing, write)))?;
+        Ok(outcome)
     }
 
     fn requests(&self) -> Result<usize> {
@@ -72,7 +73,9 @@ fn a_write_counts_once_after_a_crash_before_its_answer() -> Result<()> {
     let mut node = Node::new(0);
     let first = node.write_once(request(7, 1), &insert(1, "durable"))?;
     let mut batch = node.copy.begin();
-    batch.once(request(7, 2), WriteKind::of(&insert(2, "lost")), |batch| batch.write(&insert(2, "lost")).map(Some))?;
+    batch.once(request(7, 2), WriteKind::of(&insert(2, "lost")), |batch| {
+        batch.write(&Basis::Nothing, &insert(2, "lost"))
+    })?;
     batch.install()?;
     node.restart();
     assert_eq!(node.notes().len(), 1);
@@ -117,9 +120,9 @@ fn requests_are_dropped_after_a_week_and_after_many_later_ones() -> Result<()> {
     node.apply(|batch| {
         for number in 0..5_000 {
             let outcome = batch.once(request(7, number), WriteKind::of(&put(1, "text")), |batch| {
-                batch.write(&put(1, "text")).map(Some)
+                batch.write(&Basis::Nothing, &put(1, "text"))
             })?;
-            assert!(outcome.is_some_and(|outcome| outcome.is_ok()));
+            assert!(outcome.is_ok());
         }
         Ok(())
     })?;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Node, Note, RECORD_BYTES_MAX, catalog, fetch, merged, put, record, remove};
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
+use crate::eventual::Basis;
 use crate::eventual::local_copy::{LocalCopy, PushOutcome, RefusedRow, load_unread, page};
 use crate::eventual::row::{Content, Row, Vector, WriterId};
 use crate::eventual::{layout, stuck_records};
@@ -181,7 +182,7 @@ fn a_record_of_a_newer_program_is_not_replaced() -> Result<()> {
     let before = nodes[1].all_rows()?;
     let Write::Put { value, .. } = put(1, "old") else { panic!("it is a put") };
     for write in [put(1, "old"), Write::Insert { record: record(), value }, remove(1)] {
-        let (outcome, rows) = nodes[1].apply(|batch| batch.write(&write))?;
+        let (outcome, rows) = nodes[1].apply(|batch| batch.write(&Basis::Nothing, &write))?;
         let Err(Refusal::Undecodable { reason, .. }) = outcome else { panic!("{outcome:?}") };
         assert!(reason.contains("in version 2") && reason.contains("update this program"), "{reason}");
         assert_eq!((rows, nodes[1].all_rows()?), (vec![], before.clone()));
@@ -331,7 +332,7 @@ fn run(seed: u64) -> Result<()> {
                     _ => put(id, &text),
                 };
                 // It is refused if only another program can read the record.
-                let (_, rows) = nodes[node].apply(|batch| batch.write(&write))?;
+                let (_, rows) = nodes[node].apply(|batch| batch.write(&Basis::Nothing, &write))?;
                 pushes.extend((0..nodes.len()).filter(|to| *to != node).map(|to| (to, rows.clone())));
             }
             5..8 if !pushes.is_empty() => {
