@@ -20,7 +20,7 @@ const FORMATS: &[(&str, &str)] = &[
     ("snapshot", "storage/archive.rs"),
     ("backup", "node/backup/parts.rs"),
     ("eventual records", "eventual/layout.rs"),
-    ("folds", "eventual/local_copy/folds.rs"),
+    ("folds", "eventual/local_copy/merged/folds.rs"),
     ("published values", "network/discovery/dht/signed_value.rs"),
 ];
 

@@ -16,7 +16,7 @@
 //! Invariants:
 //! - No sums are stored, so a write costs nothing.
 //! - Each step reads from a new view, on a thread of its own. So an audit delays no write, and keeps no space of replaced rows.
-//! - The nodes may be written to during the audit. `local_copy/repair.rs` tells a lost row from one that has not arrived yet.
+//! - The nodes may be written to during the audit. `local_copy/replication/repair.rs` tells a lost row from one that has not arrived yet.
 //! - A node whose rows do not match their checksum takes rows, but gives none (`audit/row_check.rs`).
 //! - A node serves one audit at a time, and reads each range once per level (`audit/sessions.rs`).
 

@@ -64,7 +64,7 @@ impl FieldTimes {
         self.changed.insert(field, time);
     }
 
-    /// Returns the record version of the program that has made the write, if it names one (`local_copy/old_edits.rs`).
+    /// Returns the record version of the program that has made the write, if it names one (`local_copy/versions/old_edits.rs`).
     pub(super) fn program(&self) -> Option<u8> {
         self.changed.get(&FieldId::PROGRAM)?.0.try_into().ok()
     }

@@ -1,6 +1,6 @@
 //! Lets a full copy with an old app read the records of a newer one: it asks a peer to convert them before it stores them.
 //!
-//! `local_copy/device/later_writes.rs` keeps these forms, and `local_copy/old_edits.rs` lets the app edit them.
+//! `local_copy/device/later_writes.rs` keeps these forms, and `local_copy/versions/old_edits.rs` lets the app edit them.
 //! A node of a cluster asks for no forms: its rules for clients need the whole records.
 
 use std::sync::atomic::Ordering;

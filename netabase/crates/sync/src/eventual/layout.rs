@@ -31,10 +31,10 @@
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
 //! kept times   [0x21][id BE8][0]                     -> codec(KeptTimes)            its field times
-//! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/late_saves.rs`
+//! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/merged/late_saves.rs`
 //! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
-//! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/moves.rs`
-//! remains      [0x25][hash BE8]                      -> [codec(Remains)]            see `local_copy/remains.rs`
+//! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/merged/guess/moves.rs`
+//! remains      [0x25][hash BE8]                      -> [codec(Remains)]            see `local_copy/merged/remains.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]

@@ -10,76 +10,38 @@
 //!
 //! Invariants:
 //! - A row of another node changes the copy only if its timestamp is greater than that of the current write to the key, or
-//!   if it has a later change to a field (`local_copy/fields.rs`). Only an audit replaces a damaged value of the same write.
+//!   if it has a later change to a field (`local_copy/merged/fields.rs`). Only an audit replaces a damaged value of the same write.
 //! - A key has one timestamp row and one write row, also after its record was removed: the tombstone. So a late write
 //!   cannot bring the record back.
 //! - If this node has received a write, and has neither that write nor a later one to its key, the record was removed and
-//!   the tombstone was dropped. Otherwise the disk has lost the row, and an audit restores it (`local_copy/repair.rs`).
+//!   the tombstone was dropped. Otherwise the disk has lost the row, and an audit restores it (`local_copy/replication/repair.rs`).
 //! - A write of this node has a greater timestamp than the write that it replaces, whatever the clocks say. So no row is
 //!   refused here for its time.
 //! - An author has one contribution to a record, that of its greatest sequence.
 //! - Every write is stored and sent as its writer made it, also if this program cannot read it.
 
-mod arrivals;
-mod authors;
 mod batch;
-mod beginning;
-mod blank;
 mod checksums;
-mod comeback;
-mod contributions;
-mod convert;
-mod corrected;
 mod device;
 mod draft;
 mod effect;
-mod erasure;
-mod fate;
-mod fetch;
-mod fields;
-mod finish;
-mod folds;
 mod gap;
-mod generations;
 mod in_order;
-mod join;
-mod late_saves;
 #[cfg(any(test, feature = "testing"))]
 mod lost;
 mod merged;
-mod merged_write;
-mod moves;
-mod old_edits;
-mod old_moves;
-mod own_fates;
 mod own_writers;
 mod own_writes;
-mod pages;
 mod parts;
-mod pending_versions;
-mod preview;
 mod program;
-mod range_sums;
-mod read_check;
-mod received;
-mod recent_joins;
-mod remains;
 mod removal;
-mod repair;
+mod replication;
 mod requests;
-mod retired;
 mod rights;
-mod scope_pages;
-mod scope_sizes;
-mod scope_writers;
-mod spans;
+mod scopes;
 mod stored;
-mod stuck;
 mod tombstones;
-mod unread;
-mod unseen;
-mod uploads;
-mod waiting;
+mod versions;
 mod writes;
 
 use std::collections::BTreeSet;
@@ -89,7 +51,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub(super) use self::batch::Batch;
-use self::convert::{Conversion, apply_next_fates, begin_conversion, convert_rows, remove_index_rows, retry_next};
 pub(super) use self::device::corrected_forms::FormCheck;
 pub(super) use self::device::doubts::doubted_since_ms;
 pub(super) use self::device::later_writes::rows_without_form;
@@ -98,35 +59,36 @@ pub(super) use self::device::refused::{check_retry, refused_after, to_store_agai
 use self::device::subscriber::Subscriber;
 pub(super) use self::device::subscription::{Subscription, subscriptions};
 use self::draft::{CopyDraft, Rounds};
-pub use self::erasure::has_removed_fields;
-use self::fetch::Fetching;
-pub(super) use self::fetch::{PushOutcome, Received};
-pub(super) use self::generations::revived_records;
 #[cfg(any(test, feature = "testing"))]
 pub use self::lost::lose_records;
-pub use self::merged::MERGED_BYTES_MAX;
 use self::merged::Merges;
+pub(super) use self::merged::revived_records;
+pub use self::merged::{MERGED_BYTES_MAX, has_removed_fields};
 use self::own_writers::OwnWriters;
-pub(super) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
 use self::parts::Parts;
-pub use self::pending_versions::reset_pending_versions;
 use self::program::Program;
-pub(super) use self::range_sums::{LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums};
-pub(super) use self::received::RefusedRow;
-#[cfg(test)]
-pub(super) use self::received::RowOutcome;
 pub use self::removal::REMOVAL_KEYS_MAX;
+use self::replication::Fetching;
+#[cfg(test)]
+pub(super) use self::replication::RowOutcome;
+pub(super) use self::replication::{
+    LEVELS, PushOutcome, Received, RefusedRow, compare_sums, covered_rows, lacking_rows, load_dropped, load_vector,
+    load_vector_and_rest, other_rows, page, range_sums, start_session,
+};
 pub use self::rights::{Rights, UserRights};
-pub(super) use self::scope_pages::{scope_names, scope_page, scope_vector};
-pub(crate) use self::scope_writers::CopyRole;
+pub(crate) use self::scopes::CopyRole;
+pub use self::scopes::UploadRules;
+pub(super) use self::scopes::{scope_names, scope_page, scope_vector};
 pub(super) use self::stored::stored_contribution;
-use self::stuck::{META_MARKED, can_be_stuck, log_stuck};
-pub use self::stuck::{check_not_stuck, stuck_reasons, stuck_records};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
-pub(super) use self::unread::load_unread;
-pub use self::uploads::UploadRules;
+pub(super) use self::versions::load_unread;
+use self::versions::{
+    Conversion, META_MARKED, apply_next_fates, begin_conversion, can_be_stuck, convert_rows, log_stuck,
+    remove_index_rows, retry_next,
+};
+pub use self::versions::{check_not_stuck, reset_pending_versions, stuck_reasons, stuck_records};
 use self::writes::Writes;
 use super::layout;
 use super::row::WriterId;
@@ -178,7 +140,7 @@ impl LocalCopy {
         let mut store = Store::open(engine)?;
         // A retired type stays readable and writable here, until the cluster has agreed to remove it.
         let newest = catalog.records().map(|(record, vtable)| (record, vtable.version)).collect();
-        corrected::reset_corrected_conversions(&mut store, catalog)?;
+        versions::reset_corrected_conversions(&mut store, catalog)?;
         let stored_versions = bind_schema(&mut store, catalog, RoundSource::Eventual, &newest)?;
 
         let view = store.view();

@@ -9,7 +9,7 @@
 //! each writer up to which sequence the node has every write, or a later one to the same key.
 //!
 //! The write that removes a record is its *tombstone*. Each node drops it after 30 days. From then on, a node that lacks the
-//! removal finds out in a *complete* session, in which the sender names all its rows (`local_copy/fetch.rs`).
+//! removal finds out in a *complete* session, in which the sender names all its rows (`local_copy/replication/fetch.rs`).
 //!
 //! If a disk loses a row, the vector still covers it. An *audit* compares the rows of two nodes, and restores it (`audit.rs`).
 //!
@@ -20,7 +20,7 @@
 //! - The write with the greatest timestamp of a key wins on every node, in whatever order they arrive.
 //! - A node adopts the vector of another one only after it has stored all rows that the vector covers.
 //! - Nothing that a peer sends causes a panic, and a refused row changes nothing.
-//! - Whether a row is refused does not depend on the record types of the program (`local_copy/unread.rs`).
+//! - Whether a row is refused does not depend on the record types of the program (`local_copy/versions/unread.rs`).
 //!
 //! `tests/tests/simulation/sync_model.rs` checks a separate model of the protocol, with three peers and up to three writes. The
 //! model has no scopes, checkpoints, audits or merged fields.

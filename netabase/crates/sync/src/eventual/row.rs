@@ -69,7 +69,7 @@ impl HybridTime {
 }
 
 /// The removal after which a record was created again, or else the default. Up to 0.1.3, a record that was stored whole got the
-/// time of that write. `local_copy/fate.rs` decides which generations count.
+/// time of that write. `local_copy/merged/fate.rs` decides which generations count.
 pub type Generation = Timestamp;
 
 /// A write, as nodes exchange it.
@@ -86,7 +86,7 @@ pub struct Row {
     /// Only with `merge_fields`, or for an undo, a move or the edit of an old copy. Audits and peers with protocol level 1 do not get them.
     pub field_times: Option<FieldTimes>,
     /// Only for a contribution that a node has *relayed* as a write of its own: the write that made it. Its writer is
-    /// that of a device, or a further author of this node (`local_copy/authors.rs`).
+    /// that of a device, or a further author of this node (`local_copy/merged/authors.rs`).
     pub author: Option<WritePosition>,
 }
 

@@ -1,4 +1,4 @@
-//! What a save in JSON tells its node about `before`. `local_copy/read_check.rs` decides whether to refuse it.
+//! What a save in JSON tells its node about `before`. `local_copy/merged/guess/read_check.rs` decides whether to refuse it.
 //!
 //! In `save_changes`, `before` is a version of the record. In `put_changed_record` it may be a template, unless its stamp was kept.
 

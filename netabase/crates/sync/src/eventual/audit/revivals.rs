@@ -1,5 +1,5 @@
 //! Audits revived records with each connected peer, since any one of them may have the contributions that the others have
-//! dropped (`local_copy/generations.rs`).
+//! dropped (`local_copy/merged/generations.rs`).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

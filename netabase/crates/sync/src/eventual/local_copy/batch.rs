@@ -16,21 +16,16 @@ use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_fo
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
-use super::erasure::erase_next;
-use super::fetch::{Fetching, PushOutcome, Received};
-use super::generations::drop_revivals;
-use super::moves::undo_incomplete_moves;
-use super::old_moves::refuse_move;
+use super::merged::{drop_revivals, erase_next, refuse_move, undo_incomplete_moves};
 use super::own_writes;
 use super::parts::Parts;
-use super::received::RefusedRow;
 use super::removal::remove_selected;
-use super::repair::repair;
+use super::replication::{Fetching, PushOutcome, Received, RefusedRow, repair};
 use super::requests::{drop_requests, earlier_result, store_request};
 use super::rights::{Rights, User};
+use super::scopes::{UploadRules, decide};
 use super::tombstones::{drop_tombstones, tombstones_kept};
-use super::unseen::complete_write;
-use super::uploads::{UploadRules, decide};
+use super::versions::complete_write;
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::eventual::layout::WriteKind;
@@ -203,8 +198,8 @@ impl<'c> Batch<'c> {
     }
 
     #[cfg(test)]
-    pub(in crate::eventual) fn merge(&mut self, row: &Row) -> Result<super::received::RowOutcome> {
-        super::received::merge_row(&mut self.parts, row)
+    pub(in crate::eventual) fn merge(&mut self, row: &Row) -> Result<super::replication::RowOutcome> {
+        super::replication::merge_row(&mut self.parts, row)
     }
 
     // The scopes of a device.
@@ -347,7 +342,7 @@ impl<'c> Batch<'c> {
     }
 
     pub(in crate::eventual) fn remove_first(&mut self, record: crate::schema::RecordId) -> Result<bool> {
-        super::retired::remove_first(&mut self.parts, record)
+        super::versions::remove_first(&mut self.parts, record)
     }
 
     /// Makes a step of a conversion, which changes how stored writes are shown.

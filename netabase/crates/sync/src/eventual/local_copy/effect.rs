@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
-use super::join::Join;
-use super::stuck::new_stuck_mark;
+use super::merged::Join;
+use super::versions::new_stuck_mark;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::row::{Content, Row};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::range_sums::CurrentRows;
+use super::replication::CurrentRows;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::message::KeyRange;

@@ -2,25 +2,16 @@
 
 use bytes::Bytes;
 
-use super::comeback::Comeback;
-use super::contributions::Contributions;
 use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::effect::Effect;
-use super::fate::plain_hash;
-use super::fields::times_after;
-use super::merged_write::write_merged;
-use super::moves::Moved;
-use super::old_edits::{name_program, version_of_comeback};
-use super::old_moves::refuse_move;
-use super::own_fates::store_fate;
+use super::merged::{Comeback, Contributions, Moved, plain_hash, refuse_move, store_fate, times_after, write_merged};
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
-use super::scope_writers::CopyRole;
+use super::scopes::CopyRole;
 use super::stored::stored_value;
-use super::stuck::stuck_mark;
-use super::unread::{count_unread, refuse_unread};
+use super::versions::{count_unread, name_program, refuse_unread, stuck_mark, version_of_comeback};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::Basis;

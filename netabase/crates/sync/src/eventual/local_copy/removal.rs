@@ -11,7 +11,7 @@ use super::draft::CopyDraft;
 use super::own_writes::write_unmerged;
 use super::parts::Parts;
 use super::rights::User;
-use super::scope_writers::CopyRole;
+use super::scopes::CopyRole;
 use super::stored::stored_value;
 use crate::command::{Applied, Refusal, Write};
 use crate::error::{Error, ErrorInternal as _, Result};

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::spans::Span;
+use super::replication::Span;
 use crate::error::{Error, Result};
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;

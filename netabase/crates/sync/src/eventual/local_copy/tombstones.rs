@@ -9,9 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::draft::CopyDraft;
-use super::generations::drop_contributions;
+use super::merged::drop_contributions;
 use super::parts::Parts;
-use super::scope_writers::CopyRole;
+use super::scopes::CopyRole;
 use super::stored::{damaged, next_rows};
 use super::writes::drops_tombstones;
 use crate::error::Result;

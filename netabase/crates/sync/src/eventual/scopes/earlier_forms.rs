@@ -53,7 +53,7 @@ pub(in crate::eventual) fn earlier_forms<'r>(
 }
 
 /// Marks the forms from which this program gets the written values back. A full copy may move those records
-/// (`local_copy/old_moves.rs`).
+/// (`local_copy/merged/guess/old_moves.rs`).
 pub(in crate::eventual) fn mark_whole_forms(catalog: &Catalog, rows: &[(Row, u8)], forms: &mut EarlierForms) {
     for (row, _) in rows {
         if let Some(vtable) = catalog.record(row.record).filter(|vtable| vtable.merged.is_some())

@@ -42,7 +42,7 @@ async fn a_request_that_replaces_a_value_counts_once() -> Result<()> {
     let (committer, _own_rows) = open(&disk)?;
     let records = committer.records();
     let (before, after) = (put(1, "before"), put(1, "after"));
-    records.write(Author::default(), None, Basis::Nothing, before.clone()).await?;
+    records.write(Author::default(), None, Basis::Nothing, before.clone()).await?.expect("it is allowed");
     let replace = || {
         let request = RequestId([7; 16]);
         records.write(Author::default(), Some(request), Basis::Stored(before.payload().clone()), after.clone())

@@ -190,14 +190,14 @@ async fn folds_are_stored_in_a_pause_and_at_the_end() -> Result<()> {
     )?;
     let value = Diary { opened: 1.into(), ..Diary::default() }.__encode()?.into();
     let write = Write::Put { record: RecordId::named(Diary::NAME), value };
-    committer.records().write(Author::default(), None, Basis::Nothing, write.clone()).await?;
+    committer.records().write(Author::default(), None, Basis::Nothing, write.clone()).await?.expect("it is allowed");
     let pause = async {
         while !has_fold() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), pause).await.expect("the committer stores the fold");
-    committer.records().write(Author::default(), None, Basis::Nothing, write).await?;
+    committer.records().write(Author::default(), None, Basis::Nothing, write).await?.expect("it is allowed");
     assert!(!has_fold(), "a change removes it");
     committer.close().await;
     assert!(has_fold());

@@ -73,9 +73,11 @@ fn a_write_counts_once_after_a_crash_before_its_answer() -> Result<()> {
     let mut node = Node::new(0);
     let first = node.write_once(request(7, 1), &insert(1, "durable"))?;
     let mut batch = node.copy.begin();
-    batch.once(request(7, 2), WriteKind::of(&insert(2, "lost")), |batch| {
-        batch.write(&Basis::Nothing, &insert(2, "lost"))
-    })?;
+    batch
+        .once(request(7, 2), WriteKind::of(&insert(2, "lost")), |batch| {
+            batch.write(&Basis::Nothing, &insert(2, "lost"))
+        })?
+        .expect("the key is free");
     batch.install()?;
     node.restart();
     assert_eq!(node.notes().len(), 1);

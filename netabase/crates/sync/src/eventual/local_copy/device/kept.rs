@@ -12,17 +12,13 @@ use super::subscription::{Subscription, store_unsent};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::local_copy::blank::written_sequence;
-use crate::eventual::local_copy::comeback::former_times;
-use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::fate::{FATE, Fate, mark_of};
-use crate::eventual::local_copy::join::Join;
-use crate::eventual::local_copy::merged::check_size;
-use crate::eventual::local_copy::own_fates::store_fate;
+use crate::eventual::local_copy::merged::{
+    Contributions, FATE, Fate, Join, check_size, former_times, mark_of, store_fate, written_sequence,
+};
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::received::store_as_own;
+use crate::eventual::local_copy::replication::store_as_own;
 use crate::eventual::local_copy::stored::{current_write, damaged, stored_contribution};
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};

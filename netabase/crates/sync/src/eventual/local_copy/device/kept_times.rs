@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::fields::known_times;
+use crate::eventual::local_copy::merged::known_times;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{damaged, stored_times, stored_value};
 use crate::eventual::row::Generation;

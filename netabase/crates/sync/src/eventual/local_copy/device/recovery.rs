@@ -14,9 +14,9 @@ use super::subscriber::{Subscriber, erase_write};
 use super::subscription::{Subscription, store_unsent};
 use super::uploaded::{Mark, uploaded_from};
 use crate::error::Result;
-use crate::eventual::local_copy::blank::BLANK_SEQUENCE;
-use crate::eventual::local_copy::pages::{read_content, written_row};
+use crate::eventual::local_copy::merged::BLANK_SEQUENCE;
 use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::replication::{read_content, written_row};
 use crate::eventual::local_copy::stored::{
     STEP_BYTES, STEP_ROWS, StoredWrite, contribution_at, contribution_rows, damaged, stored_value, writes_from,
 };

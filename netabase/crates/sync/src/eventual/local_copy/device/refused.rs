@@ -14,12 +14,10 @@ use super::unsent::unsent_rows;
 use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
-use crate::eventual::local_copy::arrivals::{Aftermath, ArrivingRemoval};
-use crate::eventual::local_copy::contributions::Contributions;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::erasure::erases_shown_part;
-use crate::eventual::local_copy::fate::{Fate, Removal, Verdict, is_fate};
-use crate::eventual::local_copy::own_fates::store_fate;
+use crate::eventual::local_copy::merged::{
+    Aftermath, ArrivingRemoval, Contributions, Fate, Removal, Verdict, erases_shown_part, is_fate, store_fate,
+};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
 use crate::eventual::row::{Generation, Row};

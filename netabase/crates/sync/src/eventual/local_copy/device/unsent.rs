@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::subscription::Subscription;
 use crate::error::Result;
-use crate::eventual::local_copy::fate::is_fate;
-use crate::eventual::local_copy::pages::written_row;
+use crate::eventual::local_copy::merged::is_fate;
+use crate::eventual::local_copy::replication::written_row;
 use crate::eventual::local_copy::stored::contribution_by;
 use crate::eventual::row::{Content, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{ScopeId, Upload};

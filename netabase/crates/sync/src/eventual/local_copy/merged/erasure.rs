@@ -1,0 +1,262 @@
+//! Erases the merged fields of removed records, by replacing their contributions with blanks (`blank.rs`).
+//!
+//! ```text
+//! Ada removes "Agenda.", and her node erases it
+//! Bob is offline, and saves "Agenda. Minutes."    which undoes the removal
+//! the blank reaches his copy                      which keeps "Agenda." as a stand-in
+//! his copy is a node, or has all records          the record returns whole, as a plain one would after a later put
+//! his copy is a device                            the member refuses that, and his app gets the record back
+//! ```
+//! Invariants:
+//! - Only a contribution that does not count is erased.
+//! - A copy keeps an erased contribution only for a write that the erasing node had not received. If several copies do that,
+//!   the latest version counts, once.
+
+use bytes::Bytes;
+
+use super::blank::{BLANK, BLANK_SEQUENCE, Blank, Reason};
+use super::contributions::Contributions;
+use super::fate::{Fate, Source, Verdict};
+use super::guess::{forget_all_moves, forget_move};
+use super::late_saves::LastWrites;
+use super::own_fates::{fits_into_fate, store_fate_apart_from};
+use crate::error::Result;
+use crate::eventual::layout;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::stored::{contributions_to, current_write, damaged, next_rows, stored_contribution};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, Timestamp, WriterId};
+use crate::schema::{RecordId, codec};
+use crate::storage::Rows;
+
+const LOG_TARGET: &str = "netabase::eventual::local_copy::erasure";
+
+/// Erases the removed contributions to the next records. Returns the row after which the next call must start, or `None` if there
+/// are no more.
+pub(crate) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result<Option<Bytes>> {
+    if after.is_none() {
+        forget_all_moves(&mut parts.draft)?;
+    }
+
+    let (blanks, next) = next_blanks(parts.draft.rows(), after)?;
+    for row in blanks {
+        prepare_blank(parts, &row)?;
+        parts.own.relay(&mut parts.draft, parts.writes, row)?;
+    }
+    Ok(next)
+}
+
+/// Returns whether these eventually consistent records include merged fields that an erasure would replace.
+pub fn has_removed_fields(rows: &dyn Rows) -> Result<bool> {
+    let mut after = None;
+    loop {
+        let (blanks, next) = next_blanks(rows, after.as_ref())?;
+        if !blanks.is_empty() || next.is_none() {
+            return Ok(!blanks.is_empty());
+        }
+        after = next;
+    }
+}
+
+fn next_blanks(rows: &dyn Rows, after: Option<&Bytes>) -> Result<(Vec<Row>, Option<Bytes>)> {
+    let (contributions, next) = next_rows(rows, &layout::contributions_prefix(), after)?;
+    let keys = contributions.iter().map(|(row_key, _)| layout::split_contribution_key(row_key).ok_or_else(damaged));
+    let mut keys = keys.collect::<Result<Vec<_>>>()?;
+    keys.dedup();
+
+    let mut blanks = Vec::new();
+    for (record, key) in keys {
+        blanks.extend(blanks_of_record(rows, record, &key)?);
+    }
+    Ok((blanks, next))
+}
+
+fn blanks_of_record(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Vec<Row>> {
+    // A contribution may arrive before its record.
+    let Some(write) = current_write(rows, record, key)? else { return Ok(Vec::new()) };
+    let verdict = Contributions::load(rows, record, key)?.fate().verdict();
+
+    let mut blanks = Vec::new();
+    for (author, sequence, contribution) in contributions_to(rows, record, key)? {
+        let blank = blank_for(&write, &verdict, author, &contribution);
+        // Members of 0.1.4 take such a sequence from a faulty device. Other nodes would ignore the blank.
+        if blank.erased.is_empty() || sequence >= BLANK_SEQUENCE {
+            continue;
+        }
+
+        let changes = codec::encode(&blank).map_err(|_| damaged())?.into();
+        let content = Content::Contribution(Contribution { generation: BLANK, changes });
+        let timestamp = Timestamp { time: HybridTime::default(), writer: author };
+        blanks.push(Row::new(record, key.clone(), timestamp, BLANK_SEQUENCE, content));
+    }
+    Ok(blanks)
+}
+
+fn blank_for(write: &CurrentWrite, verdict: &Verdict, author: WriterId, contribution: &Contribution) -> Blank {
+    let values = match Fate::of(contribution) {
+        Some(fate) => fate.stand_ins.iter().map(|(author, (_, stand_in))| (stand_in.generation, *author)).collect(),
+        None => vec![(contribution.generation, author)],
+    };
+
+    let mut blank = Blank::default();
+    for (generation, author) in values {
+        let source = (generation.time, author);
+        let counts = write.generation.is_some_and(|shown| verdict.counts(shown, generation, author));
+        // A later generation is that of a new record, whose plain fields have not arrived yet.
+        let is_earlier = generation.time < write.next_generation().time;
+        if let Some(time) = verdict.ended_at(generation, author) {
+            blank.erased.insert(source, Reason::Ended(time));
+        } else if is_earlier && !counts {
+            blank.erased.insert(source, Reason::Hidden(write.timestamp.time));
+        }
+    }
+    blank
+}
+
+/// Must be called before a row is stored. If that is a blank, this keeps the parts of the replaced row that still count.
+pub(crate) fn prepare_blank(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
+    let Row { record, ref key, .. } = *row;
+    let Some(blank) = row.content.contribution().and_then(Blank::of) else { return Ok(()) };
+    parts.merges.forget(record, key);
+    parts.merges.join_later(record, key);
+    // Also without a key for folds: a restored copy has none.
+    parts.draft.set_row(layout::fold_key(record, key), None);
+    forget_move(&mut parts.draft, record, key)?;
+
+    let kept = kept_parts(&parts.draft, row, &blank)?;
+    if kept == Fate::default() {
+        return Ok(());
+    }
+
+    // Another copy may have kept the same.
+    let remaining = Contributions::load_with(parts.draft.rows(), record, key, std::slice::from_ref(row))?;
+    let mut joined = remaining.fate().clone();
+    joined.join(&kept);
+    if joined == *remaining.fate() {
+        return Ok(());
+    }
+
+    if !fits_into_fate(&kept) {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "a record has returned after its erasure, but lacks changes of 4 MiB: store its merged fields again"
+        );
+        return Ok(());
+    }
+    store_fate_apart_from(parts, record, key, kept, row.author().0)
+}
+
+fn kept_parts(draft: &CopyDraft<'_>, row: &Row, blank: &Blank) -> Result<Fate> {
+    let (author, _) = row.author();
+    let replaced = stored_contribution(draft.rows(), row.record, &row.key, author)?;
+    let live = LiveRecord::load(draft, row)?;
+
+    if let Some(mut fate) = replaced.as_ref().and_then(|(_, contribution)| Fate::of(contribution)) {
+        fate.stand_ins.retain(|author, (_, stand_in)| {
+            let is_erased = blank.erased.contains_key(&(stand_in.generation.time, *author));
+            !is_erased || live.as_ref().is_some_and(|live| live.keeps(blank, stand_in.generation, *author))
+        });
+        return Ok(fate);
+    }
+
+    let mut kept = Fate::default();
+    let Some(live) = live else { return Ok(kept) };
+    let stand_in = live.contributions.fate().stand_ins.get(&author).cloned();
+    let versions = replaced.into_iter().chain(stand_in).filter(|(sequence, _)| *sequence < BLANK_SEQUENCE);
+    if let Some((sequence, contribution)) = versions.max_by_key(|(sequence, _)| *sequence)
+        && live.keeps(blank, contribution.generation, author)
+    {
+        kept.stand_ins.insert(author, (BLANK_SEQUENCE | sequence, contribution));
+    }
+    Ok(kept)
+}
+
+/// Returns whether a row is a blank that takes a part from a shown record. It has then overtaken the removal.
+pub(crate) fn erases_shown_part(draft: &CopyDraft<'_>, row: &Row) -> Result<bool> {
+    let Some(blank) = row.content.contribution().and_then(Blank::of) else { return Ok(false) };
+    let Some(live) = LiveRecord::load(draft, row)? else { return Ok(false) };
+
+    let mut shown = live.contributions.counting(live.generation);
+    Ok(shown.any(|(author, _, contribution)| !live.keeps(&blank, contribution.generation, author)))
+}
+
+/// A record that exists on this copy.
+struct LiveRecord {
+    generation: Generation,
+    written_at: HybridTime,
+    saved_at: HybridTime,
+    contributions: Contributions,
+    verdict: Verdict,
+}
+
+impl LiveRecord {
+    fn load(draft: &CopyDraft<'_>, row: &Row) -> Result<Option<Self>> {
+        let Some(write) = draft.current(row.record, &row.key)? else { return Ok(None) };
+        let Some(generation) = write.generation else { return Ok(None) };
+
+        let contributions = Contributions::load(draft.rows(), row.record, &row.key)?;
+        Ok(Some(LiveRecord {
+            generation,
+            written_at: write.timestamp.time,
+            saved_at: LastWrites::load(draft, row.record, &row.key)?.written_at,
+            verdict: contributions.fate().verdict(),
+            contributions,
+        }))
+    }
+
+    /// Returns whether a contribution still counts once the writes that have led to the blank have arrived.
+    fn keeps(&self, blank: &Blank, generation: Generation, author: WriterId) -> bool {
+        let source = (generation.time, author);
+        let counts = self.verdict.counts(self.generation, generation, author);
+        match blank.erased.get(&source).copied() {
+            None => counts,
+            Some(Reason::Hidden(time)) => counts && self.written_at >= time,
+            Some(Reason::Ended(time)) => {
+                let mut fate = self.contributions.fate().clone();
+                fate.removals.entry(time).or_default().ended.insert(source);
+                let is_undone = fate.verdict().ended_at(generation, author).is_none();
+                // A later save undoes the removal when that arrives (`late_saves.rs`).
+                is_undone || (counts && self.saved_at > time)
+            }
+        }
+    }
+}
+
+/// Returns whether the uploaded rows of a record continue an erased contribution, or would bring an erased record back.
+pub(crate) fn builds_on_erased(draft: &CopyDraft<'_>, rows: &[Row], stored: Option<&CurrentWrite>) -> Result<bool> {
+    let Some(Row { record, key, .. }) = rows.first() else { return Ok(false) };
+    let is_removal = rows.iter().any(|row| row.content == Content::Removal);
+    let mut sent_fate = Fate::default();
+    for row in rows {
+        let Some(contribution) = row.content.contribution() else { continue };
+        let replaced = stored_contribution(draft.rows(), *record, key, row.timestamp.writer)?;
+        if !is_removal && replaced.is_some_and(|(_, replaced)| replaced.generation == BLANK) {
+            return Ok(true);
+        }
+        sent_fate.join(&Fate::of(contribution).unwrap_or_default());
+    }
+
+    // A keystroke must not read all contributions.
+    let current = stored.map(CurrentWrite::next_generation).unwrap_or_default();
+    let sent_generation = rows.iter().find_map(|row| row.content.generation()).unwrap_or(current);
+    if sent_generation >= current && sent_fate == Fate::default() {
+        return Ok(false);
+    }
+
+    let contributions = Contributions::load(draft.rows(), *record, key)?;
+    Ok(contributions.is_erased(sent_generation, current) || revives_erased(&contributions, sent_fate))
+}
+
+fn revives_erased(stored: &Contributions, mut sent: Fate) -> bool {
+    let stand_ins = std::mem::take(&mut sent.stand_ins);
+    sent.join(stored.fate());
+    let before = stored.fate().verdict();
+    let after = sent.verdict();
+
+    let is_revived = |&(time, author): &Source| {
+        let generation = Generation { time, ..Generation::default() };
+        let is_undone = after.ended_at(generation, author).is_none();
+        before.ended_at(generation, author).is_some() && (is_undone || stand_ins.contains_key(&author))
+    };
+    stored.erased().keys().any(is_revived)
+}

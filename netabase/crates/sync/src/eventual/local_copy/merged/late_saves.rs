@@ -1,0 +1,132 @@
+//! A write that wins against a concurrent removal undoes it, once both have reached the copy that has made or accepted the write.
+//!
+//! ```text
+//! 10:00  Ada removes "Agenda."
+//! 10:01  Bob is offline, and saves "Agenda. Minutes."    his copy stores the time
+//! 10:05  the removal reaches his copy                    which undoes it
+//! ```
+//! Otherwise Bob's later write would bring the record back with " Minutes." alone. Other copies cannot do this, since to them his
+//! write looks like the creation of another record.
+
+use std::collections::VecDeque;
+
+use super::arrivals::{Aftermath, ArrivingRemoval, arriving_removals};
+use super::fate::{Fate, Removal};
+use super::own_fates::store_fate;
+use crate::error::Result;
+use crate::eventual::layout;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
+use crate::schema::RecordId;
+
+const POSTPONED_MAX: usize = 4_096;
+
+/// When this copy has last written the plain fields of a record that it had. Zero for never.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LastWrites {
+    /// The last one of these writes that has also changed or copied merged fields.
+    typed_at: HybridTime,
+    pub(crate) written_at: HybridTime,
+}
+
+impl LastWrites {
+    pub(crate) fn load(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Self> {
+        Ok(draft
+            .rows()
+            .get(&layout::saved_key(record, key))?
+            .and_then(|row| LastWrites::decode(&row))
+            .unwrap_or_default())
+    }
+
+    pub(crate) fn note(
+        draft: &mut CopyDraft<'_>,
+        record: RecordId,
+        key: &[u8],
+        time: HybridTime,
+        has_typed: bool,
+    ) -> Result<()> {
+        let mut row = layout::time_value(time);
+        if !has_typed {
+            row = [layout::time_value(LastWrites::load(draft, record, key)?.typed_at), row].concat().into();
+        }
+        draft.set_row(layout::saved_key(record, key), Some(row));
+        Ok(())
+    }
+
+    /// If both times are equal, the row has only one.
+    fn decode(row: &[u8]) -> Option<Self> {
+        Some(LastWrites {
+            typed_at: HybridTime(u64::from_be_bytes(*row.first_chunk()?)),
+            written_at: HybridTime(u64::from_be_bytes(*row.last_chunk()?)),
+        })
+    }
+
+    /// Typed text needs the text around it, also next to a new record.
+    fn undoes(self, removal: &ArrivingRemoval) -> bool {
+        self.typed_at > removal.time || (self.written_at >= removal.time && removal.aftermath == Aftermath::Remains)
+    }
+}
+
+/// The last uploaded writes that would have replaced a tombstone which their device lacked. A member leaves such a write undecided,
+/// and gets it again together with the undo. It does that only once, since a device that leaves its scope downloads nothing.
+#[derive(Default)]
+pub(crate) struct Postponed(VecDeque<WritePosition>);
+
+impl Postponed {
+    /// Returns whether the rows of a record must wait. `vector` is that of their device, or empty if that cannot wait.
+    pub(crate) fn add_if_needed(&mut self, draft: &CopyDraft<'_>, rows: &[Row], vector: &Vector) -> Result<bool> {
+        let Some(row) = rows.iter().find(|row| row.content.generation().is_some()) else { return Ok(false) };
+        let Some(tombstone) = draft.current(row.record, &row.key)?.filter(|write| write.generation.is_none()) else {
+            return Ok(false);
+        };
+        let is_unseen = *vector != Vector::default() && !vector.covers(tombstone.timestamp.writer, tombstone.sequence);
+        if !is_unseen || row.timestamp.time <= tombstone.timestamp.time || self.0.contains(&row.position()) {
+            return Ok(false);
+        }
+
+        if self.0.len() == POSTPONED_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(row.position());
+        Ok(true)
+    }
+}
+
+/// Must be called before rows of another node are stored. Returns the removals that stay.
+pub(crate) fn undo_earlier_removals(parts: &mut Parts<'_>, rows: &[Row]) -> Result<Vec<ArrivingRemoval>> {
+    let mut standing = Vec::new();
+    for removal in arriving_removals(parts, rows)? {
+        if !LastWrites::load(&parts.draft, removal.record, &removal.key)?.undoes(&removal) {
+            standing.push(removal);
+            continue;
+        }
+
+        let ArrivingRemoval { record, key, time, ended, shown, shares_only_bases, .. } = removal;
+        let mut undo = Fate::default();
+        // What this copy has never shown stays removed if it may belong to another record, or may have had other readers.
+        let unseen = &ended - &shown;
+        if !unseen.is_empty() && (shares_only_bases || parts.draft.program().has_read_rule(record)) {
+            undo.removals.insert(time.next(0), Removal { ended: unseen, ..Removal::default() });
+        }
+        undo.removals.insert(time, Removal { ended, undone_at: time.next(0), plain: None });
+        store_fate(parts, record, &key, undo)?;
+    }
+    Ok(standing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of these rows.
+    #[test]
+    fn stored_saves_stay_valid() {
+        assert_eq!(layout::saved_key(RecordId(2), &[3])[..], [0x22, 0, 0, 0, 2, 3]);
+
+        let row = [0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 5];
+        let written_at = |time| Some(LastWrites { typed_at: HybridTime(4), written_at: HybridTime(time) });
+        assert_eq!(LastWrites::decode(&row[..8]), written_at(4));
+        assert_eq!(LastWrites::decode(&row), written_at(5));
+    }
+}

@@ -1,0 +1,174 @@
+//! A write that brings a removed record back changes only the plain fields that its writer has edited.
+//!
+//! ```text
+//! 10:00  Bob renames "Draft" to "Plan"
+//! 10:01  someone removes the record          each copy keeps its remains (`remains.rs`)
+//! 10:02  Ada's editor saves another field
+//!        her copy had the rename             the write gets "Plan" from the remains
+//!        it had not                          "Draft" keeps its old time, so a copy with the rename combines both
+//! ```
+
+use bytes::Bytes;
+
+use super::contributions::Contributions;
+use super::fate::was_read;
+use super::fields::{combination_with, combine};
+use super::remains::Remains;
+use crate::command::Write;
+use crate::error::Result;
+use crate::eventual::field_times::{FieldId, FieldTimes};
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::rights::User;
+use crate::eventual::local_copy::scopes::CopyRole;
+use crate::eventual::local_copy::versions::completion;
+use crate::eventual::local_copy::writes::Writes;
+use crate::eventual::row::{CurrentWrite, HybridTime, Row};
+use crate::schema::evolution::{self, Writer};
+use crate::schema::merge::{EditedFields, Mark, Stamp};
+use crate::schema::{RecordId, RecordVtable, ValueVersion};
+
+/// A write of this copy that continues a removed record.
+pub(crate) struct Comeback {
+    /// It has the last values of the unedited fields, if this copy still knows them.
+    pub(crate) write: Write,
+    vtable: &'static RecordVtable,
+    remains: Remains,
+    /// `None` for all fields.
+    edited: Option<Vec<FieldId>>,
+}
+
+impl Comeback {
+    /// Returns `None` if the write must be stored as it is.
+    pub(crate) fn of(parts: &Parts<'_>, user: &User, write: &Write, fields: EditedFields) -> Result<Option<Self>> {
+        let draft = &parts.draft;
+        let program = draft.program();
+        let record = write.record();
+        let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(None) };
+        let Some(remains) = parts.writes.remains().get(draft, record, &key)? else { return Ok(None) };
+
+        let edited = fields.names(vtable).map(|names| Vec::from_iter(names.into_iter().map(FieldId::named)));
+        if !remains.has_values() {
+            let is_same_record =
+                write.value().is_some() && has_read(draft, user, record, &key, write.payload(), &remains)?;
+            return Ok(is_same_record.then(|| Comeback { write: write.clone(), vtable, remains, edited }));
+        }
+
+        let last_plain = remains.form.as_ref().unwrap_or(&remains.written);
+        let Some(last) = program.with_merged_fields(record, last_plain) else { return Ok(None) };
+        if program.needs_other_program(record, Some(last_plain)) || !user.may_read(record, &last) {
+            return Ok(None);
+        }
+
+        let mut write = write.clone();
+        let (Write::Put { value, .. } | Write::Insert { value, .. }) = &mut write else { return Ok(None) };
+        let writer = Writer::OlderProgram(fields.version.max(ValueVersion::of(value).number().unwrap_or_default()));
+        let Ok(sent) = evolution::complete(vtable, value, &last, writer, program.record_bytes_max()) else {
+            return Ok(None);
+        };
+
+        let sent_plain = sent.slice_ref(vtable.plain(&sent));
+        let plain = match &edited {
+            None => Some(sent_plain),
+            Some(edited) if edited.is_empty() => Some(last_plain.clone()),
+            Some(edited) => combine(program, record, [last_plain, &sent_plain], |field| edited.contains(&field)),
+        };
+        let Some(continued) = plain.map(|plain| vtable.with_plain(value, &plain)) else { return Ok(None) };
+
+        let keeps_value = vtable.is_same_record(&continued, value);
+        if !keeps_value && !has_read(draft, user, record, &key, value, &remains)? {
+            return Ok(None);
+        }
+        *value = continued;
+        Ok(Some(Comeback { write, vtable, remains, edited }))
+    }
+
+    /// Returns the field times of the write, if it is made at this time.
+    pub(crate) fn times(&self, time: HybridTime) -> FieldTimes {
+        let mut times = FieldTimes::all(time);
+        if let Some(edited) = &self.edited {
+            times = shown_times(self.vtable, &self.remains);
+            edited.iter().for_each(|field| times.set(*field, time));
+        }
+        if self.remains.form.is_some() {
+            times.set_program(self.vtable.version);
+        }
+        times
+    }
+}
+
+/// Returns whether the value of a write was read from the record with these remains.
+fn has_read(
+    draft: &CopyDraft<'_>,
+    user: &User,
+    record: RecordId,
+    key: &[u8],
+    value: &[u8],
+    remains: &Remains,
+) -> Result<bool> {
+    let stamp = Stamp::of(value);
+    let (Some(generation), Some(_)) = (remains.generation, stamp.last()) else {
+        // A backend may be creating the record of another owner.
+        let may_change_readers = user.is_trusted() && draft.program().has_read_rule(record);
+        return Ok(!remains.is_key_reused && !may_change_readers);
+    };
+
+    let stored = Contributions::load(draft.rows(), record, key)?;
+    let names_author = stored.iter().any(|(author, ..)| was_read(&stamp, (generation.time, author)));
+    Ok(names_author || stamp.names(Mark::of_empty_record(generation.time.0)))
+}
+
+/// An old app must not claim the times of the fields that it lacks.
+fn shown_times(vtable: &RecordVtable, remains: &Remains) -> FieldTimes {
+    if remains.form.is_none() {
+        return remains.times.clone();
+    }
+    let mut times = remains.times.within(vtable.separate.map(|it| it.names).unwrap_or_default(), HybridTime::MAX);
+    times.set_program(vtable.version);
+    times
+}
+
+/// Returns the times that these plain fields had, if they are those of the removed record under this key.
+pub(crate) fn former_times(
+    parts: &Parts<'_>,
+    record: RecordId,
+    key: &[u8],
+    plain: &Bytes,
+) -> Result<Option<FieldTimes>> {
+    let vtable = parts.draft.program().catalog().record(record);
+    let remains = parts.writes.remains().get(&parts.draft, record, key)?;
+    let equal = remains.filter(|remains| remains.form.as_ref().unwrap_or(&remains.written) == plain);
+    Ok(vtable.zip(equal).map(|(vtable, remains)| shown_times(vtable, &remains)))
+}
+
+/// Returns the remains of the record that the write of another copy brings back.
+pub(crate) fn continued_remains(draft: &CopyDraft<'_>, writes: &Writes, row: &Row) -> Result<Option<Remains>> {
+    if row.content.value().is_none() {
+        return Ok(None);
+    }
+    Ok(writes
+        .remains()
+        .get(draft, row.record, &row.key)?
+        .filter(|it| it.has_values() && it.are_continued_by(draft.program(), row)))
+}
+
+/// Returns such a write with the changes that only the remains have, if it replaces `stored`. This copy must give it a number of its own.
+pub(crate) fn with_remains(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    row: &Row,
+    stored: &CurrentWrite,
+) -> Result<Option<Row>> {
+    let role = writes.scopes().role();
+    let Some(remains) = continued_remains(draft, writes, row)? else { return Ok(None) };
+    // A device combines only its own writes.
+    if row.rank() <= stored.rank() || (role == CopyRole::Device && !remains.is_unsent) {
+        return Ok(None);
+    }
+
+    let last = remains.as_write();
+    match combination_with(draft, writes.dropped(), row, &last, remains.times)? {
+        Some(combination) => Ok(Some(combination)),
+        None => completion(draft, writes, row, &last),
+    }
+}

@@ -1,0 +1,163 @@
+//! Lets a full copy with an old app edit the records of a newer program.
+//!
+//! ```text
+//! stored at time 5        { title: "Buy",  due: 7 }
+//! the edit, at 9          { title: "Sell" }           its field times name the version of the app
+//! its completion, at 10   { title: "Sell", due: 7 }   a write of each newer program that had the first one
+//! ```
+//! A member completes the upload of a device before any node stores it. But the write of a full copy can pass through old nodes, so
+//! it must name its program. The version of the value does not suffice: before the switch, a new program that clears `due` writes
+//! the same bytes.
+
+use bytes::Bytes;
+
+use crate::command::Write;
+use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
+use crate::eventual::layout::META_EDITS_COMPLETED;
+use crate::eventual::local_copy::device::later_writes::LaterWrite;
+use crate::eventual::local_copy::device::subscription::is_unsent;
+use crate::eventual::local_copy::draft::CopyDraft;
+use crate::eventual::local_copy::program::Program;
+use crate::eventual::local_copy::replication::read_content;
+use crate::eventual::local_copy::scopes::CopyRole;
+use crate::eventual::local_copy::stored::{stored_times, stored_value};
+use crate::eventual::local_copy::writes::Writes;
+use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
+use crate::schema::evolution::{self, Writer};
+use crate::schema::{RecordId, ValueVersion};
+use crate::storage::{layout as store_layout, version_gap};
+
+const LOG_TARGET: &str = "netabase::eventual::local_copy::old_edits";
+
+/// Returns whether the app may replace a record that it reads in an earlier form.
+pub(crate) fn may_edit_forms(draft: &CopyDraft<'_>, role: CopyRole, record: RecordId) -> Result<bool> {
+    let Some(vtable) = draft.program().catalog().record(record) else { return Ok(false) };
+    Ok(match role {
+        CopyRole::Device => true,
+        CopyRole::Member => false,
+        // An edit can conflict with a hand-written `into`, and only a device can hand a write back to its app.
+        CopyRole::Peer => {
+            draft.rows().get(&store_layout::meta_key(META_EDITS_COMPLETED))?.is_some()
+                && !version_gap(draft.rows(), record, vtable)?.has_own_from
+        }
+    })
+}
+
+/// Names this program in a write of its own, if the record may have fields that it lacks.
+pub(crate) fn name_program(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    replaced: Option<&CurrentWrite>,
+    mut row: Row,
+) -> Result<Row> {
+    let Some(replaced) = replaced else { return Ok(row) };
+    let needs_name = if writes.scopes().role() == CopyRole::Device && !draft.program().is_written_whole(row.record) {
+        // The member has the version of the app, but `merge_fields` must not pass on that of another program.
+        program_of(&row).is_some()
+    } else {
+        // A second edit may replace the first one before that is completed.
+        let earlier = if writes.has_field_times() { stored_times(draft.rows(), replaced.position())? } else { None };
+        draft.program().is_too_new(row.record, replaced) || earlier.is_some_and(|times| times.program().is_some())
+    };
+
+    if needs_name
+        && row.content != Content::Removal
+        && let Some(vtable) = draft.program().catalog().record(row.record)
+    {
+        row.field_times.get_or_insert(FieldTimes::all(row.timestamp.time)).set_program(vtable.version);
+    }
+    Ok(row)
+}
+
+/// Returns the version to name in a save or an undo under a key without a record. Nothing else tells it from a creation if its
+/// type is written whole.
+pub(crate) fn version_of_comeback(draft: &CopyDraft<'_>, role: CopyRole, write: &Write) -> Result<Option<u8>> {
+    let program = draft.program();
+    let record = write.record();
+    if role == CopyRole::Member || write.value().is_none() || !program.is_written_whole(record) {
+        return Ok(None);
+    }
+
+    let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(None) };
+    Ok(stored_value(draft.rows(), record, &key)?.is_none().then_some(vtable.version))
+}
+
+/// Returns the write that replaces both a received edit and the stored write. This node must give it a number of its own.
+pub(crate) fn completion(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    edit: &Row,
+    stored: &CurrentWrite,
+) -> Result<Option<Row>> {
+    let replaces_stored = edit.rank() > stored.rank() && edit.content.generation() == stored.generation;
+    if program_of(edit).is_none() || !replaces_stored || writes.scopes().role() == CopyRole::Device {
+        return Ok(None);
+    }
+
+    let stored = read_content(draft.rows(), edit.record, &edit.key, stored)?;
+    Ok(stored.value().and_then(|stored| completed_row(draft.program(), writes, edit.clone(), stored)))
+}
+
+/// Does the same for an edit of the previous app. Otherwise the updated app would read defaults, and store them.
+pub(crate) fn completion_at_start(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    edit: &Row,
+    write: &CurrentWrite,
+) -> Result<Option<Row>> {
+    // A device completes its unsent write in place.
+    if writes.has_field_times()
+        && let Some(replaced) = LaterWrite::load(draft.rows(), edit.record, &edit.key)?
+        && !is_unsent(draft, edit.record, &edit.key, write)?
+    {
+        let edit = Row { field_times: stored_times(draft.rows(), write.position())?, ..edit.clone() };
+        return Ok(completed_row(draft.program(), writes, edit, &replaced.written));
+    }
+    Ok(None)
+}
+
+pub(crate) fn program_of(row: &Row) -> Option<u8> {
+    row.field_times.as_ref()?.program()
+}
+
+fn completed_row(program: &Program, writes: &Writes, mut edit: Row, stored: &Bytes) -> Option<Row> {
+    let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut edit.content else { return None };
+    *plain = completed_value(program, edit.record, plain, edit.field_times.as_ref()?, stored)?;
+
+    // Only just later, so that the next edit wins. Nodes that still have a dropped tombstone would ignore an earlier write.
+    if edit.content.generation().is_none() {
+        edit.timestamp.time = edit.timestamp.time.max(writes.dropped().until);
+    }
+    edit.timestamp.time = HybridTime(edit.timestamp.time.0.checked_add(1)?);
+    Some(edit)
+}
+
+/// Returns the plain fields of an edit with those of `stored` that its program lacks. `None` if it stays as it is.
+pub(crate) fn completed_value(
+    program: &Program,
+    record: RecordId,
+    edited: &Bytes,
+    times: &FieldTimes,
+    stored: &Bytes,
+) -> Option<Bytes> {
+    // Version 2 may have completed the edit of version 1. Then only the fields of version 3 are missing.
+    let version = times.program()?.max(ValueVersion::of(edited).number()?);
+    if ValueVersion::of(stored) <= version || program.needs_other_program(record, Some(stored)) {
+        return None;
+    }
+
+    let vtable = program.catalog().record(record)?;
+    let written = program.with_merged_fields(record, edited)?;
+    let stored = program.with_merged_fields(record, stored)?;
+    match evolution::complete(vtable, &written, &stored, Writer::OlderProgram(version), program.record_bytes_max()) {
+        Ok(complete) => (complete != written).then(|| complete.slice_ref(vtable.plain(&complete))),
+        Err(reason) => {
+            tracing::warn!(
+                target: LOG_TARGET,
+                record = vtable.name, %reason, "the edit of an old copy cannot keep the newer fields: the later write wins"
+            );
+            None
+        }
+    }
+}
