@@ -20,7 +20,7 @@
 //! - A node whose rows do not match their checksum takes rows, but gives none (`audit/row_check.rs`).
 //! - A node serves one audit at a time, and reads each range once per level (`audit/sessions.rs`).
 
-mod revivals;
+mod returns;
 mod row_check;
 mod run;
 mod sessions;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot};
 
-pub(super) use self::revivals::AuditedRevivals;
+pub(super) use self::returns::AuditedReturns;
 pub(super) use self::row_check::RowCheck;
 pub(super) use self::sessions::Sessions;
 use super::fetch_error::FetchError;

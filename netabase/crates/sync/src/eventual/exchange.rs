@@ -24,7 +24,7 @@ use futures::stream::FuturesUnordered;
 use libp2p::PeerId;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
-use super::audit::{Audit, AuditInbound, AuditedRevivals, RowCheck};
+use super::audit::{Audit, AuditInbound, AuditedReturns, RowCheck};
 use super::committer::{EventualRecords, PushResult};
 use super::fetch_error::FetchError;
 use super::fetch_vectors::FetchVectors;
@@ -76,7 +76,7 @@ pub(super) struct ExchangeParts {
     /// Whether a stored row may lack its form for this program (`forms.rs`).
     pub(super) may_lack_forms: AtomicBool,
     pub(super) round_trips: RoundTrips,
-    pub(super) audited_revivals: Arc<AuditedRevivals>,
+    pub(super) audited_returns: Arc<AuditedReturns>,
     /// Locked by each audit that reads on another thread.
     pub(super) reads: Arc<RwLock<()>>,
     /// Gets the peer from which this node has writes that its copies may lack.

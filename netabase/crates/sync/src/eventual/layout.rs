@@ -16,7 +16,7 @@
 //! finish       [0x12]                                -> codec(Finish)               the session that is being finished
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
 //! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           with `merge_fields`, or after an old edit
-//! revived      [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
+//! returned     [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
 //! relay        [0x17][RecordId BE4][key][author BE8] -> [writer BE8][sequence BE8]  the write of a relayed contribution
 //! author       [0x18][writer BE8][sequence BE8]      -> [author BE8]                the reverse
@@ -60,7 +60,7 @@ const SPACE_UNREAD: u8 = 0x10;
 const SPACE_FINISH: u8 = 0x12;
 const SPACE_REQUEST: u8 = 0x13;
 const SPACE_FIELD_TIMES: u8 = 0x14;
-const SPACE_REVIVED: u8 = 0x15;
+const SPACE_RETURNED: u8 = 0x15;
 const SPACE_FOLD: u8 = 0x16;
 const SPACE_RELAY: u8 = 0x17;
 const SPACE_AUTHOR: u8 = 0x18;
@@ -272,20 +272,20 @@ pub(super) fn split_request_value(row: &[u8]) -> Option<RequestRow> {
     Some(RequestRow { made_ms, applied: Applied::new(round, *existed != 0), kind })
 }
 
-pub(super) fn revived_prefix() -> [u8; 1] {
-    [SPACE_REVIVED]
+pub(super) fn returned_prefix() -> [u8; 1] {
+    [SPACE_RETURNED]
 }
 
-pub(super) fn revived_key(record: RecordId, key: &[u8]) -> Bytes {
-    row_key(SPACE_REVIVED, record, &[key])
+pub(super) fn returned_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_RETURNED, record, &[key])
 }
 
-pub(super) fn revived_value(now_ms: u64, round: u64) -> Bytes {
+pub(super) fn returned_value(now_ms: u64, round: u64) -> Bytes {
     [now_ms.to_be_bytes(), round.to_be_bytes()].concat().into()
 }
 
 /// Returns the time and the round.
-pub(super) fn split_revived_value(row: &[u8]) -> Option<(u64, u64)> {
+pub(super) fn split_returned_value(row: &[u8]) -> Option<(u64, u64)> {
     let (made_ms, rest) = split_number(row)?;
     Some((made_ms, split_number_value(rest)?))
 }

@@ -62,7 +62,7 @@ use self::draft::{CopyDraft, Rounds};
 #[cfg(any(test, feature = "testing"))]
 pub use self::lost::lose_records;
 use self::merged::Merges;
-pub(super) use self::merged::revived_records;
+pub(super) use self::merged::returned_records;
 pub use self::merged::{MERGED_BYTES_MAX, has_removed_fields};
 use self::own_writers::OwnWriters;
 use self::parts::Parts;

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use super::audit::{Audit, AuditQueue, AuditedRevivals};
+use super::audit::{Audit, AuditQueue, AuditedReturns};
 use super::committer::{Committer, EventualRecords, OtherNodes, Unsent};
 use super::exchange::{Exchange, ExchangeParts};
-use super::local_copy::{CopyRole, LocalCopy, load_vector, revived_records};
+use super::local_copy::{CopyRole, LocalCopy, load_vector, returned_records};
 use super::peers::Peers;
 use super::progress::{Progress, SyncProgress};
 use super::row::Row;
@@ -99,7 +99,7 @@ pub struct ExchangedRecords {
     pub records: EventualRecords,
     pub(super) peers: Arc<Peers>,
     audits: AuditQueue,
-    audited_revivals: Arc<AuditedRevivals>,
+    audited_returns: Arc<AuditedReturns>,
     progress: Arc<Progress>,
     /// Only on a device.
     pub(super) device_states: Option<Arc<States>>,
@@ -110,8 +110,8 @@ impl ExchangedRecords {
     /// when it last asked. `None` if it has not asked yet, or if only an audit can tell.
     pub fn missing_writes(&self, network: &Network) -> Result<SortedMap<PeerId, Option<u64>>> {
         let view = self.records.durable_view();
-        let (missing, (_, revival)) = (self.peers.missing(&load_vector(&view)?, network), revived_records(&view)?);
-        let is_known = |peer| self.audited_revivals.covers(peer, revival);
+        let (missing, (_, last_return)) = (self.peers.missing(&load_vector(&view)?, network), returned_records(&view)?);
+        let is_known = |peer| self.audited_returns.covers(peer, last_return);
         Ok(missing.iter().map(|(peer, writes)| (*peer, writes.filter(|_| is_known(*peer)))).collect())
     }
 
@@ -173,7 +173,7 @@ impl EventualStore {
                 pushing: Default::default(),
                 may_lack_forms: (role == CopyRole::Peer).into(),
                 round_trips: Default::default(),
-                audited_revivals: Arc::clone(&exchanged.audited_revivals),
+                audited_returns: Arc::clone(&exchanged.audited_returns),
                 reads: Arc::default(),
                 has_news: Default::default(),
                 row_check: Default::default(),
@@ -243,7 +243,7 @@ impl EventualStore {
             records,
             peers,
             audits,
-            audited_revivals: Arc::default(),
+            audited_returns: Arc::default(),
             progress: Arc::default(),
             device_states: None,
         };

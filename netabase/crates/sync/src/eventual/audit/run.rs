@@ -37,14 +37,14 @@ impl ExchangeParts {
         // At random times, so that nodes that start together do not do this together.
         let mut due = Instant::now() + AUDIT_INTERVAL.mul_f64(entropy::fraction());
         let mut turn = usize::from(u16::from_be_bytes(entropy::bytes()));
-        let (mut revival_due, all) = (Instant::now(), [KeyRange::default()]);
+        let (mut return_due, all) = (Instant::now(), [KeyRange::default()]);
         loop {
             tokio::select! {
                 biased;
-                () = time::sleep_until(revival_due) => {
+                () = time::sleep_until(return_due) => {
                     // After a read error, the next write fails and reports it.
-                    let pause = self.audit_revivals().await.unwrap_or(AUDIT_INTERVAL);
-                    revival_due = Instant::now() + pause.max(self.peers.interval(pause, &self.network));
+                    let pause = self.audit_returns().await.unwrap_or(AUDIT_INTERVAL);
+                    return_due = Instant::now() + pause.max(self.peers.interval(pause, &self.network));
                 }
                 request = requests.recv() => {
                     let Some(done) = request else { return };

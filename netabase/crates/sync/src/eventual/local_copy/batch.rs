@@ -16,7 +16,7 @@ use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_fo
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
-use super::merged::{drop_revivals, erase_next, refuse_move, undo_incomplete_moves};
+use super::merged::{drop_returns, erase_next, refuse_move, undo_incomplete_moves};
 use super::own_writes;
 use super::parts::Parts;
 use super::removal::remove_selected;
@@ -319,7 +319,7 @@ impl<'c> Batch<'c> {
 
         if start.is_none() {
             let kept_ms = u64::try_from(tombstones_kept().as_millis()).unwrap_or(u64::MAX);
-            drop_revivals(draft, draft.now_ms().saturating_sub(kept_ms))?;
+            drop_returns(draft, draft.now_ms().saturating_sub(kept_ms))?;
         }
         let next = self.drop_tombstones(start, tombstones_kept())?;
         Ok(next.or_else(|| Some(Bytes::copy_from_slice(&requests))))

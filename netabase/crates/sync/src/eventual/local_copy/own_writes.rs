@@ -5,13 +5,13 @@ use bytes::Bytes;
 use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::effect::Effect;
-use super::merged::{Comeback, Contributions, Moved, plain_hash, refuse_move, store_fate, times_after, write_merged};
+use super::merged::{Contributions, Moved, Return, plain_hash, refuse_move, store_fate, times_after, write_merged};
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
 use super::scopes::CopyRole;
 use super::stored::stored_value;
-use super::versions::{count_unread, name_program, refuse_unread, stuck_mark, version_of_comeback};
+use super::versions::{count_unread, name_program, refuse_unread, stuck_mark, version_of_return};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
@@ -70,13 +70,13 @@ fn write_checked(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Writ
 
 /// Applies a write whose record was read under its key, and may have been removed since.
 fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: EditedFields) -> Result<Outcome> {
-    let comeback = Comeback::of(parts, user, write, edited)?;
-    let version = version_of_comeback(&parts.draft, parts.writes.scopes().role(), write)?;
+    let returning = Return::of(parts, user, write, edited)?;
+    let version = version_of_return(&parts.draft, parts.writes.scopes().role(), write)?;
 
-    let outcome = write_checked(parts, user, &Basis::EarlierRead, comeback.as_ref().map_or(write, |it| &it.write))?;
-    if outcome.is_ok() && (comeback.is_some() || version.is_some()) {
+    let outcome = write_checked(parts, user, &Basis::EarlierRead, returning.as_ref().map_or(write, |it| &it.write))?;
+    if outcome.is_ok() && (returning.is_some() || version.is_some()) {
         parts.own.set_last_times(&mut parts.draft, parts.writes, |time| {
-            let mut times = comeback.map_or(FieldTimes::all(time), |it| it.times(time));
+            let mut times = returning.map_or(FieldTimes::all(time), |it| it.times(time));
             if let Some(version) = version {
                 times.set_program(version);
             }

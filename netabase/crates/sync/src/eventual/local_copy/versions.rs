@@ -13,7 +13,7 @@ pub(super) use self::convert::{
     Conversion, apply_next_fates, begin_conversion, convert_rows, remove_index_rows, retry_next,
 };
 pub(super) use self::corrected::reset_corrected_conversions;
-pub(super) use self::old_edits::{completed_value, completion, name_program, program_of, version_of_comeback};
+pub(super) use self::old_edits::{completed_value, completion, name_program, program_of, version_of_return};
 pub use self::pending_versions::reset_pending_versions;
 pub(super) use self::retired::remove_first;
 pub(super) use self::stuck::{META_MARKED, can_be_stuck, log_stuck, may_have_mark, new_stuck_mark, stuck_mark};

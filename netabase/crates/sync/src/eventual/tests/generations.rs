@@ -4,21 +4,23 @@ use super::merged::{self, Post, all_rows, exchange, new_post, shown};
 use super::{Node, fetch};
 use crate::error::Result;
 use crate::eventual::audit::Repaired;
-use crate::eventual::local_copy::{revived_records, tombstones_kept};
+use crate::eventual::local_copy::{returned_records, tombstones_kept};
 use crate::eventual::row::HybridTime;
 
-/// Makes the audits that the nodes would make after a revival, if all were connected. Returns their number.
-pub(super) fn audit_revivals(nodes: &mut [Node]) -> Result<usize> {
+/// Makes the audits that the nodes would make after a return, if all were connected. Returns their number.
+pub(super) fn audit_returns(nodes: &mut [Node]) -> Result<usize> {
     let (mut audited, mut audits) = (vec![None; nodes.len()], 0);
     loop {
-        let revived =
-            nodes.iter().map(|node| revived_records(&node.copy.durable_view())).collect::<Result<Vec<_>>>()?;
-        let Some(index) = (0..nodes.len()).find(|index| audited[*index] < revived[*index].1) else { return Ok(audits) };
+        let returned =
+            nodes.iter().map(|node| returned_records(&node.copy.durable_view())).collect::<Result<Vec<_>>>()?;
+        let Some(index) = (0..nodes.len()).find(|index| audited[*index] < returned[*index].1) else {
+            return Ok(audits);
+        };
         for other in (0..nodes.len()).filter(|other| *other != index) {
             let [auditor, other] = nodes.get_disjoint_mut([index, other]).expect("two nodes");
-            assert!(auditor.audit_ranges(other, &revived[index].0)?.is_some(), "both have all removals");
+            assert!(auditor.audit_ranges(other, &returned[index].0)?.is_some(), "both have all removals");
         }
-        (audited[index], audits) = (revived[index].1, audits + 1);
+        (audited[index], audits) = (returned[index].1, audits + 1);
     }
 }
 
@@ -65,7 +67,7 @@ fn contributions_are_dropped_a_month_after_the_removal_and_stay_away() -> Result
     new.fetch(cleaned, usize::MAX)?;
     assert_eq!(other.audit(&mut new)?.map(|(repaired, _)| repaired), Some(Repaired::default()));
     assert_eq!((contributions(&new)?, new.shown()), (1, shown("again", 5)));
-    audit_revivals(&mut nodes)?;
+    audit_returns(&mut nodes)?;
     assert_eq!(contributions(&nodes[0])?, 1);
     Ok(())
 }
@@ -92,7 +94,7 @@ fn nodes_agree_although_a_dropped_contribution_has_replaced_another_one() -> Res
         if all_drop {
             nodes.iter_mut().try_for_each(Node::drop_tombstones)?;
         }
-        audit_revivals(&mut nodes)?;
+        audit_returns(&mut nodes)?;
         let shown = nodes.each_ref().map(Node::shown);
         assert!(shown.iter().all(|post| *post == shown[0]), "{shown:?}");
     }
@@ -120,20 +122,20 @@ fn an_undo_of_a_device_that_was_away_brings_the_whole_record_back() -> Result<()
         fetch(&mut nodes, from, to, usize::MAX)?;
         exchange(&mut nodes)?;
         nodes.iter_mut().for_each(Node::restart);
-        assert!(audit_revivals(&mut nodes)? > 0);
+        assert!(audit_returns(&mut nodes)? > 0);
         assert!(nodes.iter().all(|node| node.shown() == shown("kept", 3)));
         for node in &mut nodes {
             node.skew_s = 31 * 86_400;
             node.apply(|batch| batch.drop_old(None))?;
         }
-        assert_eq!((audit_revivals(&mut nodes)?, nodes[0].shown()), (0, shown("kept", 3)));
+        assert_eq!((audit_returns(&mut nodes)?, nodes[0].shown()), (0, shown("kept", 3)));
     }
     Ok(())
 }
 
 /// Regression: the second removal was too recent for a drop, so the node did not notice that it lacked contributions.
 #[test]
-fn a_record_is_also_revived_after_a_second_removal() -> Result<()> {
+fn a_record_also_returns_after_a_second_removal() -> Result<()> {
     let mut nodes = after_removal()?;
     nodes[..2].iter_mut().try_for_each(Node::drop_tombstones)?;
     nodes[0].put(&new_post("again", 5))?;
@@ -141,7 +143,7 @@ fn a_record_is_also_revived_after_a_second_removal() -> Result<()> {
     exchange(&mut nodes[..2])?;
     remove_and_undo(&mut nodes[2])?;
     exchange(&mut nodes)?;
-    audit_revivals(&mut nodes)?;
+    audit_returns(&mut nodes)?;
     // The first node has replaced its like by those for the second record.
     assert!(nodes.iter().all(|node| node.shown() == shown("kept", 2)));
     Ok(())

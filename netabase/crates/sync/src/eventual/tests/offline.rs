@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::checkpoints::resume_while;
 use super::clocks::YEAR_S;
 use super::fields::Card;
-use super::generations::audit_revivals;
+use super::generations::audit_returns;
 use super::merged::{self, Post, all_rows, exchange, new_post};
 use super::{Node, fetch, put, record, remove};
 use crate::error::Result;
@@ -173,7 +173,7 @@ fn run(seed: u64) -> Result<()> {
     for _ in 0..2 {
         exchange(&mut nodes)?;
     }
-    audit_revivals(&mut nodes)?;
+    audit_returns(&mut nodes)?;
 
     card.check(&nodes[0].get()?.expect("it was not removed"), seed);
     for node in &nodes {

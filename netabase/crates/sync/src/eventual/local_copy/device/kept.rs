@@ -119,7 +119,7 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
     let next_generation = current.as_ref().map(|write| write.next_generation()).unwrap_or_default();
     let time = next_time(&parts.draft, parts.writes, record, current.as_ref());
     let stored = Contributions::load(parts.draft.rows(), record, &key)?;
-    let Some(mut fate) = revival(&parts.draft, &stored, kept, next_generation, time) else { return Ok(write) };
+    let Some(mut fate) = fate_of_return(&parts.draft, &stored, kept, next_generation, time) else { return Ok(write) };
 
     if let Some(tombstone) = current.as_ref().filter(|write| write.generation.is_none()) {
         fate.join(&rest_of_other_records(&stored, kept, tombstone.timestamp.time));
@@ -177,7 +177,7 @@ fn shown_generations(kept: &[Kept]) -> impl Iterator<Item = (Generation, WriterI
 }
 
 /// Returns the fate with which the kept contributions count. `None` if the members may have dropped or erased some that they build on.
-fn revival(
+fn fate_of_return(
     draft: &CopyDraft<'_>,
     stored: &Contributions,
     kept: &[Kept],

@@ -244,19 +244,19 @@ pub(crate) fn builds_on_erased(draft: &CopyDraft<'_>, rows: &[Row], stored: Opti
     }
 
     let contributions = Contributions::load(draft.rows(), *record, key)?;
-    Ok(contributions.is_erased(sent_generation, current) || revives_erased(&contributions, sent_fate))
+    Ok(contributions.is_erased(sent_generation, current) || undoes_erasure(&contributions, sent_fate))
 }
 
-fn revives_erased(stored: &Contributions, mut sent: Fate) -> bool {
+fn undoes_erasure(stored: &Contributions, mut sent: Fate) -> bool {
     let stand_ins = std::mem::take(&mut sent.stand_ins);
     sent.join(stored.fate());
     let before = stored.fate().verdict();
     let after = sent.verdict();
 
-    let is_revived = |&(time, author): &Source| {
+    let is_returned = |&(time, author): &Source| {
         let generation = Generation { time, ..Generation::default() };
         let is_undone = after.ended_at(generation, author).is_none();
         before.ended_at(generation, author).is_some() && (is_undone || stand_ins.contains_key(&author))
     };
-    stored.erased().keys().any(is_revived)
+    stored.erased().keys().any(is_returned)
 }

@@ -94,17 +94,17 @@ impl Fate {
     /// If Ada and Bob both remove a record, Ada's later undo must bring it back. So an undo also cancels each earlier removal that
     /// has ended one of the same authors.
     pub(crate) fn standing_removals(&self) -> impl DoubleEndedIterator<Item = (HybridTime, &Removal)> {
-        let mut revived_at = BTreeMap::<Source, HybridTime>::new();
+        let mut returned_at = BTreeMap::<Source, HybridTime>::new();
         for removal in self.removals.values() {
             for source in &removal.ended {
-                let last = revived_at.entry(*source).or_default();
+                let last = returned_at.entry(*source).or_default();
                 *last = removal.undone_at.max(*last);
             }
         }
 
         let removals = self.removals.iter().map(|(time, removal)| (*time, removal));
         removals.filter(move |(time, removal)| {
-            removal.undone_at <= *time && removal.ended.iter().all(|source| revived_at[source] <= *time)
+            removal.undone_at <= *time && removal.ended.iter().all(|source| returned_at[source] <= *time)
         })
     }
 

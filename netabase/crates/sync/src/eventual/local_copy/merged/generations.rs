@@ -1,8 +1,8 @@
 //! Drops the contributions to records that were removed long ago, and gets them back if such a record returns.
 //!
-//! An undo *revives* the old generation, however late it arrives. The node that made the
+//! The old generation returns with an undo, however late it arrives. The node that made the
 //! write still has its contributions. No fetch sends them, since the vectors cover them, so audits of that record do
-//! (`audit/revivals.rs`).
+//! (`audit/returns.rs`).
 //!
 //! Invariants:
 //! - The tombstone stays. So does the fate, which keeps a late copy of a dropped contribution from counting.
@@ -24,13 +24,13 @@ use crate::eventual::row::{Content, CurrentWrite, DroppedTombstones, Generation,
 use crate::schema::RecordId;
 use crate::storage::{Rows, WriteSet};
 
-/// Returns the ranges of the records that were revived within the last 30 days, in key order, and the round of the last change
+/// Returns the ranges of the records that have returned within the last 30 days, in key order, and the round of the last change
 /// to one.
-pub(in crate::eventual) fn revived_records(rows: &dyn Rows) -> Result<(Vec<KeyRange>, Option<u64>)> {
+pub(in crate::eventual) fn returned_records(rows: &dyn Rows) -> Result<(Vec<KeyRange>, Option<u64>)> {
     let (mut ranges, mut last) = (Vec::<KeyRange>::new(), None);
-    for row in rows.scan_prefix(&layout::revived_prefix())? {
+    for row in rows.scan_prefix(&layout::returned_prefix())? {
         let (row_key, row) = row?;
-        last = last.max(Some(layout::split_revived_value(&row).ok_or_else(damaged)?.1));
+        last = last.max(Some(layout::split_returned_value(&row).ok_or_else(damaged)?.1));
         let start = row_key.slice(1..);
         // An invalid key can begin with another one.
         if ranges.last().is_none_or(|before| !before.contains(&start)) {
@@ -93,44 +93,44 @@ pub(crate) fn is_dropped_contribution(draft: &CopyDraft<'_>, dropped: &DroppedTo
         && !stored.fate().verdict().counts(current, contribution.generation, author))
 }
 
-/// Asks for audits if the later one of a received write and the stored one revives a generation.
-pub(crate) fn note_revival(draft: &mut CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) {
+/// Asks for audits if the later one of a received write and the stored one lets a generation return.
+pub(crate) fn note_return(draft: &mut CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) {
     let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
-    let (revived, replaced) = match &row.content {
+    let (returned, replaced) = match &row.content {
         Content::Contribution(_) => return,
         content if is_later => (content.generation(), stored.next_generation()),
         content => (stored.generation, content.generation().unwrap_or(row.timestamp)),
     };
 
-    if revived.is_some_and(|revived| may_be_dropped(writes.dropped(), revived, replaced)) {
+    if returned.is_some_and(|returned| may_be_dropped(writes.dropped(), returned, replaced)) {
         ask_for_audits(draft, writes.scopes().role(), row.record, &row.key);
     }
 }
 
-/// Returns whether a row that an audit has restored is a contribution to a revived record. The peers that were audited before
+/// Returns whether a row that an audit has restored is a contribution to a returned record. The peers that were audited before
 /// may lack it, so this asks for new audits.
-pub(crate) fn continues_revival(draft: &mut CopyDraft<'_>, role: CopyRole, row: &Row) -> Result<bool> {
+pub(crate) fn continues_return(draft: &mut CopyDraft<'_>, role: CopyRole, row: &Row) -> Result<bool> {
     let is_contribution = matches!(row.content, Content::Contribution(_));
-    let is_revived = is_contribution && draft.rows().get(&layout::revived_key(row.record, &row.key))?.is_some();
-    if is_revived {
+    let is_returned = is_contribution && draft.rows().get(&layout::returned_key(row.record, &row.key))?.is_some();
+    if is_returned {
         ask_for_audits(draft, role, row.record, &row.key);
     }
-    Ok(is_revived)
+    Ok(is_returned)
 }
 
 fn ask_for_audits(draft: &mut CopyDraft<'_>, role: CopyRole, record: RecordId, key: &[u8]) {
     if role != CopyRole::Device {
-        draft.set_row(layout::revived_key(record, key), Some(layout::revived_value(draft.now_ms(), draft.round())));
+        draft.set_row(layout::returned_key(record, key), Some(layout::returned_value(draft.now_ms(), draft.round())));
     }
 }
 
-/// Ends the audits of the records that were revived before this time.
-pub(crate) fn drop_revivals(draft: &mut CopyDraft<'_>, before_ms: u64) -> Result<()> {
+/// Ends the audits of the records that have returned before this time.
+pub(crate) fn drop_returns(draft: &mut CopyDraft<'_>, before_ms: u64) -> Result<()> {
     let mut changes = WriteSet::default();
-    for row in draft.rows().scan_prefix(&layout::revived_prefix())? {
+    for row in draft.rows().scan_prefix(&layout::returned_prefix())? {
         let (row_key, row) = row?;
-        let (revived_ms, _) = layout::split_revived_value(&row).ok_or_else(damaged)?;
-        if revived_ms < before_ms {
+        let (returned_ms, _) = layout::split_returned_value(&row).ok_or_else(damaged)?;
+        if returned_ms < before_ms {
             changes.remove(row_key);
         }
     }

@@ -29,7 +29,7 @@ use crate::schema::merge::{EditedFields, Mark, Stamp};
 use crate::schema::{RecordId, RecordVtable, ValueVersion};
 
 /// A write of this copy that continues a removed record.
-pub(crate) struct Comeback {
+pub(crate) struct Return {
     /// It has the last values of the unedited fields, if this copy still knows them.
     pub(crate) write: Write,
     vtable: &'static RecordVtable,
@@ -38,7 +38,7 @@ pub(crate) struct Comeback {
     edited: Option<Vec<FieldId>>,
 }
 
-impl Comeback {
+impl Return {
     /// Returns `None` if the write must be stored as it is.
     pub(crate) fn of(parts: &Parts<'_>, user: &User, write: &Write, fields: EditedFields) -> Result<Option<Self>> {
         let draft = &parts.draft;
@@ -51,7 +51,7 @@ impl Comeback {
         if !remains.has_values() {
             let is_same_record =
                 write.value().is_some() && has_read(draft, user, record, &key, write.payload(), &remains)?;
-            return Ok(is_same_record.then(|| Comeback { write: write.clone(), vtable, remains, edited }));
+            return Ok(is_same_record.then(|| Return { write: write.clone(), vtable, remains, edited }));
         }
 
         let last_plain = remains.form.as_ref().unwrap_or(&remains.written);
@@ -80,7 +80,7 @@ impl Comeback {
             return Ok(None);
         }
         *value = continued;
-        Ok(Some(Comeback { write, vtable, remains, edited }))
+        Ok(Some(Return { write, vtable, remains, edited }))
     }
 
     /// Returns the field times of the write, if it is made at this time.

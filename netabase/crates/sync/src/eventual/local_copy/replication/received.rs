@@ -7,7 +7,7 @@ use crate::eventual::local_copy::device::subscription::is_unsent;
 use crate::eventual::local_copy::device::uploaded::is_marked;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
-use crate::eventual::local_copy::merged::{Merges, check_size, combination, note_revival, prepare_blank, with_remains};
+use crate::eventual::local_copy::merged::{Merges, check_size, combination, note_return, prepare_blank, with_remains};
 use crate::eventual::local_copy::own_writers::OwnWriters;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::program::Program;
@@ -51,7 +51,7 @@ pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
 
     let replaced = writes.replaced_by(draft, row)?;
     if let Some(stored) = &replaced {
-        note_revival(draft, writes, row, stored);
+        note_return(draft, writes, row, stored);
         if let Some(combination) = combination(draft, writes.scopes().role(), writes.dropped(), row, stored)?
             && may_combine(draft, writes, row, stored)?
         {

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
-use crate::eventual::local_copy::merged::{Fate, Merges, continues_revival, is_dropped_contribution};
+use crate::eventual::local_copy::merged::{Fate, Merges, continues_return, is_dropped_contribution};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, Row, Vector};
@@ -35,7 +35,7 @@ pub(crate) fn repair(parts: &mut Parts<'_>, fetching: &Fetching, rows: &[Row], t
     let mut repaired = 0;
     for row in rows {
         let is_stored = is_lost(draft, writes, row)? && store_again(draft, writes, merges, row)?;
-        if is_stored && !continues_revival(draft, writes.scopes().role(), row)? {
+        if is_stored && !continues_return(draft, writes.scopes().role(), row)? {
             repaired += 1;
         }
     }

@@ -72,7 +72,7 @@ pub(crate) fn name_program(
 
 /// Returns the version to name in a save or an undo under a key without a record. Nothing else tells it from a creation if its
 /// type is written whole.
-pub(crate) fn version_of_comeback(draft: &CopyDraft<'_>, role: CopyRole, write: &Write) -> Result<Option<u8>> {
+pub(crate) fn version_of_return(draft: &CopyDraft<'_>, role: CopyRole, write: &Write) -> Result<Option<u8>> {
     let program = draft.program();
     let record = write.record();
     if role == CopyRole::Member || write.value().is_none() || !program.is_written_whole(record) {
