@@ -20,6 +20,7 @@ mod bulk;
 mod change;
 mod content_hash;
 mod create;
+mod editor;
 mod encode;
 mod events;
 mod import;
@@ -96,6 +97,7 @@ use libp2p::PeerId;
 pub use self::answer::Answer;
 pub use self::change::{Change, Cursor};
 pub use self::content_hash::ContentHash;
+pub use self::editor::{TextEditor, TextEvent};
 pub use self::events::Events;
 #[cfg(feature = "tools")]
 pub use self::json::CheckedRecord;

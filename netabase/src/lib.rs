@@ -237,7 +237,7 @@ pub use error::{Error, OrAbort, Result};
 #[cfg(feature = "handle")]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
-pub use schema::merge::Text;
+pub use schema::merge::{Text, TextEdit};
 pub use schema::{
     Agreed, AnyOf, Between, Counter, DeclaredIn, Generated, GroupOrder, IntoKey, IntoPrefix, IntoRange, IntoScope,
     IntoSelection, Key, KeyError, Leading, LogEntry, Lowercase, Matching, Placement, Position, Query, Record, RecordOf,
@@ -251,7 +251,8 @@ pub use crate::{
     eventual::{SyncProgress, WriteRefusal},
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MemoryPart, MemoryStatus,
-        MigrationState, MigrationStatus, Netabase, PeerStatus, RecordStatus, Records, RemovedRecord, Status, Watch,
+        MigrationState, MigrationStatus, Netabase, PeerStatus, RecordStatus, Records, RemovedRecord, Status,
+        TextEditor, TextEvent, Watch,
     },
     network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };

@@ -40,26 +40,3 @@ impl Origin {
         Ok(())
     }
 }
-
-/// Replaces a part of a text. The positions count UTF-16 units.
-#[derive(Deserialize)]
-pub(crate) struct Edit {
-    start: usize,
-    end: usize,
-    text: String,
-}
-
-/// Returns ascending edits of a text with ranges of bytes.
-pub(crate) fn in_bytes(text: &str, edits: Vec<Edit>) -> Vec<(Range<usize>, String)> {
-    let mut rest = text.chars();
-    let mut units = 0;
-    let mut advance_to = |position| {
-        while units < position
-            && let Some(character) = rest.next()
-        {
-            units += character.len_utf16();
-        }
-        text.len() - rest.as_str().len()
-    };
-    edits.into_iter().map(|edit| (advance_to(edit.start)..advance_to(edit.end), edit.text)).collect()
-}

@@ -16,6 +16,7 @@ mod edits;
 mod failure;
 mod open;
 mod streams;
+mod texts;
 mod values;
 
 use std::cell::Cell;
@@ -170,66 +171,6 @@ impl Connection {
 
         let updated = self.once(&operation)?.update_record(&record_type, &key, &patch).await;
         Ok(updated.map_err(coded)?.is_some())
-    }
-
-    /// Returns a field with a text, or `null` if there is no record. A tab of 0.1.4 asks only for the text.
-    #[wasm_bindgen(js_name = getText)]
-    pub async fn get_text(
-        &self,
-        record_type: String,
-        key: JsValue,
-        field: String,
-        with_stamp: JsValue,
-    ) -> Result<JsValue, JsError> {
-        match self.records.get_with_stamp(&record_type, &json(&key)?).await.map_err(coded)? {
-            None => Ok(JsValue::NULL),
-            Some((record, _)) if !record[&field].is_string() => {
-                Err(invalid(format!("`{record_type}` has no text `{field}`")))
-            }
-            Some((record, stamp)) if with_stamp.is_truthy() => {
-                let is_merged = self.records.is_merged(&record_type, &field).map_err(coded)?;
-                to_js(&(&record[&field], stamp, is_merged))
-            }
-            Some((record, _)) => to_js(&record[&field]),
-        }
-    }
-
-    /// Makes the edits that lead from the first text to the second one in a field, if the record exists.
-    #[wasm_bindgen(js_name = editText)]
-    #[allow(clippy::too_many_arguments, reason = "tabs of earlier releases send the others in this form")]
-    pub async fn edit_text(
-        &self,
-        operation: JsValue,
-        record_type: String,
-        key: JsValue,
-        field: String,
-        texts: JsValue,
-        edits: JsValue,
-        stamp: Option<String>,
-        follows_save: Option<bool>,
-    ) -> Result<(), JsError> {
-        let records = self.once(&operation)?;
-        let key = json(&key)?;
-        let [before, after] = from_js::<[String; 2]>(&texts)?;
-        if let Some(edits) = from_js(&edits)?
-            && records.is_merged(&record_type, &field).map_err(coded)?
-        {
-            let edits = in_bytes(&before, edits);
-            return records
-                .edit_text(&record_type, &key, &field, &before, &edits, stamp.as_deref(), follows_save.unwrap_or(false))
-                .await
-                .map_err(coded);
-        }
-
-        // The field is a `String`, or a tab of 0.1.3 has sent only the texts.
-        let stored = records.get_record(&record_type, &key).await.map_err(coded)?;
-        let Some(Value::Object(stored)) = stored else { return Ok(()) };
-        let [before, after] = [before, after].map(|text| {
-            let mut record = stored.clone();
-            record.insert(field.clone(), text.into());
-            Value::Object(record)
-        });
-        records.put_changed_record(&record_type, &before, &after).await.map(drop).map_err(coded)
     }
 
     /// Returns whether a write to a record of this type counts once, although another connection has made it already.

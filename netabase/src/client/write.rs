@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use libp2p::PeerId;
+use serde::de::DeserializeOwned;
 
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
@@ -17,10 +18,10 @@ use crate::cluster::Round;
 use crate::cluster::client_message::{Read, Request, ServerError, ValueHash, WriteId};
 use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::{Basis, MERGED_BYTES_MAX};
+use crate::eventual::{Basis, MERGED_BYTES_MAX, RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved};
 use crate::level::Level;
-use crate::schema::Plan;
 use crate::schema::merge::{self, Stamp, StampChange, StampSource};
+use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
 use crate::tasks::time;
 
@@ -37,15 +38,7 @@ impl Shared {
     /// # Errors
     /// [`Error::ConnectionLost`] or [`Error::Timeout`] if a member has received the write and its answer is lost.
     pub(crate) async fn write(&self, request: Option<RequestId>, basis: Basis, write: Write) -> Result<Applied> {
-        if let Some(refusal) = self.submitter.refusal() {
-            return Err(refusal);
-        }
-        let (bytes, bytes_max) = (write.payload_bytes(), self.record_bytes_max() + MERGED_BYTES_MAX);
-        if bytes > bytes_max {
-            let known = self.catalog.record(write.record());
-            let record = known.map(|vtable| vtable.name.to_owned()).unwrap_or_default();
-            return Err(Error::RecordTooLarge { record, bytes, bytes_max });
-        }
+        self.check_write(write.record(), write.payload_bytes(), self.record_bytes_max() + MERGED_BYTES_MAX)?;
 
         let mut outcome = self.send_on(request, &basis, &write).await?;
         if outcome.is_none() && basis.may_undo_removal() {
@@ -78,9 +71,9 @@ impl Shared {
         if is_merged && write.value().is_some_and(|value| Stamp::of(value).only_asks()) {
             // An older member gets no stamp, and would store the record.
             let answer = self.send_write(Level::FIFTH, write.payload_bytes(), message).await?;
-            return Ok(answer.or(Some(Err(Refusal::AlreadyExists { record }))));
+            return Ok(answer.unwrap_or(Some(Err(Refusal::AlreadyExists { record }))));
         }
-        self.send_write(Level::FIRST, write.payload_bytes(), message).await
+        self.send_write(Level::FIRST, write.payload_bytes(), message).await.map(Option::flatten)
     }
 
     /// Adjusts the stamp of a write to the current member.
@@ -121,6 +114,42 @@ impl Shared {
         }
     }
 
+    pub(crate) async fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> Result<TextRead> {
+        self.member_until(time::now() + self.timeout).await?;
+        if !self.member_supports(Level::SIXTH) {
+            return Err(self.lacks_editors(&field));
+        }
+        let read = Read::Text { field, last };
+        self.read_long(|| Request::Read { seen: self.seen(), linearizable: false, view: None, read: read.clone() })
+            .await
+    }
+
+    pub(crate) async fn save_text(&self, request: Option<RequestId>, save: TextSave) -> Result<TextSaved> {
+        let bytes = save.edits.bytes();
+        self.check_write(save.field.record, bytes, MERGED_BYTES_MAX)?;
+        let message = |id| Request::SaveText { id, request, save: save.clone() };
+        let outcome: Option<TextOutcome> = self.send_write(Level::SIXTH, bytes, message).await?;
+        outcome.ok_or_else(|| self.lacks_editors(&save.field))?.map_err(|refusal| refusal.into_error(&self.catalog))
+    }
+
+    fn lacks_editors(&self, field: &TextField) -> Error {
+        Error::UpgradePending { record: self.name_of(field.record), active: None }
+    }
+
+    fn check_write(&self, record: RecordId, bytes: usize, bytes_max: usize) -> Result<()> {
+        if let Some(refusal) = self.submitter.refusal() {
+            return Err(refusal);
+        }
+        if bytes > bytes_max {
+            return Err(Error::RecordTooLarge { record: self.name_of(record), bytes, bytes_max });
+        }
+        Ok(())
+    }
+
+    fn name_of(&self, record: RecordId) -> String {
+        self.catalog.record(record).map(|vtable| vtable.name.to_owned()).unwrap_or_default()
+    }
+
     /// Fails if the rules refuse the removal of a record that the plan selects. A member below protocol level 3 cannot tell.
     pub(crate) async fn check_removable(&self, plan: &Plan) -> Result<()> {
         if !self.member_supports(Level::THIRD) {
@@ -137,7 +166,7 @@ impl Shared {
     pub(crate) async fn remove_selected(&self, plan: &Plan, keys: Vec<Bytes>, removed: &mut u64) -> Result<()> {
         let bytes = keys.iter().map(Bytes::len).sum();
         let request = |id| Request::Remove { id, plan: plan.clone(), keys: keys.clone() };
-        if let Some(outcome) = self.send_write(Level::THIRD, bytes, request).await? {
+        if let Some(outcome) = self.send_write::<Option<Outcome>>(Level::THIRD, bytes, request).await?.flatten() {
             *removed += outcome.map_err(|refusal| refusal.into_error(&self.catalog))?.number.unwrap_or(0);
             return Ok(());
         }
@@ -149,12 +178,12 @@ impl Shared {
     }
 
     /// Sends a request with `bytes` of keys and values. Returns `None` without a change if the member lacks `level`.
-    async fn send_write(
+    async fn send_write<T: DeserializeOwned>(
         &self,
         level: Level,
         bytes: usize,
         request: impl Fn(WriteId) -> Request,
-    ) -> Result<Option<Outcome>> {
+    ) -> Result<Option<T>> {
         let slot = self.write_slots.take().await?;
         let _sent = self.write_slots.reserve(bytes).await?;
         let sending = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
@@ -176,7 +205,7 @@ impl Shared {
                 return Err(error());
             }
             match answer {
-                Ok(outcome) => return Ok(outcome),
+                Ok(answer) => return Ok(Some(answer)),
                 Err(failure) if self.is_retryable(member, &failure) && time::now() < deadline => {}
                 Err(failure) => return Err(into_error(failure)),
             }
@@ -186,13 +215,13 @@ impl Shared {
 
     /// Sends a write to a member, again and again until the member answers. An error means that the member has not made the
     /// write, unless the error itself says something else.
-    async fn ask_until_answered(
+    async fn ask_until_answered<T: DeserializeOwned>(
         &self,
         member: CurrentMember,
         mut id: WriteId,
         timeout: Duration,
         request: impl Fn(WriteId) -> Request,
-    ) -> Result<Option<Outcome>, RequestFailure> {
+    ) -> Result<T, RequestFailure> {
         let plan = self.plan_for(member, &request(id)).await?;
         loop {
             let answer = self.ask_peer(member.peer, &request(id).with_plan(plan.clone()), timeout).await;

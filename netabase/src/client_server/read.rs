@@ -22,6 +22,7 @@ use crate::cluster::client_message::{
 };
 use crate::command::{Call, RequestId};
 use crate::error::Error;
+use crate::eventual::{RecordVersion, TextField, TextRead};
 use crate::network::Reply;
 use crate::read::LoadPlan;
 use crate::rights::{Reader, Turns, ValueForm};
@@ -99,6 +100,7 @@ impl Reads {
             Read::Version { record } => send_later(reply, ready(self.newest_version(record))),
             Read::LastNumber { record } => send_later(reply, self.last_number(client, seen, record)),
             Read::LaterFields { record, key } => send_later(reply, self.later_fields(client, seen, record, key)),
+            Read::Text { field, last } => self.send_counted(reply, self.text(client, seen, field, last)),
             Read::Hash => self.send_counted(reply, self.hash(client, seen)),
             Read::Recorded { id } => self.send_counted(reply, self.recorded(client, seen, id, None)),
             Read::RecordedFor { id, call } => self.send_counted(reply, self.recorded(client, seen, id, Some(call))),
@@ -144,6 +146,21 @@ impl Reads {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let view = self.view(client, seen, lease_ref, vtable).await?;
         self.get_in(&view, client, record, &keys, form)
+    }
+
+    async fn text(
+        &self,
+        client: &Client,
+        seen: Round,
+        field: TextField,
+        last: Option<RecordVersion>,
+    ) -> Result<TextRead, ServerError> {
+        let vtable = record_vtable(&self.parts.catalog, field.record)?;
+        let view = self.view(client, seen, None, vtable).await?;
+        if !vtable.eventual || view.get(field.record, vtable, &field.key, ValueForm::Converted)?.is_none() {
+            return Ok(TextRead::NoRecord);
+        }
+        Ok(self.parts.gate.read_text(&client.access, field, last).await?)
     }
 
     async fn later_fields(

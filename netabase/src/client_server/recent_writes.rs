@@ -3,18 +3,28 @@
 use std::rc::Rc;
 
 use libp2p::PeerId;
+use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::cluster::client_message::{ServerError, WRITES_MAX, WriteId};
 use crate::collections::HashMap;
 use crate::command::Outcome;
+use crate::eventual::TextOutcome;
 use crate::tasks::time::Instant;
 
 /// For how many clients the last writes are kept.
 const CLIENTS_MAX: usize = 1_024;
 
-/// `None` if the record had another value than the one to be replaced.
-pub(super) type WriteResult = Result<Option<Outcome>, ServerError>;
+pub(super) type WriteResult = Result<WriteAnswer, ServerError>;
+
+/// A message has only the content of the variant.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub(super) enum WriteAnswer {
+    /// `None` if the record had another value than the one to be replaced.
+    Outcome(Option<Outcome>),
+    Text(Box<TextOutcome>),
+}
 
 /// The last write in each slot of the clients that wrote last.
 #[derive(Default)]

@@ -312,6 +312,9 @@ impl Router {
             Request::WriteOnce { id, request, replaces, write } => {
                 send_later(reply, self.writes.write(client, id, Some(request), replaces, write))
             }
+            Request::SaveText { id, request, save } => {
+                send_later(reply, self.writes.save_text(client, id, request, save))
+            }
             Request::Remove { id, plan, keys } => send_later(reply, self.writes.remove(client, id, plan, keys)),
             Request::MarkRemoval { roots } => send_later(reply, self.commands.mark_removal(client, roots)),
             Request::EndRemoval { seen, ticket } => send_later(reply, self.commands.end_removal(client, seen, ticket)),

@@ -17,13 +17,13 @@ use super::client::{Client, derived_id};
 use super::greeting::Clients;
 use super::older_clients::hash;
 use super::parts::ClientServerParts;
-use super::recent_writes::{RecentWrites, WriteResult};
+use super::recent_writes::{RecentWrites, WriteAnswer, WriteResult};
 use super::upgrading::hide_stamp;
 use super::vtables::{check_removal, record_vtable, vtable};
 use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
-use crate::command::{Refusal, RequestId, Write};
+use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::Error;
-use crate::eventual::{Basis, REMOVAL_KEYS_MAX};
+use crate::eventual::{Basis, REMOVAL_KEYS_MAX, TextSave};
 use crate::level::Level;
 use crate::rights::ValueForm;
 use crate::schema::merge::EditedFields;
@@ -56,14 +56,39 @@ impl EventualWrites {
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
         let client = &self.with_confirmed_login(client).await?;
-        let mut outcome =
-            self.once(client, id, self.make_write(client, older_version, request, replaces, write)).await?;
-        if let Some(Ok(applied)) = &mut outcome
-            && client.level < Level::FIFTH
-        {
-            applied.number = None;
+        let make = async {
+            let mut outcome = self.make_write(client, older_version, request, replaces, write).await?;
+            if let Some(Ok(applied)) = &mut outcome
+                && client.level < Level::FIFTH
+            {
+                applied.number = None;
+            }
+            let for_client = |refusal: Refusal| refusal.for_level(client.level, &self.parts.catalog);
+            Ok(WriteAnswer::Outcome(outcome.map(|outcome| outcome.map_err(for_client))))
+        };
+        self.once(client, id, make).await
+    }
+
+    pub(super) async fn save_text(
+        &self,
+        client: &Client,
+        id: WriteId,
+        request: Option<RequestId>,
+        save: TextSave,
+    ) -> WriteResult {
+        client.permission.check_write()?;
+        let vtable = record_vtable(&self.parts.catalog, save.field.record)?;
+        if vtable.merged.is_none() {
+            return Err(ServerError::malformed("the record has no text"));
         }
-        Ok(outcome.map(|outcome| outcome.map_err(|refusal| refusal.for_level(client.level, &self.parts.catalog))))
+
+        let client = &self.with_confirmed_login(client).await?;
+        let store = async {
+            let catch_up = self.parts.catches_up_from(self.parts.replica.applied());
+            let saved = self.parts.gate.save_text(&client.access, request, save, catch_up).await;
+            Ok(WriteAnswer::Text(Box::new(saved.map_err(write_error)?)))
+        };
+        self.once(client, id, store).await
     }
 
     /// Makes a step of a removal by query.
@@ -80,7 +105,7 @@ impl EventualWrites {
                 vtable(&self.parts.catalog, self.parts.gate.eventual(&client.access)?.versions(), &plan, client)?;
             check_removal(&plan, vtable, self.parts.replica.versions().active(plan.record))?;
             let applied = self.parts.gate.remove_eventual(&client.access, plan, vtable, keys).await;
-            Ok(Some(Ok(applied.map_err(write_error)?)))
+            Ok(WriteAnswer::Outcome(Some(Ok(applied.map_err(write_error)?))))
         };
         self.once(client, id, remove).await
     }
@@ -126,7 +151,7 @@ impl EventualWrites {
         request: Option<RequestId>,
         replaces: Option<ValueHash>,
         write: Write,
-    ) -> WriteResult {
+    ) -> Result<Option<Outcome>, ServerError> {
         let access = &client.access;
         if let Some(refusal) = self.parts.unread(access, &write) {
             return Err(refusal.into_error(&self.parts.catalog).into());

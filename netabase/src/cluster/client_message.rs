@@ -18,6 +18,7 @@ use crate::cluster::Round;
 use crate::collections::SortedMap;
 use crate::command::{Call, MemberRole, Outcome, Refusal, RequestId, SessionId, Write};
 use crate::event::Start;
+use crate::eventual::{RecordVersion, TextField, TextSave};
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
 use crate::schema::{After, IndexId, KeyForm, Plan, RecordId, Summary};
@@ -111,6 +112,8 @@ pub(crate) enum Request {
     Outcomes { ticket: u64 },
     /// `Release` and `Submit` in one, for transactions that end without [`Step::Conclude`]: [`Submitted`]. From protocol level 6 on.
     Commit { leases: Vec<u64>, commands: Vec<Bytes> },
+    /// Stores the edits of an editor, once for each `request`: `TextOutcome`. From protocol level 6 on.
+    SaveText { id: WriteId, request: Option<RequestId>, save: TextSave },
 }
 
 impl Request {
@@ -240,6 +243,8 @@ pub(crate) enum Read {
     /// The plain fields of a record, if they were written in a later version than the client has: `Option<Bytes>`. From protocol
     /// level 5 on.
     LaterFields { record: RecordId, key: Bytes },
+    /// A text with the identities of its characters, unless its record has the version `last`: `TextRead`. From protocol level 6 on.
+    Text { field: TextField, last: Option<RecordVersion> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

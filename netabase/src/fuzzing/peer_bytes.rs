@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::input::Input;
 use super::sample::{catalog, entry_of, eventual_catalog, machine};
+use super::seeds::page_put;
 use crate::cluster::client_message::{
     Confirmed, Count, Hash, Page, Read, Request, ServerError, Step, StepResult, Submitted, Values, Watched, Welcome,
 };
@@ -18,7 +19,9 @@ use crate::cluster::tool_message::ToolRequest;
 use crate::command::{Batch, BatchBuilder, Command, EncodedCommand, Outcome, Transaction};
 use crate::consensus::fuzz::{self, KINDS};
 use crate::event::{Hub, Start, Watcher};
+use crate::eventual::TextSave;
 use crate::eventual::fuzz::apply_any;
+use crate::eventual::fuzz::edit_any;
 use crate::machine::{OpenTransaction, WriteRules, recorded};
 use crate::network;
 use crate::schema::{IndexId, Plan, RecordVtable, codec};
@@ -163,6 +166,11 @@ fn request(bytes: &[u8]) {
         }
         Request::Cancellable { request, .. } => drop(crate::schema::codec::decode::<Request>(&request)),
         Request::Write { write, .. } | Request::WriteOnce { write, .. } => apply_any(&eventual_catalog(), &write),
+        Request::SaveText { save, .. } => edit_any(&eventual_catalog(), &page_put(), &save),
+        Request::Read { read: Read::Text { field, .. }, .. } => {
+            let save = TextSave { field, generation: Default::default(), edits: Default::default() };
+            edit_any(&eventual_catalog(), &page_put(), &save);
+        }
         Request::Hello(_)
         | Request::LastingHello(_)
         | Request::Rest { .. }

@@ -281,6 +281,8 @@ fn requests(commands: &[Bytes]) -> Vec<Request> {
         transact(Step::DependOnType { record: record_id::<Person>() }),
         transact(Step::NotedPage { plan: plan(Some("city")) }),
         Request::Commit { leases: vec![1], commands: commands[..4].to_vec() },
+        Request::SaveText { id, request: None, save: text_save() },
+        read(Ask::Text { field: text_save().field, last: Some(1) }),
     ]
 }
 
@@ -290,6 +292,18 @@ fn page_value() -> Bytes {
     tags.insert(5);
     body.push_str(" two");
     value(&WebPage { id: 7, title: "t".into(), visits: Counter::from(3), tags, body })
+}
+
+pub(super) fn page_put() -> Write {
+    Write::Put { record: crate::schema::RecordId::named("page"), value: page_value() }
+}
+
+/// Types into the text of `page_put`.
+fn text_save() -> crate::eventual::TextSave {
+    let field = crate::eventual::TextField { record: page_put().record(), key: Bytes::from_static(&[7]), position: 2 };
+    let typed = crate::TextEdit { range: 0..0, text: "zero ".into() };
+    let edits = crate::schema::merge::IdentifiedText::default().anchor(&[typed], None).unwrap_or_default();
+    crate::eventual::TextSave { field, generation: Default::default(), edits }
 }
 
 fn answers() -> Vec<(u8, Vec<u8>)> {

@@ -36,7 +36,7 @@ use crate::cluster::Event;
 use crate::command::{Applied, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
-use crate::eventual::{Author, Basis, ExchangedRecords};
+use crate::eventual::{Author, Basis, ExchangedRecords, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::memory::Memory;
 use crate::network::Network;
 use crate::schema::{Plan, RecordId, RecordVtable};
@@ -100,6 +100,16 @@ pub(crate) trait Running: Backend {
         Box::pin(write_to_copy(self, request, basis, write))
     }
 
+    /// Reads a text for an editor, unless its record still has the version `last`.
+    fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> BoxFuture<'_, Result<TextRead>> {
+        Box::pin(async move { self.exchanged("open_text")?.records.read_text(None, field, last).await })
+    }
+
+    /// Stores the edits of an editor.
+    fn save_text(&self, request: Option<RequestId>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
+        Box::pin(save_text_in_copy(self, request, save))
+    }
+
     /// Returns the plain fields of an eventually consistent record, if a program with a later version has written them.
     fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
         Box::pin(later_fields_in_copy(self, record, key))
@@ -158,6 +168,15 @@ async fn write_to_copy(
     let records = backend.exchanged("write")?.records;
     let outcome = records.write(Author::default(), request, basis, write).await?;
     outcome.map_err(|refusal| refusal.into_error(records.catalog()))
+}
+
+async fn save_text_in_copy(
+    backend: &(impl Running + ?Sized),
+    request: Option<RequestId>,
+    save: TextSave,
+) -> Result<TextSaved> {
+    let records = backend.exchanged("open_text")?.records;
+    records.save_text(None, request, save).await?.map_err(|refusal| refusal.into_error(records.catalog()))
 }
 
 async fn later_fields_in_copy(

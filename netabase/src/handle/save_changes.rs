@@ -16,7 +16,7 @@ use crate::schema::{Key, RecordOf, RecordVtable, Schema};
 impl<S: Schema> Netabase<S> {
     /// Stores what has changed from `before` to `after`, in a record with `consistency = "eventual"`. Unlike
     /// [`put_record`](Self::put_record), it keeps the plain fields that others have changed since your read.
-    /// [The guide](crate::docs::merged_fields#save-an-editor) has an example.
+    /// [The guide](crate::docs::merged_fields#clicks-and-forms) has an example.
     ///
     /// - Pass the version of your last successful save as `before`. Otherwise a plain field cannot return to its first value.
     /// - Without `merge_fields`, a change to one plain field stores all of them. A change to only merged fields leaves them alone,

@@ -132,9 +132,10 @@ impl<S: Schema> Netabase<S> {
         refused.filter(|refused| refused.record == RecordId::of_member::<S, R>()).map(typed).collect()
     }
 
-    /// Makes a refused write again, as a new write of this device, and dismisses it. The plain fields then equal those of
-    /// [`RefusedWrite::record`], and the merged fields keep what others have changed since. If the members refuse it again, it gets a
-    /// new id. If the record was removed, it returns. Does nothing if the write is no longer in the list.
+    /// Makes a refused write again, as a new write of this device, and dismisses it. With `merge_fields`, it changes only the
+    /// fields that this device has edited. Otherwise the plain fields then equal those of [`RefusedWrite::record`]. Merged fields keep what
+    /// others have changed since. If the members refuse it again, it gets a new id.
+    /// If the record was removed, it returns. Does nothing if the write is no longer in the list.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may be made and still be in the list. The call can be repeated.

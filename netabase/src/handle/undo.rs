@@ -53,7 +53,7 @@ pub(super) struct Token {
 
 impl<S: Schema> Netabase<S> {
     /// Removes a record with `consistency = "eventual"`, and returns a token for [`restore_record`](Self::restore_record).
-    /// [The guide](crate::docs::merged_fields#removals) has an example.
+    /// [The manual](crate::docs::other_calls#removals) has an example. Prefer a [trash](crate::docs::merged_fields#a-trash).
     ///
     /// Returns `None` and removes nothing if there is no record, or if the rules hide it.
     ///

@@ -375,8 +375,10 @@ impl StoppedNode {
     pub(crate) fn backup_parts(&self) -> BackupParts<BackupSource> {
         // A restore draws new ids.
         let id = self.metadata.as_ref().map_or(ClusterId([0; 16]), NodeMetadata::cluster);
-        let part = |store: &Store| (id, store.view().archive_source());
-        BackupParts { replicated: self.replicated.as_ref().map(part), eventual: self.eventual.as_ref().map(part) }
+        BackupParts {
+            replicated: self.replicated.as_ref().map(|store| (id, store.view().archive_source())),
+            eventual: self.eventual.as_ref().map(|store| (id, store.view().into_eventual_backup())),
+        }
     }
 }
 

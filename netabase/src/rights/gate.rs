@@ -15,7 +15,9 @@ use super::watch_filter::GuardedWatcher;
 use crate::command::{Applied, Outcome, RequestId, Write};
 use crate::error::{Error, Result};
 use crate::event::{Hub, Start, Watcher};
-use crate::eventual::{Basis, DeviceUser, EventualRecords, serve_device};
+use crate::eventual::{
+    Basis, DeviceUser, EventualRecords, RecordVersion, TextField, TextOutcome, TextRead, TextSave, serve_device,
+};
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Plan, RecordVtable};
 use crate::storage::Views;
@@ -109,6 +111,26 @@ impl Gate {
         catch_up: impl Future<Output = bool>,
     ) -> Result<Outcome> {
         access.write_eventual(self.records()?, older_version, request, basis, write, catch_up).await
+    }
+
+    pub(crate) async fn read_text(
+        &self,
+        access: &Access,
+        field: TextField,
+        last: Option<RecordVersion>,
+    ) -> Result<TextRead> {
+        self.records()?.read_text(access.rights(), field, last).await
+    }
+
+    /// See [`Access::save_text`].
+    pub(crate) async fn save_text(
+        &self,
+        access: &Access,
+        request: Option<RequestId>,
+        save: TextSave,
+        catch_up: impl Future<Output = bool>,
+    ) -> Result<TextOutcome> {
+        access.save_text(self.records()?, request, save, catch_up).await
     }
 
     pub(crate) async fn remove_eventual(

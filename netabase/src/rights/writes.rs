@@ -4,7 +4,7 @@ use super::access::Access;
 use super::removal_order::{Checked, RemovalOrder};
 use crate::command::{Outcome, OwnerId, Refusal, RequestId, Write};
 use crate::error::Result;
-use crate::eventual::{Author, Basis, EventualRecords};
+use crate::eventual::{Author, Basis, EventualRecords, TextOutcome, TextSave};
 use crate::machine::{OpenTransaction, WriteRules, last_number};
 use crate::schema::{RecordId, RecordVtable};
 use crate::storage::{Rows, as_number};
@@ -31,9 +31,28 @@ impl Access {
         let commit = || records.write(author.clone(), request, basis.clone(), write.clone());
         let outcome = commit().await?;
 
-        let reads_agreed = |record| self.write_rule_reads(record) || self.scoped_type(record).is_some();
-        let may_be_outdated = matches!(outcome, Err(Refusal::NotAllowed { record }) if reads_agreed(record));
+        let may_be_outdated = outcome.as_ref().is_err_and(|refusal| self.depends_on_agreed(refusal));
         if may_be_outdated && catch_up.await { commit().await } else { Ok(outcome) }
+    }
+
+    /// Does the same for the edits of an editor.
+    pub(crate) async fn save_text(
+        &self,
+        records: &EventualRecords,
+        request: Option<RequestId>,
+        save: TextSave,
+        catch_up: impl Future<Output = bool>,
+    ) -> Result<TextOutcome> {
+        let request = request.map(|request| self.user().map_or(request, |user| of_user(request, user)));
+        let commit = || records.save_text(self.rights(), request, save.clone());
+        let saved = commit().await?;
+
+        let may_be_outdated = saved.as_ref().is_err_and(|refusal| self.depends_on_agreed(refusal));
+        if may_be_outdated && catch_up.await { commit().await } else { Ok(saved) }
+    }
+
+    fn depends_on_agreed(&self, refusal: &Refusal) -> bool {
+        matches!(*refusal, Refusal::NotAllowed { record } if self.write_rule_reads(record) || self.scoped_type(record).is_some())
     }
 
     /// Returns the type of a record that a write concerns, and that the client may not change in this way. The transaction notes

@@ -29,6 +29,7 @@ mod upgrades;
 mod users;
 mod ways;
 mod world;
+mod year;
 
 use netabase::testing::Simulation;
 

@@ -6,6 +6,7 @@ mod corrected_functions;
 mod corrections;
 mod damage;
 mod devices;
+mod editors;
 mod empty_types;
 mod expiring;
 mod fuzz_corpus;

@@ -72,14 +72,16 @@ export function database(calls, persistent) {
         const place = [named(type), encode(key, "key"), text(field, "the name of the field")];
         /** @type {import("./text_binding.js").TextField} */
         const source = {
-            async read() {
-                // The worker of a tab of 0.1.4 returns only the text.
-                const read = await make("getText", ...place, true);
+            async read(characters) {
+                const read = await make("getText", ...place, true, { characters });
+                if (read?.characters) return { ...read, stamp: null, isMerged: true };
+
+                // The field is a `String`, or the worker or its member runs 0.1.5 or earlier. A worker of 0.1.4 returns only the text.
                 const [stored, stamp = null, isMerged = false] = Array.isArray(read) ? read : [read];
-                return { stored, stamp, isMerged };
+                return { stored, characters: null, edits: null, stamp, isMerged };
             },
-            write: ({ before, after, edits, stamp, followsSave }) =>
-                make("editText", operation(), ...place, encode([before, after], field), edits, stamp, followsSave),
+            write: ({ before, after, edits, characters, stamp, followsSave }) =>
+                make("editText", operation(), ...place, encode([before, after], field), edits, stamp, followsSave, characters),
             delayCalls: (written) => turns.delay(type, written),
             changes: (signal) => live(type, { equals: key }, { signal }),
         };

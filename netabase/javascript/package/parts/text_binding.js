@@ -3,24 +3,25 @@
 //
 //     editor ◀─▶ textHandle ◀─▶ TextDraft ◀─▶ TextBinding ◀─▶ field
 //
-// One exchange runs at a time: it writes the unsent edits, and then reads the field. Each write names the text of the last read or
-// save, and the database finds its exact characters. The keys that the user types meanwhile share the next write.
+// One exchange runs at a time: it writes the unsent edits, and then reads the field. The keys that the user types meanwhile share the
+// next write. Each call passes on the `characters` of the last one, which identify each character of its text. With those, the worker
+// places the edits and finds those of others, as the editor in Rust does.
 //
-// A read has no identities: from "a-b" to "c-d", the "-" may be the old one or a new one. So an unsent removal never moves to a later
-// read. It is written first, as an edit of the text in which the user has made it.
-//
-// Nor does a read show which line break is ours, if two users have pressed Enter at one place. So the next key is written as an edit of
-// our last save, which has only one of them.
+// A `String` has no characters, and an earlier release sends none. The binding then compares the texts. From "a-b" to "c-d", the "-" may
+// be the old one or a new one. So an unsent removal never moves to such a read: it is written first.
 
 import { failure, isPassing, RETRY_MS } from "./errors.js";
 import { guardLeaving } from "./leaving.js";
+import { differences } from "./text_difference.js";
 import { TextDraft } from "./text_draft.js";
-import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
+import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_edits.js";
 
 /**
  * @typedef {object} Read
  * @property {string | null} stored `null` if there is no record.
- * @property {string | null} stamp Identifies the record, since its key may get another one.
+ * @property {string | null} characters
+ * @property {import("./text_edits.js").Edit[] | null} edits Those of others since the characters that were sent, if the record is the same.
+ * @property {string | null} stamp Without characters, it identifies the record, since its key may get another one.
  * @property {boolean} isMerged Whether a write is known to keep the edits of others. That to a `String` replaces them.
  */
 
@@ -29,6 +30,7 @@ import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
  * @property {string} before
  * @property {string} after
  * @property {import("./text_edits.js").Edit[]} edits
+ * @property {string | null} characters Those of `before`.
  * @property {string | null} stamp
  * @property {boolean} followsSave Whether `before` is the `after` of the last write, and not a read.
  */
@@ -37,15 +39,15 @@ import { applyEdits, editsOfStored, withLineBreaks } from "./text_edits.js";
  * @typedef {object} Editing
  * @property {TextDraft} draft
  * @property {string} stored The text without the unsent edits.
+ * @property {string | null} characters Those of `stored`.
  * @property {"read" | "save" | "failedSave"} source Where `stored` comes from.
- * @property {string} [saved] The `after` of the last write, if that has succeeded.
  * @property {boolean} isMerged That of the last read.
  */
 
 /**
  * @typedef {object} TextField
- * @property {() => Promise<Read>} read
- * @property {(write: TextWrite) => Promise<unknown>} write
+ * @property {(characters: string | null) => Promise<Read>} read
+ * @property {(write: TextWrite) => Promise<string | null | undefined>} write Returns the characters of `after`.
  * @property {(written: Promise<void>) => void} delayCalls Lets the later calls of the page wait for an edit.
  * @property {(signal: AbortSignal) => AsyncIterable<unknown>} changes Has a value at the start and after each change.
  */
@@ -72,7 +74,7 @@ export class TextBinding {
     #editing;
     /** @type {string | null} That of the record into which the user has typed the unsent edits. */
     #stamp = null;
-    /** @type {Read | undefined} The result of the last read, if it waits for the end of a pause. */
+    /** @type {{read: Read, since: string | null} | undefined} The result of the last read, if it waits for the end of a pause. */
     #deferred;
     #lastExchange = Promise.resolve();
     #isExchangeQueued = false;
@@ -128,7 +130,7 @@ export class TextBinding {
     resume() {
         this.#isPaused = false;
         if (this.#deferred === undefined) return;
-        this.#receive(this.#deferred);
+        this.#receive(this.#deferred.read, this.#deferred.since);
         this.#field.delayCalls(this.#queueExchange());
     }
 
@@ -157,7 +159,8 @@ export class TextBinding {
         clearTimeout(this.#retry);
         try {
             await this.#write().finally(() => this.#guardUnsentEdits());
-            if (!this.#isClosed || this.#isExchangeQueued) this.#receive(await this.#field.read());
+            const since = this.#editing?.characters ?? null;
+            if (!this.#isClosed || this.#isExchangeQueued) this.#receive(await this.#field.read(since), since);
         } catch (error) {
             if (isPassing(error)) this.#retry = setTimeout(() => this.#queueExchange(), RETRY_MS);
             this.#onError(error);
@@ -166,10 +169,10 @@ export class TextBinding {
 
     async #write() {
         const editing = this.#editing;
-        if (!editing || this.#deferred !== undefined) return;
-        this.#returnToSaveIfAmbiguous(editing);
+        // After a failed save, only a read shows where the next keys belong.
+        if (!editing || this.#deferred !== undefined || editing.source === "failedSave") return;
 
-        const { draft, stored } = editing;
+        const { draft, stored, characters } = editing;
         const unsent = draft.beginWrite();
         if (unsent.length === 0) return;
 
@@ -177,9 +180,9 @@ export class TextBinding {
         const edited = applyEdits(stored, edits);
         this.#isWriting = true;
         try {
-            await this.#field.write({ before: stored, after: edited, edits, stamp: this.#stamp, followsSave: editing.source === "save" });
+            const write = { before: stored, after: edited, edits, characters, stamp: this.#stamp, followsSave: editing.source === "save" };
+            editing.characters = (await this.#field.write(write)) ?? null;
             editing.source = "save";
-            editing.saved = edited;
         } catch (/** @type {any} */ error) {
             if (isPassing(error) && error.code !== "OutcomeUnknown") throw error;
             // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
@@ -187,7 +190,7 @@ export class TextBinding {
             // The key may have another record, which must get neither the later keys nor an undo.
             if (error.code === "InvalidCall") return this.#dropDraft();
             editing.source = "failedSave";
-            editing.saved = undefined;
+            editing.characters = null;
         } finally {
             this.#isWriting = false;
         }
@@ -195,38 +198,58 @@ export class TextBinding {
         editing.stored = edited;
     }
 
-    /** @param {Editing} editing The read after the write shows the text of the others again, at its true place. */
-    #returnToSaveIfAmbiguous(editing) {
-        const { draft, saved, isMerged } = editing;
-        if (saved === undefined || !isMerged || this.#isPaused || !draft.continuesAmbiguousInsertion) return;
-
-        editing.stored = saved;
-        editing.source = "save";
-        this.#report(draft.dropReceived());
-    }
-
-    /** @param {Read} read */
-    #receive(read) {
-        const { stored, stamp, isMerged } = read;
+    /**
+     * @param {Read} read
+     * @param {string | null} since The characters with which it has begun.
+     */
+    #receive(read, since) {
+        const { stored, characters, stamp, isMerged } = read;
+        // The end of a pause has overtaken this read, and has queued another one.
+        if (since !== (this.#editing?.characters ?? null)) return;
         this.#deferred = undefined;
-        if (stored === null) return this.#dropDraft();
+
+        const hasOtherRecord = since !== null && characters !== null && read.edits === null;
+        if (stored === null || hasOtherRecord) this.#loseRecord();
+        if (stored === null) return;
         if (this.#isPaused) {
-            if (stored !== this.#editing?.stored) this.#deferred = read;
+            const isOutdated = stored !== this.#editing?.stored || this.#editing.source === "failedSave";
+            if (isOutdated) this.#deferred = { read, since: this.#editing?.characters ?? null };
             return;
         }
 
         const isNew = !this.#editing;
-        const editing = (this.#editing ??= { draft: new TextDraft(), stored, source: "read", isMerged });
+        const editing = (this.#editing ??= { draft: new TextDraft(), stored: "", characters, source: "read", isMerged });
+        const hasFailed = editing.source === "failedSave";
         // The exchange that writes the removal reads again. After a failed save, the database may have no characters for our text.
-        if (isMerged && editing.draft.hasUnsentRemovals && editing.source !== "failedSave") return;
+        if (isMerged && !read.edits && editing.draft.hasUnsentRemovals && !hasFailed) return;
 
         if (!editing.draft.hasUnsentEdits) this.#stamp = stamp;
-        editing.stored = stored;
-        editing.source = "read";
-        editing.isMerged = isMerged;
-        const edits = editing.draft.receive(withLineBreaks(stored, this.#lineBreak));
+        const edits = editing.draft.receive(this.#editsOfOthers(editing.stored, stored, read.edits));
+        Object.assign(editing, { stored, characters, source: "read", isMerged });
         this.#guardUnsentEdits();
+        if (hasFailed && editing.draft.hasUnsentEdits) this.#field.delayCalls(this.#queueExchange());
         if (isNew || edits.length > 0) this.#report(edits);
+    }
+
+    /**
+     * @param {string} old
+     * @param {string} stored
+     * @param {Read["edits"]} edits
+     */
+    #editsOfOthers(old, stored, edits) {
+        const [before, after] = [old, stored].map((text) => withLineBreaks(text, this.#lineBreak));
+        const shown = edits && editsOfShown(old, this.#lineBreak, edits);
+        // An edit can split or form a "\r\n".
+        return shown && applyEdits(before, shown) === after ? shown : differences(before, after);
+    }
+
+    #loseRecord() {
+        const draft = this.#editing?.draft;
+        if (draft?.hasUnsentEdits) {
+            const error = failure("InvalidCall", "the record was removed before the last edits were saved: store `error.text` in a new one");
+            this.#onError(Object.assign(error, { text: draft.shown }));
+        }
+        this.#dropDraft();
     }
 
     #dropDraft() {

@@ -7,7 +7,6 @@
 //
 // So the edits of others need no adjustment of the unsent edits or of the history, and an undo cannot reach their pieces.
 
-import { differences } from "./text_difference.js";
 import { pushEdit } from "./text_edits.js";
 
 /** @typedef {import("./text_edits.js").Edit} Edit */
@@ -18,7 +17,6 @@ import { pushEdit } from "./text_edits.js";
  * @property {string} text
  * @property {boolean} isStored
  * @property {boolean} isSent Whether it is stored after the write in progress.
- * @property {boolean} isReceived Whether a read has added it since the last write.
  * @property {Step} insertion
  * @property {Step} removal
  */
@@ -34,16 +32,12 @@ const NEVER = { isDone: false };
 const SHOWN = ({ insertion, removal }) => insertion.isDone && !removal.isDone;
 /** @type {Version} */
 const STORED = ({ isStored }) => isStored;
-/** @type {Version} */
-const SAVED = ({ isStored, isReceived }) => isStored && !isReceived;
 
 export class TextDraft {
     /** @type {Piece[]} */
     #pieces = [];
     /** @type {Step[]} The oldest one first. The undone ones are at the end. */
     #history = [];
-    /** @type {import("./text_edits.js").Span | undefined} What the last write has inserted, until others remove any of the saved text. */
-    #lastInsertion;
 
     get shown() {
         return this.#text(SHOWN);
@@ -55,21 +49,6 @@ export class TextDraft {
 
     get hasUnsentRemovals() {
         return this.#pieces.some((piece) => STORED(piece) && !SHOWN(piece));
-    }
-
-    /** Whether the only unsent edit continues the last insertion, and the received text fits both before and after that insertion. */
-    get continuesAmbiguousInsertion() {
-        if (!this.#lastInsertion || this.hasUnsentRemovals) return false;
-        const { start, end } = this.#lastInsertion;
-        const saved = this.#text(SAVED);
-        const stored = this.#text(STORED);
-        const isAmbiguous = stored !== saved && stored.startsWith(saved.slice(0, end)) && stored.endsWith(saved.slice(start));
-        if (!isAmbiguous || this.#edits(STORED, SHOWN).length !== 1) return false;
-
-        const shown = this.#pieces.filter(SHOWN);
-        const before = shown.slice(0, shown.findIndex((piece) => !STORED(piece)));
-        const position = before.filter(SAVED).reduce((sum, { text }) => sum + text.length, 0);
-        return position === end && !before.at(-1)?.isReceived;
     }
 
     /**
@@ -88,7 +67,7 @@ export class TextDraft {
             const first = this.#cut(SHOWN, start);
             const next = this.#cut(SHOWN, end);
             for (const piece of this.#pieces.slice(first, next).filter(SHOWN)) piece.removal = step;
-            this.#pieces.splice(next, 0, { text, isStored: false, isSent: false, isReceived: false, insertion: step, removal: NEVER });
+            this.#pieces.splice(next, 0, { text, isStored: false, isSent: false, insertion: step, removal: NEVER });
         }
         this.#compact();
     }
@@ -110,41 +89,27 @@ export class TextDraft {
     }
 
     finishWrite() {
-        const [{ start, text }, ...others] = this.#edits(STORED, ({ isSent }) => isSent);
-        this.#lastInsertion = text && others.length === 0 ? { start, end: start + text.length } : undefined;
-
-        for (const piece of this.#pieces) {
-            piece.isStored = piece.isSent;
-            piece.isReceived = false;
-        }
-    }
-
-    /** Reverts the insertions of others since the last write. Returns the edits of the shown text. */
-    dropReceived() {
-        const edits = this.#edits(SHOWN, (piece) => SHOWN(piece) && !piece.isReceived);
-        this.#pieces = this.#pieces.filter(({ isReceived }) => !isReceived);
-        return edits;
+        for (const piece of this.#pieces) piece.isStored = piece.isSent;
     }
 
     /**
      * Takes over the edits of others, while no write is in progress. Returns the edits of the shown text.
      *
-     * @param {string} stored
+     * @param {Edit[]} received Edits of the stored text.
      */
-    receive(stored) {
+    receive(received) {
         const inserted = new Set();
         const removed = new Set();
-        for (const { start, end, text } of differences(this.#text(STORED), stored).reverse()) {
+        for (const { start, end, text } of received.toReversed()) {
             const first = this.#cut(STORED, start);
             const next = this.#cut(STORED, end);
             for (const piece of this.#pieces.slice(first, next).filter(STORED)) removed.add(piece);
 
-            const piece = { text, isStored: true, isSent: true, isReceived: true, insertion: ALWAYS, removal: NEVER };
+            const piece = { text, isStored: true, isSent: true, insertion: ALWAYS, removal: NEVER };
             inserted.add(piece);
             this.#pieces.splice(first, 0, piece);
         }
 
-        if ([...removed].some(SAVED)) this.#lastInsertion = undefined;
         const edits = this.#edits((piece) => SHOWN(piece) && !inserted.has(piece), (piece) => SHOWN(piece) && !removed.has(piece));
         this.#pieces = this.#pieces.filter((piece) => !removed.has(piece));
         this.#compact();
@@ -208,7 +173,7 @@ export class TextDraft {
     #compact() {
         const history = new Set(this.#history);
         const settled = (/** @type {Step} */ step) => (history.has(step) ? step : step.isDone ? ALWAYS : NEVER);
-        const states = /** @type {const} */ (["isStored", "isSent", "isReceived", "insertion", "removal"]);
+        const states = /** @type {const} */ (["isStored", "isSent", "insertion", "removal"]);
 
         for (const piece of this.#pieces.splice(0)) {
             piece.insertion = settled(piece.insertion);

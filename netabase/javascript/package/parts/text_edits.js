@@ -113,3 +113,26 @@ export function editsOfStored(stored, lineBreak, edits) {
         text,
     }));
 }
+
+/**
+ * The reverse of `editsOfStored`.
+ *
+ * @param {string} stored
+ * @param {string} lineBreak
+ * @param {Edit[]} edits
+ */
+export function editsOfShown(stored, lineBreak, edits) {
+    let [passed, shown] = [0, 0];
+    const advanceTo = (/** @type {number} */ position) => {
+        shown += withLineBreaks(stored.slice(passed, position), lineBreak).length;
+        passed = position;
+        return shown;
+    };
+
+    /** @type {Edit[]} */
+    const converted = [];
+    for (const { start, end, text } of edits) {
+        pushEdit(converted, { start: advanceTo(start), end: advanceTo(end), text: withLineBreaks(text, lineBreak) });
+    }
+    return converted;
+}

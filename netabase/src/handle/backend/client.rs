@@ -11,13 +11,16 @@ use futures::future::BoxFuture;
 use self::reads::RemoteRecords;
 use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
-use super::{Backend, RecordSource, Running, later_fields_in_copy, refused_on_client, remove_from_copy, write_to_copy};
+use super::{
+    Backend, RecordSource, Running, later_fields_in_copy, refused_on_client, remove_from_copy, save_text_in_copy,
+    write_to_copy,
+};
 use crate::client::{Client, EarlierRuns, MemberReader, Run};
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
 use crate::error::{Error, Result};
 use crate::event::EventBus;
-use crate::eventual::{Basis, ExchangedRecords};
+use crate::eventual::{Basis, ExchangedRecords, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::handle::create::NumberPool;
 #[cfg(feature = "json")]
 use crate::handle::json::KeptStamps;
@@ -144,6 +147,23 @@ impl Running for ClientBackend {
             return Box::pin(write_to_copy(self, request, basis, write));
         }
         Box::pin(shared.write(request, basis, write))
+    }
+
+    fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> BoxFuture<'_, Result<TextRead>> {
+        Box::pin(async move {
+            if self.client.shared.stores(field.record) {
+                return self.exchanged("open_text")?.records.read_text(None, field, last).await;
+            }
+            self.client.shared.read_text(field, last).await
+        })
+    }
+
+    fn save_text(&self, request: Option<RequestId>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
+        let shared = &self.client.shared;
+        if shared.stores(save.field.record) {
+            return Box::pin(save_text_in_copy(self, request, save));
+        }
+        Box::pin(shared.save_text(request, save))
     }
 
     fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {

@@ -9,6 +9,8 @@ mod edits;
 mod import;
 #[cfg(feature = "tools")]
 mod numbers;
+#[cfg(any(target_family = "wasm", feature = "testing"))]
+mod open_text;
 mod read_facts;
 mod rust_types;
 #[cfg(feature = "tools")]
@@ -170,8 +172,8 @@ impl JsonRecords {
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record). Under a read rule, [`Error::InvalidCall`] if the key
-    /// [has another record](crate::docs::merged_fields#removals) by now. The same error if this handle has returned or stored `before`,
-    /// and the node [lacks changes](crate::docs::merged_fields#after-a-failover-or-a-restore) that the edit needs.
+    /// [has another record](crate::docs::other_calls#removals) by now. The same error if this handle has returned or stored `before`,
+    /// and the node [lacks changes](crate::docs::other_calls#after-a-failover-or-a-restore) that the edit needs.
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;

@@ -191,7 +191,7 @@ fn a_move_of_a_record_that_waits_for_its_undo_loses_no_text() {
     });
 }
 
-/// Regression: the remover had never seen the author of " soap", so that word showed in the retried card.
+/// Regression: the remover had never seen the author of edit 7, so that edit showed in the retried card.
 #[test]
 fn a_retry_shows_no_scrap_of_a_later_record_under_its_key() {
     Simulation::seeds(1).run(async |_| {
@@ -206,13 +206,15 @@ fn a_retry_shows_no_scrap_of_a_later_record_under_its_key() {
         world.settle().await?;
         world.disconnect(2);
         remover.remove_record::<Card>((TEAM, 0)).await?;
-        node.update_record::<Card>((TEAM, 0), |card| card.body.push_str(" soap")).await?;
+        // New text would undo that removal.
+        node.update_record::<Card>((TEAM, 0), |card| card.count(7)).await?;
         world.settle().await?;
 
         for write in retrier.refused_writes::<Card>().await? {
             retrier.retry_refused_write(write.id).await?;
         }
-        assert_eq!(world.settle().await?[0].body, "Shopping: milk");
+        let card = world.settle().await?.remove(0);
+        assert_eq!((card.body.as_str(), card.edits.contains(&7)), ("Shopping: milk", false));
         Checked::Ok(())
     });
 }

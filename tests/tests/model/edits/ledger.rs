@@ -203,21 +203,28 @@ impl Ledger {
         let was_seen = (removal.call.app == edit.call.app && !between.is_empty() && lost_at.is_none())
             || self.syncs.iter().any(|sync| between.contains(sync));
         let is_undone = removal.undo.is_some() && (!self.has_forgotten || removal.shown.edits.contains(&edit.number));
-        removal.shown.id == edit.card && !is_undone && !was_seen && !self.is_spared_by_move(removal, edit)
+        removal.shown.id == edit.card && !is_undone && !was_seen && !self.is_spared(removal, edit)
     }
 
-    /// A move ends only the edits that it has taken along, unless the old key gets another record.
-    fn is_spared_by_move(&self, removal: &Removal, edit: &Edit) -> bool {
+    /// A removal ends only the words that it has shown, and a move only such edits, unless the key gets another record.
+    fn is_spared(&self, removal: &Removal, edit: &Edit) -> bool {
         let is_other_record =
             |it: &Edit| it.card == edit.card && it.is_creation && !removal.shown.edits.contains(&it.number);
         let is_only_removal = self.removals.iter().filter(|it| it.shown.id == edit.card).count() == 1;
         // The node of a client can receive an edit between the read and the removal.
-        removal.is_move
+        (removal.is_move || !self.erased.contains(&edit.number))
             && !removal.call.is_on_client
             && !removal.shown.edits.contains(&edit.number)
             && self.has_all_history()
             && is_only_removal
             && !self.edits.iter().any(is_other_record)
+    }
+
+    fn has_missed_text(&self, removal: &Removal, card: &Card) -> bool {
+        let is_concurrent =
+            |edit: &&Edit| !self.syncs.iter().any(|sync| (removal.call.step..edit.call.step).contains(sync));
+        let mut concurrent = self.edits.iter().filter(|edit| edit.card == card.id).filter(is_concurrent);
+        concurrent.any(|edit| card.edits.contains(&edit.number) && !removal.shown.edits.contains(&edit.number))
     }
 
     fn has_returned(&self, removal: &Removal, card: &Card) -> bool {
@@ -231,8 +238,11 @@ impl Ledger {
                 && (it.shown.edits != card.edits || it.shown.body != card.body)
                 && may_undo(&(it.shown.id, it.call.step))
         };
+        let is_undone_by_text = |it: &Removal| self.has_missed_text(it, card) && may_undo(&(it.shown.id, it.call.step));
         let is_final = removal.shown.id == card.id
             && !removal.is_move
+            && !self.has_missed_text(removal, card)
+            && !self.removals.iter().any(is_undone_by_text)
             && !self.stored_again.contains(&card.id)
             && !self.plain_writes.iter().any(may_undo)
             && !self.removals.iter().any(is_undone_move)

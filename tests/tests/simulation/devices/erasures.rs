@@ -198,9 +198,15 @@ fn changes_that_the_removal_has_missed_are_erased() {
 
         cluster.take_offline(&laptop);
         copy.update_record::<Card>((TEAM, 1), |card| card.text.push_str(SECRET)).await?;
-        node.remove_record::<Card>((TEAM, 1)).await?;
+        // If the remover got that text, it would undo its removal.
+        let remover = start(&cluster, &Device::default()).await?;
+        remover.synced().await?;
+        remover.remove_record::<Card>((TEAM, 1)).await?;
+        remover.synced().await?;
+        remover.shutdown().await?;
         cluster.heal();
         sleep(SYNC).await;
+        assert_eq!(node.get_record::<Card>((TEAM, 1)).await?, None);
         assert!(has_secret(&node).await?);
 
         node.forget_history().await?;

@@ -33,7 +33,7 @@ async fn move_and_edit(mover: &Netabase<Boards>, editor: &Netabase<Boards>) -> R
 }
 
 async fn assert_nothing_is_lost(apps: [&Netabase<Boards>; 2]) -> Result<()> {
-    let returned = [1, 2].map(|id| card(id, "agenda minutes"));
+    let returned = [1, 2, 4].map(|id| card(id, "agenda minutes"));
     let expected = Vec::from_iter(returned.into_iter().chain((11..=13).map(|id| card(id, "agenda"))));
     for db in apps {
         wait_until(async || db.query(Card::all()).await.is_ok_and(|cards| cards == expected)).await;

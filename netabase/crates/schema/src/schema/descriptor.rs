@@ -267,6 +267,10 @@ impl Descriptor {
         Descriptor { records: self.records.iter().filter_map(record).collect() }
     }
 
+    pub fn has_texts(&self) -> bool {
+        self.records.iter().flat_map(|record| &record.versions).any(|version| version.shape.has_text())
+    }
+
     /// Adds the record types and versions that only `other` has.
     pub fn merged(mut self, other: Option<&Descriptor>) -> Descriptor {
         for theirs in other.map_or(&[][..], Descriptor::records) {

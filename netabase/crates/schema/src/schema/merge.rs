@@ -15,6 +15,7 @@ mod changes;
 mod counter;
 mod edited_fields;
 mod joined;
+mod joined_texts;
 mod parts;
 mod provenance;
 mod save;
@@ -40,7 +41,9 @@ pub use self::edited_fields::EditedFields;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
 pub use self::joined::{JoinedFields, OwnWrite};
+pub use self::joined_texts::{TextContributed, has_texts, typed_characters};
 pub(super) use self::parts::split;
+pub use self::parts::value_hash;
 pub use self::parts::{changes_later_fields, has_later_fields, plain};
 use self::parts::{decode_field, encode};
 use self::provenance::Provenance;
@@ -49,9 +52,11 @@ pub use self::separate::separate;
 pub use self::set::Set;
 pub use self::shown::{as_changes, edits_missing_part, fills_later_fields, has_missing_text, has_read_part, read_part};
 pub use self::stamp::{IfMissing, Mark, Stamp, StampChange, StampSource, UnstampedRead, record_hash, without_stamp};
-pub use self::text::Text;
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
+pub use self::text::{
+    AnchoredEdits, Character, Draft, Edit as TextEdit, IdentifiedText, KnownCharacters, Text, line_breaks,
+};
 pub(super) use self::value::check_places;
 pub use self::value::{Update, to_write, update};
 pub use self::value::{decode_merged, encode_merged, with_merged_fields};

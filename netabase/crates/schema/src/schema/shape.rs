@@ -118,6 +118,10 @@ impl Shape {
         merged.map(|root| Shape { root, types: self.types.clone() }.numbered().canonical()).collect()
     }
 
+    pub(crate) fn has_text(&self) -> bool {
+        self.types.iter().any(|known| &*known.name == merge::TEXT)
+    }
+
     /// Numbers the types in the order of a walk from the root, and drops those that it does not reach.
     fn numbered(mut self) -> Shape {
         let mut order = Vec::new();

@@ -3,6 +3,7 @@
 
 mod pruner;
 mod read_wait;
+mod texts;
 mod thread;
 mod unsent;
 
@@ -344,7 +345,7 @@ impl EventualRecords {
 
     /// Returns the durable rows, for a backup.
     pub fn durable_state(&self) -> ArchiveSource {
-        self.durable_view().archive_source()
+        self.durable_view().into_eventual_backup()
     }
 
     /// Opens the records of a restored backup once, so that an error shows before a node uses them.

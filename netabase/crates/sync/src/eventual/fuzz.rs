@@ -401,6 +401,17 @@ impl CheckedCopy {
     }
 }
 
+/// Makes any request of an editor in a new copy that has the record of `put`.
+pub fn edit_any(catalog: &Catalog, put: &Write, save: &crate::eventual::TextSave) {
+    let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+    let mut copy = open(WriterId(1), &disk, catalog);
+    let mut batch = copy.begin_at(0);
+    batch.write(&Basis::Nothing, put).expect("reads cannot fail").expect("the record is valid");
+    drop(batch.save_text(None, save, |_| Ok(())).expect("reads cannot fail"));
+    drop(batch.read_text(&save.field).expect("reads cannot fail"));
+    install(batch);
+}
+
 /// Applies any write of a client to a new copy: once as a new record, once more, and once as a replacement.
 pub fn apply_any(catalog: &Catalog, write: &Write) {
     let disk: Arc<dyn Engine> = Arc::new(MemoryEngine::default());

@@ -31,10 +31,13 @@
 //! doubt        [0x20][ScopeId 16]                    -> [milliseconds BE8]          since when the members may lack its writes
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
 //! kept times   [0x21][id BE8][0]                     -> codec(KeptTimes)            its field times
+//! kept edits   [0x21][id BE8][1]                     -> codec(Set<FieldId>)         the plain fields that it has edited
 //! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/merged/late_saves.rs`
 //! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
 //! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/merged/guess/moves.rs`
 //! remains      [0x25][hash BE8]                      -> [codec(Remains)]            see `local_copy/merged/remains.rs`
+//! seen text    [0x26][RecordId BE4][key]             -> codec(SeenText)             see `local_copy/merged/own_removals.rs`
+//! edited       [0x27][hash BE8]                      -> codec(Set<FieldId>)         see `local_copy/device/edited.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -75,6 +78,8 @@ const SPACE_SAVED: u8 = 0x22;
 const SPACE_ERASED: u8 = 0x23;
 const SPACE_MOVED: u8 = 0x24;
 const SPACE_REMAINS: u8 = 0x25;
+const SPACE_SEEN_TEXT: u8 = 0x26;
+const SPACE_EDITED: u8 = 0x27;
 
 /// The meta row that an old full copy stores once it has met a peer that completes its edits.
 pub(super) const META_EDITS_COMPLETED: &str = "edits completed";
@@ -408,8 +413,25 @@ pub(super) fn moved_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_MOVED, record, &[key])
 }
 
-pub(super) fn moved_prefix() -> [u8; 1] {
-    [SPACE_MOVED]
+pub(super) fn seen_text_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_SEEN_TEXT, record, &[key])
+}
+
+/// Returns the rows in which a copy keeps a record that it has removed.
+pub(super) fn own_removal_keys(record: RecordId, key: &[u8]) -> [Bytes; 2] {
+    [moved_key(record, key), seen_text_key(record, key)]
+}
+
+pub(super) fn own_removal_prefixes() -> [[u8; 1]; 2] {
+    [[SPACE_MOVED], [SPACE_SEEN_TEXT]]
+}
+
+pub(super) fn edited_key(hash: u64) -> Bytes {
+    [&[SPACE_EDITED][..], &hash.to_be_bytes()].concat().into()
+}
+
+pub(super) fn kept_edits_key(id: u64) -> Bytes {
+    [&kept_key(id)[..], &[1]].concat().into()
 }
 
 pub(super) fn remains_key(hash: u64) -> Bytes {

@@ -47,6 +47,7 @@ mod writes;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -61,8 +62,8 @@ pub(super) use self::device::subscription::{Subscription, subscriptions};
 use self::draft::{CopyDraft, Rounds};
 #[cfg(any(test, feature = "testing"))]
 pub use self::lost::lose_records;
-use self::merged::Merges;
 pub(super) use self::merged::returned_records;
+use self::merged::{ChangedRecords, Merges};
 pub use self::merged::{MERGED_BYTES_MAX, has_removed_fields};
 use self::own_writers::OwnWriters;
 use self::parts::Parts;
@@ -79,7 +80,7 @@ pub use self::rights::{Rights, UserRights};
 pub(crate) use self::scopes::CopyRole;
 pub use self::scopes::UploadRules;
 pub(super) use self::scopes::{scope_names, scope_page, scope_vector};
-pub(super) use self::stored::stored_contribution;
+pub(super) use self::stored::{stored_contribution, stored_value};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
@@ -247,6 +248,16 @@ impl LocalCopy {
     pub(super) fn with_role(mut self, role: CopyRole) -> Self {
         self.writes.scopes_mut().set_role(role);
         self
+    }
+
+    /// Lets this copy drop deleted text for all others. A client may have no right to such writes.
+    pub(super) fn drop_deleted_text(&mut self) {
+        self.writes.track_changed_records();
+    }
+
+    /// Returns the time until the next [`Batch::drop_rested_text`], if there may be work for it.
+    pub(super) fn text_rest(&mut self) -> Option<Duration> {
+        self.writes.changed_records().filter(|changed| !changed.is_empty()).map(|_| ChangedRecords::REST)
     }
 
     /// Moves the copy into the budget of its node or client.

@@ -66,6 +66,7 @@ mod store;
 mod sync_goal;
 #[cfg(test)]
 mod tests;
+mod texts;
 mod upgrades;
 mod write_pauses;
 mod write_refusal;
@@ -87,6 +88,7 @@ pub use self::progress::SyncProgress;
 pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, ScopeId, ScopeState, serve_device};
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
 pub use self::sync_goal::SyncGoal;
+pub use self::texts::{RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved, TextStock};
 pub use self::write_pauses::BEING_REMOVED;
 pub use self::write_refusal::WriteRefusal;
 

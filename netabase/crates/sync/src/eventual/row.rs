@@ -19,6 +19,11 @@ impl WriterId {
         WriterId(u64::from_be_bytes(entropy::bytes()))
     }
 
+    /// Returns a new writer with a greater id, which leaves room for millions of further ones.
+    pub(super) fn just_greater(self) -> Option<Self> {
+        self.0.checked_add(1 + (WriterId::new().0 >> 24)).map(WriterId)
+    }
+
     /// Returns a new writer with a greater id. If hardly any are left, it returns any one, since two nodes must not choose the same.
     pub(super) fn any_greater(self) -> Self {
         let (greater, any) = (u64::MAX - self.0, WriterId::new());

@@ -226,6 +226,9 @@ impl EventualStore {
         let (audits, audit_requests) = mpsc::channel(1);
         let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_memory(&parts.memory, scratch_folder);
         let mut copy = copy.with_role(role).with_read_rules(read_rules);
+        if peers.is_cluster() || peers.gossip.is_some() {
+            copy.drop_deleted_text();
+        }
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
 

@@ -1,4 +1,4 @@
-//! The read and the write behind `bindText` of the npm package.
+//! The read and the write behind `openText` if its tab or its member runs 0.1.5 or earlier, and so cannot name characters.
 
 use std::ops::Range;
 

@@ -24,7 +24,7 @@ impl JsonRecords {
     ///
     /// Each call counts, so pass the version of your last save as `before`, and repeat a call only under a
     /// [request id](Self::request_id). If the key has got a new record since, that
-    /// one gets the changes. Under a read rule, the call [fails instead](crate::docs::merged_fields#removals) if the type has merged fields.
+    /// one gets the changes. Under a read rule, the call [fails instead](crate::docs::other_calls#removals) if the type has merged fields.
     /// If `before` was read through another node or client, it then also fails after a mere rename.
     ///
     /// # Cancel safety

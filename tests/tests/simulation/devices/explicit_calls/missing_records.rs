@@ -26,10 +26,10 @@ const RESULTS: [(Call, &str, Option<&str>); 9] = [
     (Call::SaveChanges, "bob: xab", Some("bob: xab")),
     (Call::Put, "ada: xab", Some("ada: xab")),
     (Call::JsonUpdate, "bob: xa", None),
-    (Call::JsonSaveChanges, "bob: xab", Some("bob: xa")),
+    (Call::JsonSaveChanges, "bob: xab", Some("bob: xab")),
     (Call::JsonPut, "ada: xa", Some("ada: xa")),
     (Call::JsonPutChangedText, "bob: xab", None),
-    (Call::JsonPutChangedOwner, "eve: ab", Some("eve: a")),
+    (Call::JsonPutChangedOwner, "eve: ab", Some("eve: ab")),
     (Call::BoundText, "bob: xab", None),
 ];
 

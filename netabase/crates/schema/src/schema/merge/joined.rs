@@ -203,7 +203,7 @@ impl<F: Merge> JoinedField for Encoded<F> {
 }
 
 /// The contributions to all merged fields of a record. Each one has an encoded part for each field.
-pub struct JoinedFields(Vec<Box<dyn JoinedField>>);
+pub struct JoinedFields(pub(super) Vec<Box<dyn JoinedField>>);
 
 impl JoinedFields {
     pub fn new(fields: NewMergedFields) -> Self {

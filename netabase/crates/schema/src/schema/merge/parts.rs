@@ -25,6 +25,11 @@ pub fn plain(value: &Bytes) -> Option<Bytes> {
     split(value).map(|(plain, _)| value.slice_ref(plain))
 }
 
+/// Tells the versions of a stored value apart. The stamp changes with each contribution, even if the text looks the same.
+pub fn value_hash(value: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(value)
+}
+
 /// Returns the stored value with these plain fields and encoded merged fields.
 pub(in crate::schema) fn joined(plain: &[u8], fields: &[Bytes]) -> Result<Vec<u8>, String> {
     let fields = encode(&fields)?;

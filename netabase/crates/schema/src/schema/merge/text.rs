@@ -1,17 +1,22 @@
 //! A text that several nodes can edit at the same time.
 
 mod ancestors;
+mod anchored;
 mod characters;
 mod contribution;
 mod difference;
+mod draft;
 mod edit;
 mod encoding;
 #[cfg(feature = "testing")]
 pub mod fuzz;
+mod gap;
 mod history;
+mod identified;
 mod joined;
 mod journal;
 mod keystrokes;
+pub mod line_breaks;
 mod order;
 mod ranges;
 #[cfg(test)]
@@ -28,8 +33,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use self::edit::Edit;
-use self::joined::JoinedText;
+pub use self::anchored::AnchoredEdits;
+pub use self::contribution::Character;
+pub use self::draft::Draft;
+pub use self::edit::Edit;
+pub use self::identified::{IdentifiedText, KnownCharacters};
+pub(super) use self::joined::JoinedText;
 use self::journal::Journal;
 use super::Merge;
 use super::provenance::{Origin, Provenance};
@@ -58,14 +67,13 @@ use super::provenance::{Origin, Provenance};
 /// # let db = Netabase::<Note>::start().data_dir(directory.path()).await?;
 /// db.put_record(Note { id: 7, body: "Buy milk".into() }).await?;
 ///
-/// // An editor reads the note, and returns the whole text after a while.
-/// let mut note = db.get_record::<Note>(7).await?.expect("it was stored above");
-/// note.body.set("Buy oat milk");
+/// let mut editor = db.open_text::<Note>(7, |note| &note.body).await?.expect("it was stored above");
 ///
-/// // Meanwhile, the note changes.
+/// // The note changes, while the user types.
 /// db.update_record::<Note>(7, |note| note.body.push_str(" and bread")).await?;
+/// editor.insert(4, "oat ")?;
+/// editor.close().await?;
 ///
-/// db.put_record(note).await?;
 /// let note = db.get_record::<Note>(7).await?.expect("it was stored above");
 /// assert_eq!(note.body, "Buy oat milk and bread");
 /// # db.shutdown().await
@@ -76,20 +84,19 @@ use super::provenance::{Origin, Provenance};
 /// than the length or within a character.
 ///
 /// A write stores the changes since the record was read, not the text. So a record with `Text::default()` removes
-/// nothing, and `Text::from("…")` adds its text to the stored one. An editor can keep its record, and store a clone after each
+/// nothing, and `Text::from("…")` adds its text to the stored one. A program can keep its record, and store a clone after each
 /// change. A write to a key without a record stores the whole text.
 ///
 /// In JSON and other text formats, it is a string. A write fails if the field was assigned a text from there, or from another
 /// record, whose words it would lose. To store such a text, [`set`](Text::set) it in the record that was read.
 ///
-/// Removing text is no erasure. A node drops only those removed characters that it has inserted since its start. Others
-/// stay in the files, and reach new copies.
+/// Removing text is no erasure: the nodes drop its letters after a while, but earlier backups and offline copies keep them.
 ///
 /// # Concurrent edits
 /// If two people type at the same place, one text follows the other. If both replace the same word, the text has both new words.
 ///
-/// A node keeps in memory which characters an editor has shown, for about 10,000 keystrokes and 256 editors of a recently changed text.
-/// After that, or after its restart, it may confuse equal characters of others with yours.
+/// An editor from `open_text` names the characters that it has shown. For any other write, a node keeps them in memory, for about 10,000
+/// keystrokes and 256 writers of a recently changed text. After that, or after its restart, it may confuse equal characters of others with yours.
 #[derive(Clone, Default)]
 pub struct Text {
     text: String,
@@ -152,9 +159,9 @@ impl Text {
     /// Replaces the text. Only the difference to the old one is stored, so concurrent changes to other parts remain.
     ///
     /// A changed word is replaced as a whole. A word in which characters were only inserted or only removed, at one place,
-    /// keeps its other characters. So an editor can call this after each keystroke.
+    /// keeps its other characters. Among similar lines, the comparison can choose the wrong one, so use `open_text` for an editor.
     ///
-    /// Call this on the text with which an editor started. In a text that was read later, it would remove what others have
+    /// Call this on the text that the user has seen. In a text that was read later, it would remove what others have
     /// inserted since then.
     pub fn set(&mut self, text: &str) {
         self.provenance.note_edit();

@@ -9,6 +9,9 @@ use std::sync::{Arc, Mutex, Weak};
 use bytes::Bytes;
 
 use crate::Error;
+use crate::schema::{Descriptor, codec};
+use crate::storage::changes::Floor;
+use crate::storage::layout;
 use crate::storage::sum::Sum;
 use crate::storage::view::{Layers, Pending, Rows, View};
 use crate::sync::lock;
@@ -20,12 +23,29 @@ pub struct ArchiveSource {
     layers: Arc<Mutex<Option<Layers>>>,
     pub(super) round: u64,
     pub(super) sum: Sum,
+    /// Otherwise the archive has only the floor of the history.
+    pub(super) has_history: bool,
 }
 
 impl View {
     /// Returns the rows for an archive.
     pub fn archive_source(&self) -> ArchiveSource {
-        ArchiveSource { layers: Arc::new(Mutex::new(Some(self.layers.clone()))), round: self.applied, sum: self.sum }
+        let layers = Arc::new(Mutex::new(Some(self.layers.clone())));
+        ArchiveSource { layers, round: self.applied, sum: self.sum, has_history: true }
+    }
+
+    /// Returns the rows for a backup of eventual records. If they have texts, it leaves the history out, which has the deleted words.
+    pub fn into_eventual_backup(mut self) -> ArchiveSource {
+        // If this row cannot be read, the archive fails at its header.
+        let stored = self.get(&layout::meta_key(layout::META_DESCRIPTOR)).ok().flatten();
+        let descriptor = stored.and_then(|row| codec::decode::<Descriptor>(&row).ok());
+        if !descriptor.is_some_and(|descriptor| descriptor.has_texts()) {
+            return self.archive_source();
+        }
+
+        let (key, floor) = Floor { round: self.applied + 1, dropped: 0 }.row();
+        self.layers.active.extend(Pending::from_iter([(key.into(), floor)]), drop);
+        ArchiveSource { has_history: false, ..self.archive_source() }
     }
 
     /// Replaces all rows of a key space that the checksum does not cover. Other views do not change.

@@ -151,6 +151,9 @@ impl ArchiveSource {
             if layout::is_meta(key) || key.first().is_some_and(|space| left_out.contains(space)) {
                 continue;
             }
+            if !self.has_history && matches!(key, [layout::SPACE_CHANGE, _, ..]) {
+                continue;
+            }
             if !on_row(key, value) {
                 return Err(ArchiveError::Stopped);
             }

@@ -56,6 +56,8 @@ pub(super) enum RequestKind {
     /// A nearly full disk takes it, like the next one.
     Removal,
     ForgetChangesBefore(u64),
+    /// Even a full disk takes it.
+    Read,
 }
 
 /// Makes a change in a batch, or gets the reason why there is no batch. An error means that the rows cannot be read.
@@ -104,11 +106,16 @@ impl CommitterThread {
         let mut pass = CleanupPass { next: None, due: Instant::now() };
         let mut linger = Linger::default();
         let mut next_fold = Instant::now();
+        let mut texts_due = None;
         let mut compaction = Some(Compaction::after(COMPACTION_DELAY));
         loop {
             if let Some(due) = compaction.take_if(|it| it.due <= Instant::now()) {
                 compaction = self.compact(due).await?;
             }
+            if texts_due.take_if(|due| *due <= Instant::now()).is_some() {
+                self.drop_rested_text().await?;
+            }
+            texts_due = texts_due.or_else(|| Some(Instant::now() + self.copy.text_rest()?));
             let fold_due = next_fold.max(Instant::now() + FOLD_DELAY);
             let pruning_due = self.pruner.due(self.copy.store());
             let has_steps = self.copy.is_finishing() || self.copy.is_clearing();
@@ -120,6 +127,7 @@ impl CommitterThread {
                 // An empty batch makes the next step. Between two steps, a web page handles its events.
                 () = time::sleep(Duration::ZERO), if has_steps && self.refusal().is_none() => {}
                 () = time::sleep_until(compaction.map_or(pass.due, |it| it.due)), if compaction.is_some() => continue,
+                () = time::sleep_until(texts_due.unwrap_or(pass.due)), if texts_due.is_some() => continue,
                 () = time::sleep_until(pass.due) => {
                     self.clean_up(&mut pass).await?;
                     continue;
@@ -140,8 +148,11 @@ impl CommitterThread {
             }
             if let Some(reason) = self.refusal() {
                 let is_full = self.is_disk_full();
-                let needs_room =
-                    |it: &mut Request| is_full || matches!(it.kind, RequestKind::Write | RequestKind::EarlyPage);
+                let needs_room = |it: &mut Request| match it.kind {
+                    RequestKind::Write | RequestKind::EarlyPage => true,
+                    RequestKind::Removal | RequestKind::ForgetChangesBefore(_) => is_full,
+                    RequestKind::Read => false,
+                };
                 for request in requests.extract_if(.., needs_room) {
                     (request.apply)(Err(Error::Storage { reason: reason.clone(), source: None }))?(None);
                 }
@@ -252,6 +263,16 @@ impl CommitterThread {
         self.durable.replace(view);
         self.durable_round.send_replace(round);
         self.copy.take_changed_scopes().into_iter().for_each(|scope| self.waiters.wake(scope));
+    }
+
+    async fn drop_rested_text(&mut self) -> Result<()> {
+        if self.copy.is_fetching() || self.refusal().is_some() {
+            return Ok(());
+        }
+        let mut batch = self.copy.begin();
+        batch.drop_rested_text()?;
+        let own_rows = batch.install()?;
+        self.flush(own_rows).await
     }
 
     /// Makes the next step of a pass over all rows.

@@ -9,6 +9,7 @@ use super::device::corrected_forms::correct_form;
 use super::device::decisions::settle;
 use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
+use super::device::edited::noting_edits;
 use super::device::erased::drop_erased_rows;
 use super::device::kept::restore_kept;
 use super::device::kept_times::KeptTimes;
@@ -16,7 +17,8 @@ use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_fo
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
-use super::merged::{drop_returns, erase_next, refuse_move, undo_incomplete_moves};
+use super::merged::{drop_rested_text, read_text, save_text};
+use super::merged::{drop_returns, erase_next, refuse_move, undo_incomplete_removals};
 use super::own_writes;
 use super::parts::Parts;
 use super::removal::remove_selected;
@@ -32,7 +34,7 @@ use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
 use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
 use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
-use crate::eventual::{Basis, layout};
+use crate::eventual::{Basis, TextField, TextOutcome, TextRead, TextSave, TextSaved, layout};
 use crate::network::ClusterId;
 use crate::schema::evolution::Writer;
 use crate::schema::merge::{EditedFields, Stamp};
@@ -54,7 +56,7 @@ impl<'c> Batch<'c> {
 
     /// Publishes the changes to readers, if there are any, and returns the writes of this node.
     pub(in crate::eventual) fn install(mut self) -> Result<Vec<Row>> {
-        undo_incomplete_moves(&mut self.parts)?;
+        undo_incomplete_removals(&mut self.parts)?;
         let Parts { mut draft, writes, merges, own } = self.parts;
         merges.join_changed(&mut draft, writes)?;
 
@@ -98,7 +100,7 @@ impl<'c> Batch<'c> {
     }
 
     pub(in crate::eventual) fn write(&mut self, basis: &Basis, write: &Write) -> Result<Outcome> {
-        own_writes::write(&mut self.parts, &self.user, basis, write)
+        noting_edits(&mut self.parts, write, |parts| own_writes::write(parts, &self.user, basis, write))
     }
 
     /// Does the same for an author that has not seen all fields.
@@ -130,6 +132,31 @@ impl<'c> Batch<'c> {
             self.parts.merges.moves.name_old_client(source, version);
         }
         Ok(outcome)
+    }
+
+    pub(in crate::eventual) fn read_text(&mut self, field: &TextField) -> Result<Result<TextRead>> {
+        read_text(&mut self.parts, &self.user, field)
+    }
+
+    pub(in crate::eventual) fn save_text(
+        &mut self,
+        request: Option<RequestId>,
+        save: &TextSave,
+        check_version: impl FnOnce(&Bytes) -> Result<(), Refusal>,
+    ) -> Result<TextOutcome> {
+        let kind = WriteKind::of(&Write::Put { record: save.field.record, value: Bytes::new() });
+        if let Some(request) = request
+            && let Some(outcome) = self.earlier_result(request, kind)?
+        {
+            return Ok(outcome.map(|_| TextSaved::Repeated));
+        }
+
+        let saved = save_text(&mut self.parts, &self.user, save, check_version)?;
+        if let (Some(request), Ok(TextSaved::Stored { .. })) = (request, &saved) {
+            let applied = Applied::new(self.parts.draft.round(), true);
+            store_request(&mut self.parts.draft, request, kind, applied);
+        }
+        Ok(saved)
     }
 
     pub(in crate::eventual) fn add_later_fields(&mut self, write: &Write, written: Bytes) -> Result<()> {
@@ -278,6 +305,7 @@ impl<'c> Batch<'c> {
         self.parts.draft.set_row(layout::refused_key(id), None);
         self.parts.draft.set_row(layout::kept_key(id), None);
         self.parts.draft.set_row(layout::kept_times_key(id), None);
+        self.parts.draft.set_row(layout::kept_edits_key(id), None);
         drop_erased_rows(&mut self.parts);
     }
 
@@ -331,6 +359,10 @@ impl<'c> Batch<'c> {
         retention: Duration,
     ) -> Result<Option<Bytes>> {
         drop_tombstones(&mut self.parts, start, retention)
+    }
+
+    pub(in crate::eventual) fn drop_rested_text(&mut self) -> Result<()> {
+        drop_rested_text(&mut self.parts)
     }
 
     pub(in crate::eventual) fn drop_remains(&mut self) {

@@ -10,6 +10,7 @@ pub(super) mod corrected_forms;
 pub(super) mod decisions;
 pub(super) mod doubts;
 pub(super) mod download;
+pub(super) mod edited;
 pub(super) mod erased;
 pub(super) mod kept;
 pub(super) mod kept_times;

@@ -154,6 +154,22 @@ impl OwnWriters {
         self.store(draft, writes, Row { author, ..row }, Effect::default())
     }
 
+    /// Lets the next relay of this contribution win against the stored one, and returns whether that is possible. Between two relays,
+    /// the greater writer wins.
+    pub(super) fn outrank(&mut self, draft: &mut CopyDraft<'_>, writes: &mut Writes, stored: &Row) -> Result<bool> {
+        if stored.author.is_none() || self.next_position(draft, writes, stored.record, &stored.key)? > stored.position()
+        {
+            return Ok(true);
+        }
+
+        let Some(greater) = stored.timestamp.writer.just_greater() else { return Ok(false) };
+        match draft.program().scope_of(stored.record, &stored.key) {
+            Some(scope) => self.declare(draft, writes, scope, greater)?,
+            None => self.unscoped = greater,
+        }
+        Ok(true)
+    }
+
     /// Stores a record once more, as a new write of this node. Does nothing if it was removed.
     pub(super) fn write_again(
         &mut self,

@@ -5,19 +5,22 @@ use bytes::Bytes;
 use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::effect::Effect;
-use super::merged::{Contributions, Moved, Return, plain_hash, refuse_move, store_fate, times_after, write_merged};
+use super::merged::{
+    Contributions, Moved, OwnRemoval, Return, known_times, note_seen_text, plain_hash, refuse_move, store_fate,
+    times_after, write_merged,
+};
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
 use super::scopes::CopyRole;
-use super::stored::stored_value;
+use super::stored::{stored_times, stored_value};
 use super::versions::{count_unread, name_program, refuse_unread, stuck_mark, version_of_return};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
-use crate::eventual::row::{Content, Row};
+use crate::eventual::row::{Content, CurrentWrite, Row};
 use crate::schema::merge::EditedFields;
 use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
@@ -136,6 +139,8 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
     let plain = removed.and(before).and_then(|(_, value)| merge::plain(value));
     let written = replaced.as_ref().and_then(|write| write.original.clone());
+    // A removal must also work on a damaged record.
+    let seen_times = replaced.as_ref().filter(|_| removed.is_some()).map(|write| shown_times(draft, record, write));
     let row = own.next_row(draft, writes, record, key.clone(), time, content)?;
     let row = name_program(draft, writes, replaced.as_ref(), Row { field_times, ..row })?;
     count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
@@ -150,16 +155,24 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     }
 
     // After the tombstone, so that no peer shows the record without its merged fields.
-    if let Some(generation) = removed {
+    if let Some((generation, seen_times)) = removed.zip(seen_times) {
         let program = draft.program();
         let stored = Contributions::load(draft.rows(), record, &key)?;
         let readers = if program.has_read_rule(record) { plain.as_deref().map(plain_hash) } else { None };
         store_fate(parts, record, &key, stored.removal(generation, time, readers))?;
 
         if let Some(plain) = written.filter(|written| !program.has_later_version(record, written)).or(plain) {
-            let moved = Moved::new(&stored, generation, plain, time);
-            parts.merges.moves.on_removal(&mut parts.draft, record, &key, &moved)?;
+            let removal = OwnRemoval { removed_at: stored.fate().next_time(time), generation, plain };
+            parts.merges.moves.on_removal(&mut parts.draft, record, &key, &Moved::new(&stored, removal.clone()))?;
+            note_seen_text(&mut parts.draft, (record, &key), &stored, removal, seen_times)?;
         }
     }
     Ok(outcome)
+}
+
+/// Returns the times of the plain fields that this program shows for a write.
+fn shown_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) -> FieldTimes {
+    let known = known_times(draft, record, write).ok().flatten();
+    let stored = || stored_times(draft.rows(), write.position()).ok().flatten();
+    known.or_else(stored).unwrap_or(FieldTimes::all(write.timestamp.time))
 }

@@ -17,7 +17,7 @@ pub(super) const STEP_ROWS: usize = 1_000;
 pub(super) const STEP_BYTES: usize = 4 << 20;
 
 /// Returns the value of a stored record.
-pub(super) fn stored_value(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
+pub(in crate::eventual) fn stored_value(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
     let Some(row) = rows.get(&store_layout::record_key(record, key))? else { return Ok(None) };
     let (_round, value) = store_layout::split_record_value(&row).ok_or_else(damaged)?;
     Ok(Some(value))

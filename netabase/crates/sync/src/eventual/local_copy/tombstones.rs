@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::draft::CopyDraft;
-use super::merged::drop_contributions;
+use super::merged::{can_be_undone, drop_contributions, drop_deleted_text, forget_own_removal};
 use super::parts::Parts;
 use super::scopes::CopyRole;
-use super::stored::{damaged, next_rows};
+use super::stored::{STEP_BYTES, damaged, next_rows};
 use super::writes::drops_tombstones;
 use crate::error::Result;
 use crate::eventual::layout;
@@ -41,28 +41,35 @@ pub fn keep_tombstones(time: Duration) {
 }
 
 /// Drops the tombstones among the next timestamp rows that are older than `retention`. Returns the row after which the
-/// next call must start, or `None` if there are no more. On its way, a member moves old writes into their scopes.
+/// next call must start, or `None` if there are no more. On its way, a member moves old writes into their scopes, and a node
+/// drops deleted text.
 pub(super) fn drop_tombstones(
     parts: &mut Parts<'_>,
     start: Option<Bytes>,
     retention: Duration,
 ) -> Result<Option<Bytes>> {
-    let Parts { draft, writes, merges, own } = parts;
+    let Parts { draft, writes, .. } = parts;
     let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
     let before = HybridTime::of_clock(draft.now_ms().saturating_sub(retention_ms));
     writes.remains_mut().drop_until(draft, before);
 
     let (rows, next) = next_rows(draft.rows(), &layout::timestamp_prefix(), start.as_ref())?;
+    let mut text_bytes = 0;
     for (row_key, row) in rows {
+        let Parts { draft, writes, merges, own } = parts;
         let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
         let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
         if own.move_record_into_scope(draft, writes, record, &key, &write)? {
             continue;
         }
 
+        let is_merged = draft.program().merged_fields(record).is_some();
+        if is_merged && write.generation.is_none() && !can_be_undone(draft, record, &key, &write)? {
+            forget_own_removal(draft, record, &key)?;
+        }
+
         // A device could not get them back: its removal may be refused, and it takes no part in audits.
-        let drops_contributions =
-            draft.program().merged_fields(record).is_some() && writes.scopes().role() != CopyRole::Device;
+        let drops_contributions = is_merged && writes.scopes().role() != CopyRole::Device;
         let generation = write.next_generation();
         if drops_contributions && generation != Generation::default() && generation.time < before {
             drop_contributions(draft, writes, merges, record, &key, &write, before)?;
@@ -72,6 +79,11 @@ pub(super) fn drop_tombstones(
         let is_old = write.timestamp.time < before && writes.vector().covers(write.timestamp.writer, write.sequence);
         if is_old && is_droppable_tombstone(draft, record, &key, &write)? {
             writes.drop_tombstone(draft, record, &key, &write);
+        }
+
+        text_bytes += drop_deleted_text(parts, record, &key, usize::MAX)?;
+        if text_bytes >= STEP_BYTES {
+            return Ok(Some(row_key));
         }
     }
     Ok(next)

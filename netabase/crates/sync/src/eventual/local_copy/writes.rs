@@ -14,7 +14,7 @@ use super::device::uploaded::pass_mark_on;
 use super::draft::CopyDraft;
 use super::effect::{Effect, hide, use_written_values};
 use super::gap::Gap;
-use super::merged::{Folds, KeptRemains, valid_times};
+use super::merged::{ChangedRecords, Folds, KeptRemains, valid_times};
 use super::program::Program;
 use super::replication::{load_dropped, load_vector};
 use super::scopes::{CopyRole, Scopes};
@@ -38,6 +38,8 @@ pub(super) struct Writes {
     folds: Folds,
     scopes: Scopes,
     remains: KeptRemains,
+    /// Only a node has them, and drops deleted text.
+    changed_records: Option<ChangedRecords>,
 }
 
 impl Writes {
@@ -53,6 +55,7 @@ impl Writes {
             folds: Folds::load(store, writer)?,
             scopes: Scopes::load(&view)?,
             remains: KeptRemains::load(&view)?,
+            changed_records: None,
         })
     }
 
@@ -94,6 +97,14 @@ impl Writes {
 
     pub(super) fn remains_mut(&mut self) -> &mut KeptRemains {
         &mut self.remains
+    }
+
+    pub(super) fn track_changed_records(&mut self) {
+        self.changed_records = Some(ChangedRecords::default());
+    }
+
+    pub(super) fn changed_records(&mut self) -> Option<&mut ChangedRecords> {
+        self.changed_records.as_mut()
     }
 
     /// Returns whether the vector covers a write.
@@ -169,7 +180,8 @@ impl Writes {
         self.add_field_times(row, replaced.as_ref(), &mut effect.changes);
         match &row.content {
             Content::Contribution(contribution) => {
-                self.add_contribution(row, contribution, replaced.as_ref(), &mut effect.changes)
+                self.add_contribution(row, contribution, replaced.as_ref(), &mut effect.changes);
+                self.changed_records.iter_mut().for_each(|changed| changed.add(row.record, &row.key));
             }
             _ => self.add_timestamp(draft.program(), row, replaced.as_ref(), &mut effect),
         }
@@ -246,7 +258,7 @@ impl Writes {
             effect.changes.remove(layout::saved_key(record, key));
         }
         if write.generation.is_some() && replaced.is_some_and(|replaced| replaced.generation.is_none()) {
-            effect.changes.remove(layout::moved_key(record, key));
+            layout::own_removal_keys(record, key).into_iter().for_each(|row_key| effect.changes.remove(row_key));
         }
         if let Some(mark) = effect.stuck.take() {
             effect.changes.put(layout::stuck_key(record, key), mark);
@@ -325,7 +337,7 @@ pub(super) fn erase_record(
     if write.generation.is_some() {
         changes.remove(layout::saved_key(record, key));
     } else if draft.program().merged_fields(record).is_some() {
-        changes.remove(layout::moved_key(record, key));
+        layout::own_removal_keys(record, key).into_iter().for_each(|row_key| changes.remove(row_key));
     }
     if may_have_mark(draft.program(), record) {
         changes.remove(layout::stuck_key(record, key));

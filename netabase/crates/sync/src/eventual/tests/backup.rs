@@ -31,7 +31,7 @@ impl Node {
     /// Writes the copy to an archive, and reads it to a new disk.
     fn restored(&self) -> Node {
         let (file, disk) = (ForgetfulDisk::new(), Arc::new(MemoryEngine::default()));
-        let state = self.copy.durable_view().archive_source();
+        let state = self.copy.durable_view().into_eventual_backup();
         state.pack([7; 16], &file, &|| true).expect("the rows match their checksum");
         let rows = ArchiveReader::begin(&file).expect("the file is valid");
         rows.into_engine(&*disk, RoundSource::Eventual.name().as_bytes(), &|| true).expect("the file is valid");

@@ -28,8 +28,9 @@ pub(super) struct Author {
     pub(super) first: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Character {
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Character {
     pub(super) author: Author,
     pub(super) number: u64,
 }
@@ -110,7 +111,7 @@ impl TextContribution {
     }
 
     /// Returns the number of characters that were inserted, including removed ones.
-    pub(super) fn length(&self) -> u64 {
+    pub(in crate::schema::merge) fn length(&self) -> u64 {
         self.blocks.iter().fold(0, |length, block| length.saturating_add(block.length))
     }
 
@@ -146,23 +147,40 @@ impl TextContribution {
         positions: &Positions<'_>,
         mut place_of: impl FnMut(&Edit) -> Place<Character>,
     ) {
+        let insertions = edits.iter().filter(|edit| !edit.text.is_empty());
+        self.insert_all(write, insertions.map(|edit| (edit.range.start, place_of(edit), &*edit.text)));
+        self.remove_all(write.writer, edits.iter().flat_map(|edit| positions.characters(&edit.range)));
+    }
+
+    /// Adds strings, each with its position in the text and its place. Returns the first new character: the others follow in order.
+    pub(super) fn insert_all<'t>(
+        &mut self,
+        write: OwnWrite,
+        insertions: impl Iterator<Item = (usize, Place<Character>, &'t str)>,
+    ) -> Character {
         if self.is_empty() {
             self.first = write.sequence;
         }
         let author = self.author(write.writer);
-        let (mut last_position, mut length) = (None, self.length());
-        for edit in edits.iter().filter(|edit| !edit.text.is_empty()) {
-            let position = edit.range.start;
+        let first = Character { author, number: self.length() };
+
+        let mut length = first.number;
+        let mut last_position = None;
+        for (position, place, text) in insertions {
             let is_next = last_position.replace(position) == Some(position);
             let end = place_after(author, length);
-            let place = if is_next { end } else { place_of(edit) };
-            length = length.saturating_add(self.insert(author, end, place, &edit.text));
+            length = length.saturating_add(self.insert(author, end, if is_next { end } else { place }, text));
         }
+        first
+    }
+
+    /// Must follow `insert_all`, which gives a new contribution its author.
+    pub(super) fn remove_all(&mut self, writer: u64, characters: impl Iterator<Item = (Author, Range<u64>)>) {
         let mut removed = BTreeMap::<Author, Vec<Range<u64>>>::new();
-        for (author, numbers) in edits.iter().flat_map(|edit| positions.characters(&edit.range)) {
+        for (author, numbers) in characters {
             removed.entry(author).or_default().push(numbers);
         }
-        self.drop_characters(removed.remove(&author).unwrap_or_default());
+        self.drop_characters(removed.remove(&self.author(writer)).unwrap_or_default());
         for (other, numbers) in removed {
             let index = self.other(other);
             self.others[index].1.extend(numbers);

@@ -9,13 +9,27 @@ use super::difference;
 /// Larger parts that were replaced are not compared by characters.
 const REFINED_BYTES_MAX: usize = 1_000;
 
-/// Replaces a range of bytes.
+/// Replaces a range of a text.
 ///
-/// The edits of a text are in ascending order and do not touch each other. All ranges are those of the old text.
+/// The edits in a list are in ascending order, and all their ranges are those of the old text. So apply the last one first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Edit {
-    pub(super) range: Range<usize>,
-    pub(super) text: String,
+pub struct Edit {
+    /// The bytes to remove. For an insertion, it is empty.
+    pub range: Range<usize>,
+    /// The text that takes their place.
+    pub text: String,
+}
+
+/// Appends an edit to a list. Edits that touch each other become one.
+pub(super) fn push(edits: &mut Vec<Edit>, range: Range<usize>, text: &str) {
+    match edits.last_mut() {
+        Some(last) if last.range.end == range.start => {
+            last.range.end = range.end;
+            last.text.push_str(text);
+        }
+        _ if range.is_empty() && text.is_empty() => {}
+        _ => edits.push(Edit { range, text: text.to_owned() }),
+    }
 }
 
 /// Returns the edited text. `None` if the edits do not fit the old one.

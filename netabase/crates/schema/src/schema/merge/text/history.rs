@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use siphasher::sip::SipHasher13;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::contribution::Author;
 use super::edit::Edit;
@@ -139,5 +139,5 @@ impl History {
 }
 
 fn hash(text: &str) -> u64 {
-    SipHasher13::new().hash(text.as_bytes())
+    xxh3_64(text.as_bytes())
 }

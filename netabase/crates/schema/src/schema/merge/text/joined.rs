@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::ancestors::Ancestors;
+use super::anchored::AnchoredEdits;
 use super::characters::count;
-use super::contribution::{Author, Place, TextContribution};
+use super::contribution::{Author, Character, Place, TextContribution};
 use super::edit::{self, Compared, Edit, Unshared};
 use super::history::{History, Shown};
+use super::identified::{IdentifiedText, KnownCharacters};
 use super::keystrokes::Keystrokes;
 use super::order::Order;
 use super::toggles::Toggles;
@@ -40,6 +42,37 @@ struct Placed<'o> {
 }
 
 impl JoinedText {
+    pub(in crate::schema::merge) fn identified(&mut self) -> IdentifiedText {
+        self.update();
+        IdentifiedText::of(&self.order)
+    }
+
+    pub(in crate::schema::merge) fn known_characters(&mut self) -> KnownCharacters {
+        self.update();
+        KnownCharacters::of(&self.order)
+    }
+
+    /// Like `contribute`. Also returns the first new character, or `None` if the edits name a missing one.
+    pub(in crate::schema::merge) fn contribute_anchored(
+        &mut self,
+        edits: &AnchoredEdits,
+        write: OwnWrite,
+    ) -> Option<(TextContribution, Character)> {
+        self.update();
+        let mut contribution = self.contributions.get(&write.writer).cloned().unwrap_or_default();
+        let first = edits.add_to(&mut contribution, write, &self.order, Ancestors::new(&self.contributions))?;
+        contribution.drop_removed(write.writer, self.contributions.values());
+        Some((contribution, first))
+    }
+
+    /// Returns the contribution of a writer without the characters that others have removed. `None` if it has no such characters.
+    pub(in crate::schema::merge) fn without_removed(&self, writer: u64) -> Option<TextContribution> {
+        let stored = self.contributions.get(&writer)?;
+        let mut contribution = stored.clone();
+        contribution.drop_removed(writer, self.contributions.values());
+        (contribution.removed != stored.removed).then_some(contribution)
+    }
+
     /// Applies what a contribution adds to the previous one. Returns `None` if that needs the tree.
     fn type_keystrokes(&mut self, writer: u64, new: &TextContribution) -> Option<()> {
         let nothing = TextContribution::default();

@@ -177,6 +177,28 @@ pub(super) struct Positions<'o> {
 }
 
 impl Positions<'_> {
+    pub(super) fn text(&self) -> &str {
+        &self.order.text
+    }
+
+    /// Returns the bytes of each of these characters, which must be sorted. Those of a removed one are empty, and a missing one has none.
+    pub(super) fn find(&self, characters: &[Character]) -> Vec<Option<Range<usize>>> {
+        let mut found = vec![None; characters.len()];
+        for (run, end) in self.order.runs.iter().zip(&self.ends) {
+            let first = characters.partition_point(|character| *character < run.character(run.numbers.start));
+            for (character, bytes) in characters[first..].iter().zip(&mut found[first..]) {
+                if *character >= run.character(run.numbers.end) {
+                    break;
+                }
+                let mut rest = &self.order.text[end - run.bytes as usize..*end];
+                take(&mut rest, character.number - run.numbers.start);
+                let start = end - rest.len();
+                *bytes = Some(start..start + take(&mut rest, 1).len());
+            }
+        }
+        found
+    }
+
     /// Returns where to insert a string at this position.
     pub(super) fn place(&self, position: usize) -> Place<Character> {
         // The first run with text that ends there or later, so it has the character before the position.

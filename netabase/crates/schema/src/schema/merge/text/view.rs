@@ -12,7 +12,8 @@ use std::ops::Range;
 use super::ancestors::Ancestors;
 use super::characters::{count, take};
 use super::contribution::{Character, Place, TextContribution};
-use super::edit::{Edit, is_in_word};
+use super::edit::Edit;
+use super::gap::Gap;
 use super::order::{Order, Positions, RUN_CHARACTERS_MAX};
 use super::toggles::Toggles;
 use crate::schema::merge::OwnWrite;
@@ -131,22 +132,9 @@ impl<'o> View<'o> {
             return adjacent;
         };
 
-        // Someone else has typed at the same place. After "mi", the rest of the word comes before a new line, whoever was first.
-        let before = &self.text()[..position];
-        let continues_word = |text: &str| before.ends_with(is_in_word) && text.starts_with(is_in_word);
-        match (continues_word(&edit.text), continues_word(&self.stored.text()[unseen.range.clone()])) {
-            (true, false) => return adjacent,
-            (false, true) => return stored.place(unseen.range.end),
-            _ => {}
-        }
-
-        // A child of the unseen text could split it, since its next letters may be under way.
-        let left = before.chars().next_back().and_then(|last| seen.character(position - last.len_utf8()));
-        match (left, seen.character(position)) {
-            (None, None) => Place::Start,
-            (None, Some(right)) => Place::Before(right),
-            (Some(left), None) => Place::After(left),
-            (Some(left), Some(right)) => ancestors.place_between(left, right).unwrap_or(adjacent),
-        }
+        let last = self.text()[..position].chars().next_back();
+        let left = last.and_then(|last| seen.character(position - last.len_utf8()));
+        let gap = Gap { last, left, right: seen.character(position), unseen: unseen.range.clone() };
+        gap.place(&edit.text, adjacent, stored, ancestors)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::edited::forget_edits;
 use super::erased::remember;
 use super::later_writes;
 use super::refused::{hand_over, hand_over_if_hidden, hand_over_value};
@@ -110,6 +111,9 @@ pub(in crate::eventual::local_copy) fn settle(
                     hand_over_if_hidden(parts, &mut subscription, replacement, None, forms)?;
                 }
                 replace_row(parts, row, replacement, forms)?;
+                if row.content.contribution().is_none() {
+                    forget_edits(&mut parts.draft, record, key);
+                }
             }
             let secret = upload.secrets.iter().find(|secret| secret.writer(scope) == row.timestamp.writer);
             if let Some((position, secret)) = position.zip(secret).filter(|_| is_own) {

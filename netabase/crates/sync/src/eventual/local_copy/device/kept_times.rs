@@ -1,18 +1,22 @@
-//! Keeps the field times of a refused write. If its retry brings a removed record back, a later rename by someone else then stays.
+//! Keeps the field times of a refused write. So a later rename by someone else stays after its retry, also if a removed record returns.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::edited::kept_edits;
 use super::subscription::is_unsent;
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::field_times::FieldTimes;
+use crate::eventual::field_times::{FieldId, FieldTimes};
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::known_times;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::stored::{damaged, stored_times, stored_value};
+use crate::eventual::local_copy::stored::{current_write, damaged, stored_times, stored_value};
 use crate::eventual::row::Generation;
-use crate::schema::{RecordId, codec};
+use crate::eventual::scopes::Refused;
+use crate::schema::{RecordId, RecordVtable, codec};
+use crate::storage::Rows;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::eventual::local_copy) struct KeptTimes {
@@ -59,6 +63,39 @@ impl KeptTimes {
         }
         Ok(())
     }
+}
+
+/// Returns the value of a refused write with the `stored` values of the plain fields that it has not edited. `None` if that changes nothing.
+pub(super) fn with_unedited_fields(
+    rows: &dyn Rows,
+    vtable: &RecordVtable,
+    refused: &Refused,
+    shown: &Bytes,
+    stored: &Bytes,
+) -> Result<Option<Bytes>> {
+    let kept = rows.get(&layout::kept_times_key(refused.id))?.and_then(|row| codec::decode::<KeptTimes>(&row).ok());
+    let Some((kept, write)) = kept.zip(current_write(rows, refused.record, &refused.key)?) else { return Ok(None) };
+    let current = stored_times(rows, write.position())?.unwrap_or(FieldTimes::all(write.timestamp.time));
+    if write.generation != kept.generation {
+        return Ok(None);
+    }
+    let Some(fields) = vtable.separate else {
+        return Ok((kept.times.last() <= current.last()).then(|| vtable.with_plain(shown, vtable.plain(stored))));
+    };
+    // The write has created its record, and the key has an earlier one.
+    if kept.times.rest() > current.rest() {
+        return Ok(None);
+    }
+
+    // A later time than the stored one also marks a change of someone else that the members have lost.
+    let edited = kept_edits(rows, refused.id)?;
+    let is_edited = |field| edited.contains(&field) || kept.times.of(field) > current.of(field);
+    let mut unedited = (fields.changed)(shown, stored).unwrap_or_default();
+    unedited.retain(|position| !is_edited(FieldId::named(fields.names[*position])));
+    if unedited.is_empty() {
+        return Ok(None);
+    }
+    Ok((fields.combine)(shown, stored, &unedited).ok().map(Bytes::from))
 }
 
 #[cfg(test)]

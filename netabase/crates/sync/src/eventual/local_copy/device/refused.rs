@@ -5,8 +5,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::edited::keep_edits;
 use super::kept::{keep, with_later_changes};
-use super::kept_times::KeptTimes;
+use super::kept_times::{KeptTimes, with_unedited_fields};
 use super::later_writes::hides_record;
 use super::subscriber::Subscriber;
 use super::subscription::Subscription;
@@ -20,7 +21,7 @@ use crate::eventual::local_copy::merged::{
 };
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
-use crate::eventual::row::{Generation, Row};
+use crate::eventual::row::{Content, Generation, Row};
 use crate::eventual::scopes::{EarlierForms, Refused, ScopeId, ScopePage};
 use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion, codec, merge};
@@ -39,7 +40,7 @@ pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<imp
 }
 
 /// Returns a refused write with a value that a put stores as it is shown. Its merged fields get the changes that lead there from
-/// the current record. If an earlier app has made it, the fields that this one lacked get their current values.
+/// the current record. The plain fields that it has not edited, or that its app lacked, get their current values.
 pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, refused: Refused) -> Result<Refused> {
     let Some((vtable, shown)) = catalog.record(refused.record).zip(refused.value.as_ref()) else { return Ok(refused) };
     let Some(stored) = stored_value(rows, refused.record, &refused.key)? else { return Ok(refused) };
@@ -48,6 +49,7 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
         Ok(merged) | Err(Incomplete::Conflict { merged, .. }) => merged,
         Err(_) => shown.clone(),
     };
+    let shown = with_unedited_fields(rows, vtable, &refused, &shown, &stored)?.unwrap_or(shown);
     let joined = vtable.merged.map(|fields| with_later_changes(rows, fields, &refused, &shown)).transpose()?;
     let shown = joined.flatten().unwrap_or(shown);
 
@@ -83,6 +85,7 @@ pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, re
     let value = stored_value(draft.rows(), record, key)?;
     let bytes = store(draft, &Refused { id, record, key: key.clone(), value, reason })?;
     KeptTimes::keep(draft, id, record, key)?;
+    keep_edits(draft, id, record, key)?;
     Ok(bytes + keep(parts, id, record, key)?)
 }
 
@@ -195,9 +198,13 @@ pub(super) fn hand_over_if_hidden(
     let plain = unsent.iter().find(|row| row.content.value().is_some()).map(Row::position);
     unsent.retain(|row| counts(&before, Some(shown), row) && (is_unreadable || !counts(&after, next, row)));
 
+    // Its mover has not seen these plain fields, and has not meant to end them.
+    let is_move = row.content == Content::Removal && row.field_times.is_some();
+    let moved_plain = plain.filter(|_| is_move);
+
     let reason =
         if is_unreadable { WriteRefusal::Invalid { reason: UNREADABLE.to_owned() } } else { WriteRefusal::Removed };
-    if unsent.iter().any(|unsent| !subscription.handed_over.contains(&unsent.position())) {
+    if unsent.iter().map(Row::position).chain(moved_plain).any(|lost| !subscription.handed_over.contains(&lost)) {
         subscription.handed_over.extend(unsent.iter().map(Row::position).chain(plain));
         hand_over(parts, row.record, &row.key, reason)?;
     }

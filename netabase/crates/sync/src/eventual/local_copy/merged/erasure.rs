@@ -17,9 +17,9 @@ use bytes::Bytes;
 use super::blank::{BLANK, BLANK_SEQUENCE, Blank, Reason};
 use super::contributions::Contributions;
 use super::fate::{Fate, Source, Verdict};
-use super::guess::{forget_all_moves, forget_move};
 use super::late_saves::LastWrites;
 use super::own_fates::{fits_into_fate, store_fate_apart_from};
+use super::own_removals::{forget_own_removal, forget_own_removals};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
@@ -35,7 +35,7 @@ const LOG_TARGET: &str = "netabase::eventual::local_copy::erasure";
 /// are no more.
 pub(crate) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result<Option<Bytes>> {
     if after.is_none() {
-        forget_all_moves(&mut parts.draft)?;
+        forget_own_removals(&mut parts.draft)?;
     }
 
     let (blanks, next) = next_blanks(parts.draft.rows(), after)?;
@@ -121,7 +121,7 @@ pub(crate) fn prepare_blank(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
     parts.merges.join_later(record, key);
     // Also without a key for folds: a restored copy has none.
     parts.draft.set_row(layout::fold_key(record, key), None);
-    forget_move(&mut parts.draft, record, key)?;
+    forget_own_removal(&mut parts.draft, record, key)?;
 
     let kept = kept_parts(&parts.draft, row, &blank)?;
     if kept == Fate::default() {

@@ -11,7 +11,6 @@
 use bytes::Bytes;
 
 use super::contributions::Contributions;
-use super::guess::forget_move;
 use super::merges::Merges;
 use crate::error::Result;
 use crate::eventual::layout;
@@ -50,8 +49,6 @@ pub(crate) fn drop_contributions(
     write: &CurrentWrite,
     before: HybridTime,
 ) -> Result<()> {
-    forget_move(draft, record, key)?;
-
     let verdict = Contributions::load(draft.rows(), record, key)?.fate().verdict();
     let generation = write.next_generation();
     let mut has_dropped = false;

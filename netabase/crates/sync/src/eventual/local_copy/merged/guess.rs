@@ -8,6 +8,6 @@ mod old_moves;
 mod read_check;
 
 pub(crate) use self::beginning::{Beginning, Creation, base_author};
-pub(crate) use self::moves::{Moved, Moves, Route, forget_all_moves, forget_move, undo_incomplete_moves};
+pub(crate) use self::moves::{Moved, Moves, Route, undo_incomplete_move};
 pub(crate) use self::old_moves::{INCOMPLETE_MOVE, has_later_values, refuse_move};
 pub(crate) use self::read_check::ReadCheck;

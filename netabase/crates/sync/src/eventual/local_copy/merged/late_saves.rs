@@ -8,7 +8,7 @@
 //! Otherwise Bob's later write would bring the record back with " Minutes." alone. Other copies cannot do this, since to them his
 //! write looks like the creation of another record.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::arrivals::{Aftermath, ArrivingRemoval, arriving_removals};
 use super::fate::{Fate, Removal};
@@ -17,7 +17,8 @@ use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
+use crate::eventual::local_copy::stored::contribution_rows;
+use crate::eventual::row::{HybridTime, Row, Vector, WritePosition, WriterId};
 use crate::schema::RecordId;
 
 const POSTPONED_MAX: usize = 4_096;
@@ -68,20 +69,46 @@ impl LastWrites {
     }
 }
 
-/// The last uploaded writes that would have replaced a tombstone which their device lacked. A member leaves such a write undecided,
-/// and gets it again together with the undo. It does that only once, since a device that leaves its scope downloads nothing.
+/// The last uploaded writes that their device may complete after its next download:
+/// - One would replace a tombstone that the device lacks. The member gets it again together with the undo.
+/// - One removes a record with changes that the device lacks, and the device may undo it (`own_removals.rs`).
+///
+/// A member leaves such a write undecided only once, since a device that leaves its scope downloads nothing.
 #[derive(Default)]
 pub(crate) struct Postponed(VecDeque<WritePosition>);
 
 impl Postponed {
     /// Returns whether the rows of a record must wait. `vector` is that of their device, or empty if that cannot wait.
-    pub(crate) fn add_if_needed(&mut self, draft: &CopyDraft<'_>, rows: &[Row], vector: &Vector) -> Result<bool> {
-        let Some(row) = rows.iter().find(|row| row.content.generation().is_some()) else { return Ok(false) };
-        let Some(tombstone) = draft.current(row.record, &row.key)?.filter(|write| write.generation.is_none()) else {
+    pub(crate) fn add_if_needed(
+        &mut self,
+        draft: &CopyDraft<'_>,
+        rows: &[Row],
+        vector: &Vector,
+        own_writers: &BTreeSet<WriterId>,
+    ) -> Result<bool> {
+        let is_merged = |row: &&Row| draft.program().merged_fields(row.record).is_some();
+        let Some(row) = rows.iter().find(|row| row.content.contribution().is_none()).filter(is_merged) else {
             return Ok(false);
         };
-        let is_unseen = *vector != Vector::default() && !vector.covers(tombstone.timestamp.writer, tombstone.sequence);
-        if !is_unseen || row.timestamp.time <= tombstone.timestamp.time || self.0.contains(&row.position()) {
+        let Some(stored) = draft.current(row.record, &row.key)? else { return Ok(false) };
+        if *vector == Vector::default() || row.timestamp.time <= stored.timestamp.time {
+            return Ok(false);
+        }
+
+        let is_unseen = |(writer, sequence)| !vector.covers(writer, sequence);
+        let must_wait = match (row.content.generation(), stored.generation) {
+            (Some(_), None) => is_unseen(stored.position()),
+            (None, Some(_)) => {
+                let is_move = row.field_times.is_some();
+                let of_others = |it: &Row| !own_writers.contains(&it.author().0);
+                (is_move && is_unseen(stored.position()))
+                    || contribution_rows(draft.rows(), row.record, &row.key)?
+                        .iter()
+                        .any(|it| of_others(it) && is_unseen(it.position()))
+            }
+            _ => false,
+        };
+        if !must_wait || self.0.contains(&row.position()) {
             return Ok(false);
         }
 

@@ -11,7 +11,7 @@
 //! - An invalid contribution does not count, but is stored and passed on.
 //! - Every valid contribution counts, however large all of them are. Only the writes of this node have a limit for the record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -53,6 +53,8 @@ pub(crate) struct Merges {
     recent_joins: RecentJoins,
     /// The records that other nodes have changed since they were last joined. Empty between two batches.
     unjoined: BTreeSet<(RecordId, Bytes)>,
+    /// The removed records that have got a change in this batch, each with the last plain fields among those changes.
+    pub(crate) late_changes: BTreeMap<(RecordId, Bytes), Option<Row>>,
     pub(crate) last_erased: LastErased,
     pub(crate) moves: Moves,
     pub(crate) postponed: Postponed,
@@ -125,7 +127,7 @@ impl Merges {
             draft.current(record, key)?.and_then(|write| write.generation).filter(|_| !changes_fates(draft, row))
         else {
             self.forget(record, key);
-            self.moves.check_later(record, key);
+            self.late_changes.entry((record, key.clone())).or_default();
             return Ok(());
         };
 

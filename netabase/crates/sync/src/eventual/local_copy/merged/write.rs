@@ -180,7 +180,10 @@ pub(crate) fn write_merged(
         LastWrites::note(&mut parts.draft, record, &key, time, has_base || contribution.is_some())?;
     }
     if let Some((from, vtable)) = sent_stamp.copied_from().zip(parts.draft.program().catalog().record(record)) {
-        parts.merges.moves.on_copy(&mut parts.draft, Route { from, to: merge::record_hash(vtable.name, &key) })?;
+        let route = Route { from, to: merge::record_hash(vtable.name, &key) };
+        if let Some(removed) = parts.merges.moves.on_copy(&mut parts.draft, route)? {
+            parts.merges.late_changes.entry(removed).or_default();
+        }
     }
     let mark = if contribution.is_some() || replaces_stamp { join.stamp().last() } else { None };
     let number = mark.map(|mark| StampChange { mark, replaces: replaces_stamp }.into());

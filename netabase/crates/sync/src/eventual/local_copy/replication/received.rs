@@ -64,7 +64,10 @@ pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
             return store_as_own(parts, completion, Some(stored));
         }
     }
-    if replaced.as_ref().is_some_and(|write| write.rank() >= row.rank()) {
+    if let Some(stored) = replaced.as_ref().filter(|write| write.rank() >= row.rank()) {
+        if stored.generation.is_none() && row.content.generation().is_some() {
+            merges.late_changes.insert((row.record, row.key.clone()), Some(row.clone()));
+        }
         return Ok(RowOutcome::Skipped);
     }
 

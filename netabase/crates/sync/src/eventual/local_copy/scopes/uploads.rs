@@ -103,7 +103,7 @@ fn decide_upload(
             decisions.push(None);
             continue;
         }
-        if parts.merges.postponed.add_if_needed(&parts.draft, rows, &upload.above)? {
+        if parts.merges.postponed.add_if_needed(&parts.draft, rows, &upload.above, &writers)? {
             decisions.push(None);
             continue;
         }

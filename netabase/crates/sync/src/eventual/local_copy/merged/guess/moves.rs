@@ -1,30 +1,29 @@
-//! A *move* stores a record under another key, and removes the old one. Its writer does not mean to remove any text.
+//! A *move* stores a record under another key, and removes the old one. Its writer does not mean to end any change.
 //!
 //! ```text
 //! 10:00  Ada is offline, and moves "Agenda."    her copy stores which contributions it had
-//! 11:00  Bob adds " Minutes."
+//! 11:00  Bob adds a like, or had renamed it at 9:00
 //! 12:00  that change reaches her copy           which undoes her removal, so both records exist
 //! ```
 //! The stamp of the put names the old key. The put and the removal may come in either order, but in the same start of the copy.
 //! If the put is the first, the tombstone names the new key. So each copy recognises a move back.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::contributions::Contributions;
-use crate::eventual::local_copy::merged::own_fates::store_fate;
+use crate::eventual::local_copy::merged::own_removals::OwnRemoval;
 use crate::eventual::local_copy::merged::returns::former_times;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::replication::store_as_own;
 use crate::eventual::local_copy::stored::{damaged, stored_times};
-use crate::eventual::local_copy::tombstones::is_recent;
-use crate::eventual::row::{Content, Generation, HybridTime, Row, Timestamp, WriterId};
+use crate::eventual::row::{Content, Row, WriterId};
 use crate::schema::{RecordId, codec};
 
 /// How many copies wait for the removal of their source, and how many removals for a copy.
@@ -37,18 +36,15 @@ const HOPS_MAX: usize = 8;
 /// A record at the time of its removal.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Moved {
-    /// The time of the removal in the fate.
-    removed_at: HybridTime,
-    generation: Generation,
-    plain: Bytes,
+    removal: OwnRemoval,
     /// Of the contributions that the copy has shown. The undo of another removal can add hidden ones.
     sequences: BTreeMap<WriterId, u64>,
 }
 
 impl Moved {
-    pub(crate) fn new(stored: &Contributions, generation: Generation, plain: Bytes, tombstone: HybridTime) -> Self {
-        let sequences = stored.counting(generation).map(|(author, sequence, _)| (author, sequence)).collect();
-        Moved { removed_at: stored.fate().next_time(tombstone), generation, plain, sequences }
+    pub(crate) fn new(stored: &Contributions, removal: OwnRemoval) -> Self {
+        let sequences = stored.counting(removal.generation).map(|(author, sequence, _)| (author, sequence)).collect();
+        Moved { removal, sequences }
     }
 }
 
@@ -58,8 +54,6 @@ pub(crate) struct Moves {
     copied: VecDeque<Copied>,
     removed: VecDeque<Removed>,
     removed_bytes: usize,
-    /// The keys that may have got a contribution after their move. Empty between two batches.
-    unchecked: BTreeSet<(RecordId, Bytes)>,
 }
 
 /// The `record_hash` of both keys.
@@ -86,20 +80,20 @@ struct Removed {
 }
 
 impl Moves {
-    pub(crate) fn on_copy(&mut self, draft: &mut CopyDraft<'_>, route: Route) -> Result<()> {
+    /// Returns the old key if its removal has come first.
+    pub(crate) fn on_copy(&mut self, draft: &mut CopyDraft<'_>, route: Route) -> Result<Option<(RecordId, Bytes)>> {
         if let Some(Removed { record, key, row, .. }) = self.removed.iter().rfind(|removed| removed.hash == route.from)
             && draft.current(*record, key)?.is_some_and(|write| write.generation.is_none())
         {
             store_move(draft, *record, key, route, row);
-            self.unchecked.insert((*record, key.clone()));
-            return Ok(());
+            return Ok(Some((*record, key.clone())));
         }
 
         if self.copied.len() == WAITING_MAX {
             self.copied.pop_front();
         }
         self.copied.push_back(Copied { route, older_version: None });
-        Ok(())
+        Ok(None)
     }
 
     pub(crate) fn last_copy(&self, source: u64) -> Option<Copied> {
@@ -141,10 +135,6 @@ impl Moves {
         self.removed.push_back(Removed { hash, record, key: Bytes::copy_from_slice(key), row });
         Ok(())
     }
-
-    pub(crate) fn check_later(&mut self, record: RecordId, key: &Bytes) {
-        self.unchecked.insert((record, key.clone()));
-    }
 }
 
 fn store_move(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8], route: Route, moved: &[u8]) {
@@ -177,85 +167,53 @@ fn destination(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<Op
         return Ok(None);
     };
     let own = draft.rows().get(&layout::moved_key(record, key))?.and_then(|row| decode_move(&row));
-    if let Some((to, _)) = own.filter(|(_, moved)| moved.removed_at >= tombstone.timestamp.time) {
+    if let Some((to, _)) = own.filter(|(_, moved)| moved.removal.removed_at >= tombstone.timestamp.time) {
         return Ok(Some(to..=to));
     }
     Ok(stored_times(draft.rows(), tombstone.position())?.and_then(|times| times.destination()))
 }
 
-/// Brings back each moved record that has got a change in this batch.
-pub(crate) fn undo_incomplete_moves(parts: &mut Parts<'_>) -> Result<()> {
-    for (record, key) in std::mem::take(&mut parts.merges.moves.unchecked) {
-        let row = parts.draft.rows().get(&layout::moved_key(record, &key))?;
-        if let Some((_, moved)) = row.and_then(|row| decode_move(&row)) {
-            undo_if_changed(parts, record, key, moved)?;
+/// Lets a moved record return if it has got a change. `late_write` has plain fields that have lost against the tombstone.
+pub(crate) fn undo_incomplete_move(
+    parts: &mut Parts<'_>,
+    record: RecordId,
+    key: &Bytes,
+    late_write: Option<Row>,
+) -> Result<()> {
+    let row = parts.draft.rows().get(&layout::moved_key(record, key))?;
+    let Some((_, Moved { removal, sequences })) = row.and_then(|row| decode_move(&row)) else { return Ok(()) };
+
+    if let Some(Row { content: Content::PlainFields { generation, value }, field_times, timestamp, .. }) = late_write
+        && generation == removal.generation
+        && value != removal.plain
+    {
+        let times = field_times.unwrap_or(FieldTimes::all(timestamp.time));
+        let seen = parts.writes.remains().get(&parts.draft, record, key)?.map(|remains| remains.times);
+        if seen.is_none_or(|seen| seen.join(&times) != seen.join(&seen)) {
+            return OwnRemoval { plain: value, ..removal }.undo_if(parts, (record, key), Some(times), |_| true);
         }
     }
-    Ok(())
-}
 
-fn undo_if_changed(parts: &mut Parts<'_>, record: RecordId, key: Bytes, moved: Moved) -> Result<()> {
-    let Moved { removed_at, generation, plain, sequences } = moved;
-    let Some(tombstone) = parts.draft.current(record, &key)?.filter(|write| write.generation.is_none()) else {
-        return Ok(());
-    };
-
-    let mut stored = Contributions::load(parts.draft.rows(), record, &key)?;
-    let Some((_, removal)) = stored.fate().standing_removals().find(|(time, _)| *time == removed_at) else {
-        return Ok(());
-    };
-    let is_erased = removal.ended.iter().any(|source| stored.erased().contains_key(source));
-    // A later removal by someone else stays.
-    if is_erased || tombstone.timestamp.time > removed_at || !is_recent(&parts.draft, removed_at) {
-        return Ok(());
-    }
-
-    // Only just after the removal, so that each later write wins.
-    let time = removed_at.next(0);
-    let undo = stored.undo(removed_at, removal, time);
-    stored.add_fate(&undo);
-    if stored.counting(generation).all(|(author, sequence, _)| sequences.get(&author) >= Some(&sequence)) {
-        return Ok(());
-    }
-
-    store_fate(parts, record, &key, undo)?;
-    let field_times = former_times(parts, record, &key, &plain)?;
-    let content = Content::PlainFields { generation, value: plain };
-    let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
-    store_as_own(parts, Row { field_times, ..row }, Some(&tombstone)).map(drop)
-}
-
-/// The disk must not keep the plain fields for longer than the contributions.
-pub(crate) fn forget_move(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<()> {
-    let row_key = layout::moved_key(record, key);
-    if draft.rows().get(&row_key)?.is_some() {
-        draft.set_row(row_key, None);
-    }
-    Ok(())
-}
-
-pub(crate) fn forget_all_moves(draft: &mut CopyDraft<'_>) -> Result<()> {
-    let row_keys: Result<Vec<Bytes>> =
-        draft.rows().scan_prefix(&layout::moved_prefix())?.map(|row| Ok(row?.0)).collect();
-    row_keys?.into_iter().for_each(|row_key| draft.set_row(row_key, None));
-    Ok(())
+    let generation = removal.generation;
+    let field_times = former_times(parts, record, key, &removal.plain)?;
+    removal.undo_if(parts, (record, key), field_times, |all| {
+        all.counting(generation).any(|(author, sequence, _)| sequences.get(&author) < Some(&sequence))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::eventual::row::{Generation, HybridTime};
 
     /// The fixture of these rows.
     #[test]
     fn stored_moves_stay_valid() {
         assert_eq!(layout::moved_key(RecordId(2), &[3])[..], [0x24, 0, 0, 0, 2, 3]);
 
-        let expected = Moved {
-            removed_at: HybridTime(9),
-            generation: Generation::default(),
-            plain: vec![42].into(),
-            sequences: [(WriterId(7), 3)].into(),
-        };
+        let removal =
+            OwnRemoval { removed_at: HybridTime(9), generation: Generation::default(), plain: vec![42].into() };
+        let expected = Moved { removal, sequences: [(WriterId(7), 3)].into() };
         assert_eq!(decode_move(&[0, 0, 0, 0, 0, 0, 0, 5, 9, 0, 0, 1, 42, 1, 7, 3]), Some((5, expected)));
     }
 }

@@ -1,0 +1,80 @@
+//! Edits that name characters instead of positions. So they fit any later version of their text, and need no comparison.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::ancestors::Ancestors;
+use super::contribution::{Author, Character, Place, TextContribution};
+use super::gap::Gap;
+use super::order::Order;
+use crate::schema::merge::OwnWrite;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnchoredEdits {
+    /// In the order of the text.
+    pub(super) insertions: Vec<Insertion>,
+    pub(super) removals: Vec<(Author, Range<u64>)>,
+}
+
+/// A string between two characters that are neighbours for its writer. `None` stands for an end of the text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Insertion {
+    pub(super) left: Option<Character>,
+    pub(super) right: Option<Character>,
+    pub(super) text: String,
+}
+
+impl AnchoredEdits {
+    /// Returns the approximate size in a message.
+    pub fn bytes(&self) -> usize {
+        const ANCHORS_BYTES: usize = 48;
+        let texts: usize = self.insertions.iter().map(|insertion| insertion.text.len()).sum();
+        texts + ANCHORS_BYTES * (self.insertions.len() + self.removals.len())
+    }
+
+    /// Adds these edits to a contribution, and returns its first new character. Returns `None` without a change if the order lacks a
+    /// character that they name.
+    pub(super) fn add_to(
+        &self,
+        contribution: &mut TextContribution,
+        write: OwnWrite,
+        order: &Order,
+        mut ancestors: Ancestors<'_>,
+    ) -> Option<Character> {
+        let named = self.named_characters();
+        let stored = order.positions();
+        let found: Vec<Range<usize>> = stored.find(&named).into_iter().collect::<Option<_>>()?;
+        let bytes_of = |character| named.binary_search(&character).ok().map(|index| &found[index]);
+
+        let insertions = self.insertions.iter().filter(|insertion| !insertion.text.is_empty());
+        let placed = insertions.map(|&Insertion { left, right, ref text }| {
+            let start = left.and_then(bytes_of).map_or(0, |bytes| bytes.end);
+            let end = right.and_then(bytes_of).map_or(order.text().len(), |bytes| bytes.start);
+
+            let mut place = stored.place(start);
+            if start < end && stored.character(start).map(Place::Before) == Some(place) {
+                let last = left.and_then(bytes_of).and_then(|bytes| order.text()[bytes.clone()].chars().next());
+                place = Gap { last, left, right, unseen: start..end }.place(text, place, &stored, &mut ancestors);
+            }
+            (start, place, text.as_str())
+        });
+
+        let first = contribution.insert_all(write, placed);
+        contribution.remove_all(write.writer, self.removals.iter().filter(|(_, numbers)| !numbers.is_empty()).cloned());
+        Some(first)
+    }
+
+    /// Returns them in ascending order. An author numbers its characters without gaps, so the last one of a removal stands for all.
+    fn named_characters(&self) -> Vec<Character> {
+        let anchors = self.insertions.iter().flat_map(|insertion| [insertion.left, insertion.right]).flatten();
+        let last_removed = |(author, numbers): &(Author, Range<u64>)| {
+            Some(Character { author: *author, number: numbers.clone().next_back()? })
+        };
+
+        let mut named = Vec::from_iter(anchors.chain(self.removals.iter().filter_map(last_removed)));
+        named.sort_unstable();
+        named.dedup();
+        named
+    }
+}

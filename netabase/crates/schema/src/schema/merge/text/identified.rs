@@ -1,0 +1,269 @@
+//! One version of a text, with the identity of each character. An editor keeps the version that it has last read or saved.
+//!
+//! ```text
+//! edits by position ─▶ anchor ─▶ the copy ─▶ on_saved        a later version ─▶ edits_to ─▶ edits by position
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::anchored::{AnchoredEdits, Insertion};
+use super::characters::{count, take};
+use super::contribution::{Author, Character};
+use super::edit::{self, Edit};
+use super::order::{Order, RUN_CHARACTERS_MAX};
+
+/// Stands for the author of saved characters whose identities are unknown. The next version replaces them.
+const NO_AUTHOR: Author = Author { writer: 0, first: 0 };
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "(Vec<Span>, String)")]
+pub struct IdentifiedText {
+    spans: Vec<Span>,
+    text: String,
+}
+
+/// Consecutive characters of one author, at least one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Span {
+    author: Author,
+    numbers: Range<u64>,
+    bytes: usize,
+}
+
+/// For each author, how many of its characters a copy has, including the removed ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownCharacters(BTreeMap<Author, u64>);
+
+impl KnownCharacters {
+    pub(super) fn of(order: &Order) -> Self {
+        let mut known = BTreeMap::new();
+        for (run, _) in order.runs() {
+            let end: &mut u64 = known.entry(run.author).or_default();
+            *end = run.numbers.end.max(*end);
+        }
+        KnownCharacters(known)
+    }
+
+    fn part_of(&self, span: &Span) -> Range<u64> {
+        span.numbers.start..span.numbers.end.min(self.0.get(&span.author).copied().unwrap_or(0))
+    }
+
+    pub fn has_all_of(&self, text: &IdentifiedText) -> bool {
+        text.spans.iter().all(|span| span.author == NO_AUTHOR || self.part_of(span) == span.numbers)
+    }
+
+    pub fn has_any_of(&self, text: &IdentifiedText) -> bool {
+        text.spans.iter().any(|span| !self.part_of(span).is_empty())
+    }
+}
+
+impl IdentifiedText {
+    pub(super) fn of(order: &Order) -> Self {
+        let shown = order.runs().filter(|(run, _)| run.bytes > 0);
+        let spans =
+            shown.map(|(run, text)| Span { author: run.author, numbers: run.numbers.clone(), bytes: text.len() });
+        IdentifiedText { spans: spans.collect(), text: order.text().to_owned() }
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the same edits with the characters at their positions, or with the nearest `known` ones. `None` if they do not fit.
+    pub fn anchor(&self, edits: &[Edit], known: Option<&KnownCharacters>) -> Option<AnchoredEdits> {
+        let known_part = |span: &Span| known.map_or(span.numbers.clone(), |known| known.part_of(span));
+        let first_known = |span: &Span| Some(Character { author: span.author, number: known_part(span).next()? });
+        let last_known = |span: &Span| Some(Character { author: span.author, number: known_part(span).next_back()? });
+
+        let mut anchored = AnchoredEdits::default();
+        let mut reader = Reader::new(self);
+        let mut left = None;
+        for Edit { range, text } in edits {
+            self.text.get(reader.position..range.start).and(self.text.get(range.clone()))?;
+            reader.read_to(range.start, |span| left = last_known(&span).or(left));
+            if !text.is_empty() {
+                let right = reader.next.iter().chain(reader.later).find_map(first_known);
+                anchored.insertions.push(Insertion { left, right, text: text.clone() });
+            }
+            reader.read_to(range.end, |span| {
+                anchored.removals.push((span.author, known_part(&span)));
+                left = last_known(&span).or(left);
+            });
+        }
+        Some(anchored)
+    }
+
+    /// Makes edits that `anchor` has accepted. `first` is the first character that their save has inserted, if that is known.
+    pub fn on_saved(&mut self, edits: &[Edit], first: Option<Character>) {
+        let unknown = self.spans.iter().filter(|span| first.is_none() && span.author == NO_AUTHOR);
+        let after_unknown = || unknown.map(|span| span.numbers.end).max().unwrap_or(0);
+        let mut next = first.unwrap_or_else(|| Character { author: NO_AUTHOR, number: after_unknown() });
+
+        let mut spans = Vec::with_capacity(self.spans.len() + 2 * edits.len());
+        let mut reader = Reader::new(self);
+        for Edit { range, text } in edits {
+            reader.read_to(range.start, |span| spans.push(span));
+            reader.read_to(range.end, drop);
+
+            let mut rest = text.as_str();
+            while !rest.is_empty() {
+                let part = take(&mut rest, RUN_CHARACTERS_MAX);
+                let numbers = next.number..next.number.saturating_add(count(part));
+                next.number = numbers.end;
+                push_joined(&mut spans, Span { author: next.author, numbers, bytes: part.len() });
+            }
+        }
+        spans.extend(reader.next);
+        spans.extend_from_slice(reader.later);
+
+        self.spans = spans;
+        match edits {
+            [Edit { range, text }] => self.text.replace_range(range.clone(), text),
+            _ => self.text = edit::apply(&self.text, edits).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the edits that lead to another version: they remove the characters that only this one has, and insert those of the other.
+    pub fn edits_to(&self, newer: &IdentifiedText) -> Vec<Edit> {
+        let mut old = Reader::new(self);
+        let mut new = Reader::new(newer);
+        while old.next.is_some() && old.next == new.next {
+            old.read(u64::MAX);
+            new.read(u64::MAX);
+        }
+        let in_old = CharacterSet::of(&old);
+        let in_new = CharacterSet::of(&new);
+
+        let mut edits = Vec::new();
+        loop {
+            let start = old.position;
+            let removed = old.next.as_ref().map_or(0, |span| in_new.absent_at_start(span));
+            let inserted = new.next.as_ref().map_or(0, |span| in_old.absent_at_start(span));
+            match (&old.next, &new.next) {
+                (None, None) => return edits,
+                _ if removed > 0 || inserted > 0 => {
+                    old.read(removed);
+                    edit::push(&mut edits, start..old.position, new.read(inserted));
+                }
+                (Some(ours), Some(theirs))
+                    if (ours.author, ours.numbers.start) == (theirs.author, theirs.numbers.start) =>
+                {
+                    let common = ours.numbers.end.min(theirs.numbers.end) - ours.numbers.start;
+                    let kept = old.read(common);
+                    let same = new.read(common);
+                    // Only a faulty device gives two members other letters for the same characters.
+                    if kept != same {
+                        edit::push(&mut edits, start..old.position, same);
+                    }
+                }
+                // Characters change their order only if the text before them was ended together with an earlier record.
+                _ => {
+                    edit::push(&mut edits, start..self.text.len(), &newer.text[new.position..]);
+                    return edits;
+                }
+            }
+        }
+    }
+}
+
+/// Another process has encoded them.
+impl TryFrom<(Vec<Span>, String)> for IdentifiedText {
+    type Error = &'static str;
+
+    fn try_from((spans, text): (Vec<Span>, String)) -> Result<Self, Self::Error> {
+        let mut rest = text.as_str();
+        let fits = spans.iter().all(|span| {
+            let length = span.numbers.end.saturating_sub(span.numbers.start);
+            let part = take(&mut rest, length);
+            length > 0 && part.len() == span.bytes && count(part) == length
+        });
+        if fits && rest.is_empty() {
+            Ok(IdentifiedText { spans, text })
+        } else {
+            Err("the characters do not fit the text")
+        }
+    }
+}
+
+fn push_joined(spans: &mut Vec<Span>, span: Span) {
+    match spans.last_mut() {
+        Some(last)
+            if (last.author, last.numbers.end) == (span.author, span.numbers.start)
+                && span.numbers.end - last.numbers.start <= RUN_CHARACTERS_MAX =>
+        {
+            last.numbers.end = span.numbers.end;
+            last.bytes += span.bytes;
+        }
+        _ => spans.push(span),
+    }
+}
+
+/// Passes over a text from its start.
+struct Reader<'t> {
+    text: &'t str,
+    position: usize,
+    /// The unread part of the current span.
+    next: Option<Span>,
+    later: &'t [Span],
+}
+
+impl<'t> Reader<'t> {
+    fn new(text: &'t IdentifiedText) -> Self {
+        let later = text.spans.get(1..).unwrap_or_default();
+        Reader { text: &text.text, position: 0, next: text.spans.first().cloned(), later }
+    }
+
+    /// Reads up to this many characters of the current span.
+    fn read(&mut self, length: u64) -> &'t str {
+        let Some(span) = &mut self.next else { return "" };
+        let mut rest = &self.text[self.position..self.position + span.bytes];
+        let read = if length < span.numbers.end - span.numbers.start { take(&mut rest, length) } else { rest };
+
+        self.position += read.len();
+        if read.len() < span.bytes {
+            span.numbers.start += length;
+            span.bytes -= read.len();
+        } else {
+            self.next = self.later.split_off_first().cloned();
+        }
+        read
+    }
+
+    /// Reads the characters before a position.
+    fn read_to(&mut self, position: usize, mut on_span: impl FnMut(Span)) {
+        while let Some(mut span) = self.next.clone().filter(|_| self.position < position) {
+            if self.position + span.bytes > position {
+                span.bytes = position - self.position;
+                span.numbers.end = span.numbers.start + count(&self.text[self.position..position]);
+            }
+            self.read(span.numbers.end - span.numbers.start);
+            on_span(span);
+        }
+    }
+}
+
+/// The unread characters of a reader, each range as its first character and its end, in ascending order.
+struct CharacterSet(Vec<(Character, u64)>);
+
+impl CharacterSet {
+    fn of(reader: &Reader<'_>) -> Self {
+        let range = |span: &Span| (Character { author: span.author, number: span.numbers.start }, span.numbers.end);
+        let mut ranges = Vec::from_iter(reader.next.iter().chain(reader.later).map(range));
+        ranges.sort_unstable();
+        CharacterSet(ranges)
+    }
+
+    /// Returns how many of the first characters of a span this set lacks.
+    fn absent_at_start(&self, span: &Span) -> u64 {
+        let Range { start, end } = span.numbers;
+        let next = self.0.partition_point(|(first, _)| *first <= Character { author: span.author, number: start });
+        if self.0[..next].last().is_some_and(|(first, end)| first.author == span.author && start < *end) {
+            return 0;
+        }
+        let later = self.0.get(next).filter(|(first, _)| first.author == span.author);
+        later.map_or(end, |(first, _)| first.number.min(end)) - start
+    }
+}

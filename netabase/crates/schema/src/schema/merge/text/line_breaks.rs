@@ -1,0 +1,47 @@
+//! A line owns the break at its end. Of two edits with the same result, the stored one keeps that true.
+//!
+//! Ada presses Enter after "milk", and types "tea". Bob is offline, and appends " 2 l" to "milk":
+//!
+//! ```text
+//! as typed     milk[⏎tea]⏎rum    both follow the "k", so the result may be "milk⏎tea 2 l"
+//! as stored    milk⏎[tea⏎]rum    always "milk 2 l⏎tea"
+//! ```
+
+use super::edit::Edit;
+
+/// Moves each insertion or removal of whole lines past the line break that follows it.
+pub fn for_storing(old: &str, edits: &[Edit]) -> Vec<Edit> {
+    let mut moved = edits.to_vec();
+    for (index, Edit { range, text }) in moved.iter_mut().enumerate() {
+        let is_apart = edits.get(index + 1).is_none_or(|next| next.range.start > range.end + 1);
+        if !is_apart || old.as_bytes().get(range.end) != Some(&b'\n') {
+            continue;
+        }
+
+        let changed = if range.start == range.end {
+            Some(text.as_str())
+        } else {
+            old.get(range.clone()).filter(|_| text.is_empty())
+        };
+        if changed.is_some_and(|changed| changed.starts_with('\n')) {
+            *range = range.start + 1..range.end + 1;
+            if !text.is_empty() {
+                *text = format!("{}\n", &text[1..]);
+            }
+        }
+    }
+    moved
+}
+
+/// Moves each insertion of whole lines before the line break that precedes it. So a cursor at the start of a line stays in that line.
+pub fn for_showing(old: &str, mut edits: Vec<Edit>) -> Vec<Edit> {
+    let mut last_end = None;
+    for Edit { range, text } in &mut edits {
+        let is_apart = last_end.replace(range.end).is_none_or(|end| end + 1 < range.start);
+        if is_apart && range.start == range.end && text.ends_with('\n') && old[..range.start].ends_with('\n') {
+            *range = range.start - 1..range.end - 1;
+            *text = format!("\n{}", &text[..text.len() - 1]);
+        }
+    }
+    edits
+}

@@ -1,0 +1,133 @@
+//! A removal or a move meets a change that its author has not seen.
+
+use netabase::testing::{Device, in_own_process, skew_clock};
+use netabase::{Netabase, Record as _, Result};
+
+use super::{KEY, Kind, Note, body, cluster_with, pause, simulate, start};
+
+/// Returns the stored notes, and those that these devices have got back.
+async fn notes_anywhere(node: &Netabase<Note>, apps: [&Netabase<Note>; 2]) -> Result<Vec<Note>> {
+    let mut notes = node.query(Note::all()).await?;
+    for app in apps {
+        notes.extend(app.refused_writes::<Note>().await.into_iter().flatten().filter_map(|write| write.record));
+    }
+    Ok(notes)
+}
+
+/// Regression: an offline removal erased what someone else typed afterwards.
+#[test]
+fn no_removal_ends_unseen_text() {
+    simulate(async |_| {
+        for (kind, case) in [Kind::Device, Kind::Copy].into_iter().flat_map(|kind| (0..4).map(move |case| (kind, case)))
+        {
+            let [is_remover_offline, types_first] = [case & 1 == 1, case & 2 == 2];
+            let cluster = cluster_with("Agenda.").await?;
+            let ada = start(&cluster, kind, &Device::default()).await?;
+            let bob = start(&cluster, kind, &Device::default()).await?;
+            let offline = if is_remover_offline { &bob } else { &ada };
+            offline.pause_sync()?;
+            pause().await;
+
+            for is_typing in [types_first, !types_first] {
+                if is_typing {
+                    ada.update_record::<Note>(KEY, |note| note.body.push_str(" Minutes.")).await?;
+                } else {
+                    bob.remove_record::<Note>(KEY).await?;
+                }
+                pause().await;
+            }
+            offline.resume_sync()?;
+            pause().await;
+
+            let notes = notes_anywhere(&cluster.node(0), [&ada, &bob]).await?;
+            assert_eq!(
+                Vec::from_iter(notes.iter().map(|it| it.body.as_str())),
+                ["Agenda. Minutes."],
+                "{kind:?} {case}"
+            );
+            assert_eq!(body(&ada).await?, body(&bob).await?);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn nobody_sees_the_removal_of_a_device_that_has_missed_text_for_40_days() {
+    if !in_own_process() {
+        return;
+    }
+    simulate(async |_| {
+        skew_clock(0);
+        let cluster = cluster_with("Agenda.").await?;
+        let node = cluster.node(0);
+        let device = Device::default();
+        let bob = start(&cluster, Kind::Device, &device).await?;
+        bob.pause_sync()?;
+        pause().await;
+        node.update_record::<Note>(KEY, |note| note.title = "Rome".into()).await?;
+        pause().await;
+        bob.remove_record::<Note>(KEY).await?;
+        bob.shutdown().await?;
+
+        node.update_record::<Note>(KEY, |note| note.body.push_str(" Minutes.")).await?;
+        let mut changes = node.watch(Note::all()).await?;
+        skew_clock(40 * 86_400);
+        let bob = start(&cluster, Kind::Device, &device).await?;
+        pause().await;
+        skew_clock(0);
+
+        let note = bob.get_record::<Note>(KEY).await?.expect("the note has stayed");
+        assert_eq!((note.title.as_str(), note.body.as_str()), ("Rome", "Agenda. Minutes."));
+        while let Some(change) = futures::FutureExt::now_or_never(changes.next()).flatten() {
+            assert!(!matches!(change?, netabase::Change::Remove { .. }));
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_like_and_a_deletion_end_with_their_record() {
+    simulate(async |_| {
+        let cluster = cluster_with("Agenda.").await?;
+        let bob = start(&cluster, Kind::Device, &Device::default()).await?;
+        bob.pause_sync()?;
+        pause().await;
+        bob.remove_record::<Note>(KEY).await?;
+        cluster.node(0).update_record::<Note>(KEY, |note| note.likes.add(1)).await?;
+        cluster.node(0).update_record::<Note>(KEY, |note| note.body.remove(0..1)).await?;
+        bob.resume_sync()?;
+        pause().await;
+        assert_eq!((body(&cluster.node(0)).await?, body(&bob).await?), (None, None));
+        Ok(())
+    });
+}
+
+/// Regression: a rename lost against the later tombstone of a move, and was in no record.
+#[test]
+fn no_move_ends_an_unseen_rename() {
+    simulate(async |_| {
+        for is_mover_offline in [false, true] {
+            let cluster = cluster_with("Agenda.").await?;
+            let ada = start(&cluster, Kind::Device, &Device::default()).await?;
+            let bob = start(&cluster, Kind::Device, &Device::default()).await?;
+            ada.subscribe(2_u64).await?;
+            let offline = if is_mover_offline { &ada } else { &bob };
+            offline.pause_sync()?;
+            pause().await;
+
+            bob.update_record::<Note>(KEY, |note| note.title = "Rome".into()).await?;
+            pause().await;
+            ada.put_record(Note { team: 2, ..ada.get_record(KEY).await?.expect("the note exists") }).await?;
+            ada.remove_record::<Note>(KEY).await?;
+            pause().await;
+            offline.resume_sync()?;
+            pause().await;
+
+            let notes = notes_anywhere(&cluster.node(0), [&ada, &bob]).await?;
+            let mut found = Vec::from_iter(notes.iter().map(|it| (it.team, it.title.as_str(), it.body.as_str())));
+            found.sort_unstable();
+            assert_eq!(found, [(1, "Rome", "Agenda."), (2, "Trip", "Agenda.")], "{is_mover_offline}");
+        }
+        Ok(())
+    });
+}
