@@ -52,6 +52,7 @@ pages! {
     encryption: "operate/encryption.md",
     guarantees: "reference/guarantees.md",
     failures: "reference/failures.md",
+    other_calls: "reference/other-calls.md",
     limits: "reference/limits.md",
     figures: "reference/figures.md",
     glossary: "reference/glossary.md",
