@@ -47,7 +47,7 @@ function showBoard() {
     const board = currentBoard();
     // Offline, the right may be unknown. The nodes check each change later.
     const mayEdit = rights === null || ownRight(board)?.may_edit === true;
-    view.show(board, cards.filter((card) => card.board === board), mayEdit);
+    view.show(board, cards.filter((card) => card.board === board && card.trashed_on === null), mayEdit);
 }
 
 /** Unchanged elements remain, so that they keep the focus and a click that has begun. */
@@ -93,7 +93,7 @@ function showSync() {
 /** @param {import("./index.js").RefusedWrite<"card">[]} writes */
 function showRefused(writes) {
     const item = ({ id, key: [board], record, reason, message }) => {
-        const change = record ? `“${record.text}” (${COLUMNS[record.column]}, ♥ ${record.likes})` : "The removal of a card";
+        const change = record?.trashed_on === null ? `“${record.text}” (${COLUMNS[record.column]}, ♥ ${record.likes})` : "The removal of a card";
         const dismiss = create("button", { onclick: () => attempt(() => db.dismissRefusedWrite(id)) }, "Dismiss");
         return create("li", {}, create("span", {}, `${change} on ${titleOf(board)}: ${REFUSALS[reason] ?? message}`), dismiss);
     };

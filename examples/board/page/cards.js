@@ -2,18 +2,17 @@
 
 import { attempt, find, instantiate, onSubmit } from "./elements.js";
 
-/** @typedef {{board: string, id: string, column: string, text: string, likes: number}} Card */
+/** @typedef {{board: string, id: string, column: string, text: string, likes: number, trashed_on: number | null}} Card */
 
 /**
  * @typedef {object} Writes
  * @property {(type: "card", card: Card) => Promise<unknown>} put
  * @property {(type: "card", before: Card, after: Card) => Promise<unknown>} saveChanges
- * @property {(type: "card", key: [board: string, id: string]) => Promise<object | null>} take
- * @property {(removed: object) => Promise<unknown>} restore
  */
 
 export const COLUMNS = { Todo: "To do", Doing: "In progress", Done: "Done" };
 const NAMES = Object.keys(COLUMNS);
+const DAY_MILLISECONDS = 86_400_000;
 
 export class Cards {
     #db;
@@ -31,7 +30,7 @@ export class Cards {
 
     /**
      * @param {string} board
-     * @param {Card[]} records The cards of this board.
+     * @param {Card[]} records The cards of this board, except those in the trash.
      * @param {boolean} mayEdit
      */
     show(board, records, mayEdit) {
@@ -67,15 +66,19 @@ export class Cards {
         attempt(() => this.#db.saveChanges("card", card, { ...card, ...fields }));
     }
 
-    /** @param {Card} card */
-    async #remove({ board, id }) {
-        const removed = await this.#db.take("card", [board, id]);
-        if (!removed) return;
+    /**
+     * The card stays in the database, so its undo keeps what others have changed meanwhile.
+     *
+     * @param {Card} card
+     */
+    async #trash(card) {
+        const trashed = { ...card, trashed_on: Math.floor(Date.now() / DAY_MILLISECONDS) };
+        await this.#db.saveChanges("card", card, trashed);
 
         this.#undo.hidden = false;
         this.#undo.onclick = () =>
             attempt(async () => {
-                await this.#db.restore(removed);
+                await this.#db.saveChanges("card", trashed, card);
                 this.#undo.hidden = true;
             });
     }
@@ -89,7 +92,7 @@ export class Cards {
         column.dataset.column = name;
         find("h2", column).textContent = title;
         onSubmit(find("form", column), ({ text }) =>
-            this.#db.put("card", { board: this.#board, id: crypto.randomUUID(), column: name, text, likes: 0 }),
+            this.#db.put("card", { board: this.#board, id: crypto.randomUUID(), column: name, text, likes: 0, trashed_on: null }),
         );
         column.addEventListener("dragover", (event) => {
             event.preventDefault();
@@ -118,7 +121,7 @@ export class Cards {
         find(".left", item).onclick = () => move(-1);
         find(".right", item).onclick = () => move(1);
         find(".like", item).onclick = () => this.#store(card.record, { likes: card.record.likes + 1 });
-        find(".remove", item).onclick = () => attempt(() => this.#remove(record));
+        find(".remove", item).onclick = () => attempt(() => this.#trash(card.record));
         item.ondragstart = (event) => event.dataTransfer?.setData("text/plain", id);
 
         const paragraph = find("p", item);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A card. All changes count, also those that two people make at the same time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
+#[netabase(consistency = "eventual", merge_fields)]
 pub struct Card {
     /// The name of the board, as `owner/title`. A browser stores only the cards of the boards to which it subscribes.
     #[netabase(key, scope)]
@@ -22,6 +22,9 @@ pub struct Card {
     /// How many people like it.
     #[netabase(merge)]
     pub likes: Counter,
+    /// The day on which a user has deleted it, counted from 1970. The server removes it later.
+    #[netabase(index)]
+    pub trashed_on: Option<u32>,
 }
 
 /// A column of the board.

@@ -13,6 +13,8 @@ mod logins;
 mod page_server;
 #[cfg(not(target_family = "wasm"))]
 mod rules;
+#[cfg(not(target_family = "wasm"))]
+mod trash;
 
 /// The page uses only the library.
 #[cfg(target_family = "wasm")]
@@ -48,7 +50,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = site.start().await?;
     println!("The board is at http://{address}/ until you press Ctrl+C.");
     if arguments.next().as_deref() != Some("--demo") {
-        tokio::signal::ctrl_c().await?;
+        tokio::select! {
+            interrupted = tokio::signal::ctrl_c() => interrupted?,
+            () = trash::remove_old_cards(&first) => {}
+        }
     }
     for node in [third, second, first] {
         node.shutdown().await?;

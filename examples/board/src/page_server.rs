@@ -98,7 +98,7 @@ impl Site {
             ("3", Column::Todo, "Create a board, and share it"),
         ] {
             let (board, id, text) = (board.clone(), id.to_owned(), Text::from(text));
-            self.db.put_record(Card { board, id, column, text, likes: Default::default() }).await?;
+            self.db.put_record(Card { board, id, column, text, likes: Default::default(), trashed_on: None }).await?;
         }
         self.db.put_record(Right { user: user.to_owned(), board, may_edit: true }).await.map(drop)
     }

@@ -156,7 +156,7 @@ const steps = {
 
     async "a refused write is undone, blocks no other, and is shown until it is dismissed"() {
         await goOffline(browsers.bob, bob);
-        const card = { board: "ada/Trip", id: "long", column: "Todo", text: "long ".repeat(50), likes: 0 };
+        const card = { board: "ada/Trip", id: "long", column: "Todo", text: "long ".repeat(50), likes: 0, trashed_on: null };
         await bob.withDatabase((db, card) => db.put("card", card), card);
         await bob.addCard("Buy a map");
         await bob.shows(CARDS, ...MERGED, card.text, "Buy a map");
@@ -208,7 +208,7 @@ const steps = {
         await bob.shows(CARDS, ...MERGED);
         browsers.bob.network.goOnline();
         await bob.shows("#access", "Shared by ada. You may only read it.");
-        await eventually(async () => (await refusedWrites(bob)).map(({ record, reason }) => [record, reason]), [[null, "ReadOnly"]]);
+        await eventually(async () => (await refusedWrites(bob)).map(({ record, reason }) => [record.text, reason]), [["Buy a map", "ReadOnly"]]);
         for (const tab of [ada, bob]) await tab.shows(CARDS, ...MERGED, "Buy a map");
         await bob.screenshot("refused");
         await bob.click("#refused button");
@@ -249,7 +249,7 @@ const steps = {
     },
 
     async "a refused write can be made again"() {
-        const card = { board: "bob/Private", id: "long", column: "Todo", text: "long ".repeat(50), likes: 0 };
+        const card = { board: "bob/Private", id: "long", column: "Todo", text: "long ".repeat(50), likes: 0, trashed_on: null };
         const refusedIds = async () => (await refusedWrites(ada)).filter(({ key }) => key[1] === "long").map(({ id }) => id);
         await ada.withDatabase((db, card) => db.put("card", card), card);
         await eventually(async () => (await refusedIds()).length, 1);
