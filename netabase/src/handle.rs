@@ -97,6 +97,7 @@ use libp2p::PeerId;
 pub use self::answer::Answer;
 pub use self::change::{Change, Cursor};
 pub use self::content_hash::ContentHash;
+use self::editor::OpenEditors;
 pub use self::editor::{TextEditor, TextEvent};
 pub use self::events::Events;
 #[cfg(feature = "tools")]
@@ -197,6 +198,7 @@ pub struct Netabase<S: Schema> {
     /// How far this node has published its records in the DHT. `None` if it does not publish any.
     #[cfg(feature = "dht")]
     publishing: Option<published::Progress>,
+    editors: OpenEditors,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -206,6 +208,7 @@ impl<S: Schema> Clone for Netabase<S> {
             #[cfg(feature = "dht")]
             publishing: self.publishing.clone(),
             origin: self.origin.clone(),
+            editors: self.editors.clone(),
             schema: PhantomData,
         }
     }
@@ -223,6 +226,7 @@ impl<S: Schema> Netabase<S> {
             origin: origin.into(),
             #[cfg(feature = "dht")]
             publishing: None,
+            editors: OpenEditors::default(),
             schema: PhantomData,
         }
     }
@@ -236,7 +240,7 @@ impl<S: Schema> Netabase<S> {
 
     /// Writes everything to disk and stops the node, or disconnects the client. All clones of this handle stop working.
     ///
-    /// New writes are refused immediately. Writes in progress get up to half a second. In this time, a leader hands its
+    /// [Editors](Self::open_text) save their edits first. Then new writes are refused. Writes in progress get up to half a second. In this time, a leader hands its
     /// leadership over to another node, so that writes elsewhere continue almost without a pause. Before that, a node that
     /// publishes records gets up to three seconds to send the last changes to the DHT. So does a running scheduled backup.
     /// A transaction whose closure still runs returns [`Error::ShutDown`](crate::Error::ShutDown).
@@ -267,9 +271,11 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::Removed`](crate::Error::Removed) if the node had stopped because it was removed from the cluster. The
     ///   same applies to [`Error::Quarantined`](crate::Error::Quarantined),
     ///   [`Error::Superseded`](crate::Error::Superseded) and [`Error::SchemaMismatch`](crate::Error::SchemaMismatch).
+    /// - That of [`TextEditor::saved`] if an editor could not save its last edits.
     pub async fn shutdown(self) -> Result<()> {
         shut_down(
             self.origin,
+            self.editors,
             #[cfg(feature = "dht")]
             self.publishing,
         )
@@ -278,9 +284,14 @@ impl<S: Schema> Netabase<S> {
 }
 
 /// The box of the answer keeps the code of the task in this crate.
-fn shut_down(origin: Origin, #[cfg(feature = "dht")] publishing: Option<published::Progress>) -> Answer<()> {
+fn shut_down(
+    origin: Origin,
+    editors: OpenEditors,
+    #[cfg(feature = "dht")] publishing: Option<published::Progress>,
+) -> Answer<()> {
     // In a task, so that the files are also closed if the caller is cancelled.
     let task = crate::tasks::spawn(async move {
+        let saved = editors.saved().await;
         #[cfg(feature = "dht")]
         if let Some(publishing) = &publishing {
             publishing.finish_changes().await;
@@ -289,7 +300,7 @@ fn shut_down(origin: Origin, #[cfg(feature = "dht")] publishing: Option<publishe
         if let Some(dht) = origin.network().dht() {
             dht.close().await;
         }
-        origin.shut_down().await
+        origin.shut_down().await.and(saved)
     });
     Answer::pending(async move { task.await.unwrap_or(Err(crate::Error::ShutDown)) })
 }

@@ -5,6 +5,7 @@
 //!         shown text     undo                       the identity of each character
 //! ```
 
+mod open_editors;
 mod saver;
 mod stored_text;
 
@@ -12,6 +13,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, MutexGuard};
 
+pub(super) use self::open_editors::OpenEditors;
 use self::saver::{Life, Saver, Shared, State};
 #[cfg(all(feature = "json", any(target_family = "wasm", feature = "testing")))]
 pub(super) use self::stored_text::Refreshed;
@@ -60,6 +62,7 @@ impl<S: Schema> Netabase<S> {
         field: fn(&R) -> &Text,
     ) -> Answer<Option<TextEditor>> {
         let origin = self.origin.clone();
+        let editors = self.editors.clone();
         let key = key.into_key().to_bytes();
         Answer::pending(async move {
             let stored_type = StoredType::of::<S, R>();
@@ -67,7 +70,7 @@ impl<S: Schema> Netabase<S> {
             let position = position_of(R::__decode(&value)?, field)?;
 
             let field = TextField { record: stored_type.id, key: key.into(), position };
-            TextEditor::open(TextSource { origin, vtable: stored_type.vtable, field }).await
+            TextEditor::open(TextSource { origin, vtable: stored_type.vtable, field }, &editors).await
         })
     }
 }
@@ -85,8 +88,8 @@ fn position_of<R: Record>(mut record: R, field: fn(&R) -> &Text) -> Result<u32> 
 /// Edits a [`Text`] while others do so, too. Returned by [`Netabase::open_text`].
 /// [The guide](crate::docs::merged_fields#text) has an example.
 ///
-/// An edit changes [`text`](Self::text) at once, and a task saves it. That task also saves the last edits of a dropped editor. Await
-/// [`close`](Self::close) before the program ends.
+/// An edit changes [`text`](Self::text) at once, and a task saves it. That task also saves the last edits of a dropped editor. Before
+/// the program ends, await [`close`](Self::close) or [`Netabase::shutdown`].
 ///
 /// The edits of others reach the text only in [`changed`](Self::changed) and [`try_changed`](Self::try_changed). So positions stay valid
 /// between these calls. They count bytes, as in a `String`.
@@ -105,7 +108,7 @@ pub struct TextEditor {
 pub enum TextEvent {
     /// Others have made these edits. The text and the cursor of the editor have them already.
     Edited(Vec<TextEdit>),
-    /// The last edits of the user were refused, or their outcome is unknown. The next event returns to the stored text.
+    /// The last edits of the user were refused. The next event returns to the stored text.
     ///
     /// A device saves without asking the nodes. It reports their refusals in [`refused_writes`](Netabase::refused_writes).
     NotSaved {
@@ -121,11 +124,12 @@ pub enum TextEvent {
 }
 
 impl TextEditor {
-    async fn open(source: TextSource) -> Result<Option<Self>> {
+    async fn open(source: TextSource, editors: &OpenEditors) -> Result<Option<Self>> {
         let Some(stored) = StoredText::read(&source).await? else { return Ok(None) };
         let text = stored.as_str().to_owned();
         let saver = Saver::new(source, stored);
         let shared = saver.shared();
+        editors.add(&shared);
 
         drop(tasks::spawn(saver.run()));
         Ok(Some(TextEditor { text, selection: 0..0, continues_step: false, has_record: true, shared }))
@@ -181,6 +185,7 @@ impl TextEditor {
     }
 
     /// Reverts the last edit of this editor, and returns the resulting edits of the text. Those of others stay. It reaches 500 steps back.
+    /// Deleted text returns as new text, so what someone else has typed into it offline ends up next to it.
     ///
     /// # Errors
     /// [`Error::ShutDown`] if the database has stopped.
@@ -238,12 +243,9 @@ impl TextEditor {
     /// # Errors
     /// [`Error::ShutDown`] if the database has stopped. The editor keeps its text.
     pub async fn changed(&mut self) -> Result<TextEvent> {
-        loop {
-            if let Some(event) = self.try_changed()? {
-                return Ok(event);
-            }
-            self.shared.on_progress.notified().await;
-        }
+        let event = self.shared.wait_for(|state| state.take_event(&self.text, &mut self.has_record)).await?;
+        self.show(&event);
+        Ok(event)
     }
 
     /// Like [`changed`](Self::changed), but returns `None` instead of waiting. It suits a program that draws frames.
@@ -251,26 +253,8 @@ impl TextEditor {
     /// # Errors
     /// Those of [`changed`](Self::changed).
     pub fn try_changed(&mut self) -> Result<Option<TextEvent>> {
-        let mut state = lock(&self.shared.state);
-        if let Some(error) = state.refusal.take() {
-            return Ok(Some(TextEvent::NotSaved { text: self.text.clone(), error }));
-        }
-        if std::mem::replace(&mut self.has_record, state.has_record) != state.has_record {
-            return Ok(Some(if state.has_record { TextEvent::Returned } else { TextEvent::Removed }));
-        }
-
-        state.replaced = None;
-        let edits = state.draft.take_news();
-        if edits.is_empty() {
-            return if state.life == Life::Ended { Err(Error::ShutDown) } else { Ok(None) };
-        }
-        drop(state);
-
-        for edit in edits.iter().rev() {
-            self.text.replace_range(edit.range.clone(), &edit.text);
-            self.selection = moved(self.selection(), edit);
-        }
-        Ok(Some(TextEvent::Edited(edits)))
+        let event = lock(&self.shared.state).take_event(&self.text, &mut self.has_record).transpose()?;
+        Ok(event.inspect(|event| self.show(event)))
     }
 
     /// Returns whether a crash would lose edits.
@@ -290,12 +274,7 @@ impl TextEditor {
     /// - [`Error::NoQuorum`], [`Error::Storage`] or another error that can pass. The editor tries again each second.
     /// - [`Error::ShutDown`] if the database has stopped before the last save.
     pub async fn saved(&mut self) -> Result<()> {
-        loop {
-            if let Some(outcome) = self.outcome() {
-                return outcome;
-            }
-            self.shared.on_progress.notified().await;
-        }
+        self.shared.wait_for(State::take_outcome).await
     }
 
     /// Waits as [`saved`](Self::saved) does, and drops the editor.
@@ -307,17 +286,6 @@ impl TextEditor {
     /// Those of [`saved`](Self::saved). Call that first if you need the text after an error.
     pub async fn close(mut self) -> Result<()> {
         self.saved().await
-    }
-
-    /// Returns `None` while edits wait for their save.
-    fn outcome(&self) -> Option<Result<()>> {
-        let mut state = lock(&self.shared.state);
-        match state.refusal.take() {
-            Some(error) => Some(Err(error)),
-            None if !state.draft.has_unsaved_edits() => Some(Ok(())),
-            None if state.life == Life::Ended => Some(Err(Error::ShutDown)),
-            None => state.obstacle.take().map(Err),
-        }
     }
 
     fn running(&self) -> Result<MutexGuard<'_, State>> {
@@ -334,6 +302,14 @@ impl TextEditor {
             self.text.len()
         );
         Err(Error::InvalidCall { call: "TextEditor", reason })
+    }
+
+    fn show(&mut self, event: &TextEvent) {
+        let TextEvent::Edited(edits) = event else { return };
+        for edit in edits.iter().rev() {
+            self.text.replace_range(edit.range.clone(), &edit.text);
+            self.selection = moved(self.selection(), edit);
+        }
     }
 
     fn show_own(&mut self, edits: &[TextEdit]) {

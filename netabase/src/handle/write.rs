@@ -62,7 +62,8 @@ impl<S: Schema> Netabase<S> {
     /// To move a record, read it right before, put it under the new key, and remove the old one. On a device, await
     /// `synced` and check its refused writes before the removal, since a node may refuse only the put. In JSON and
     /// JavaScript, pass the record that you have read as `before`: `put_changed_record("note", &note, &moved)`, or
-    /// `db.put("note", moved, note)`. If changes arrive that you had not seen, both records remain. A device can get its
+    /// `db.put("note", moved, note)`. If changes arrive that you had not seen, both records remain, with
+    /// [some exceptions](crate::docs::other_calls#moves-to-another-key). A device can get its
     /// changes back as a refused write instead.
     ///
     /// An old app cannot copy the fields that it lacks. If a record with merged fields has values there, the removal that ends its move fails

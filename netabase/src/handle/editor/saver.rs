@@ -12,34 +12,51 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::sync::Notify;
 
+use super::TextEvent;
 use super::stored_text::{REPLACED, Refreshed, StoredText, TextSource, cannot_save};
 use crate::error::{Error, Result};
 use crate::event::Start;
 use crate::handle::watch::Source;
 use crate::schema::Plan;
-use crate::schema::merge::Draft;
+use crate::schema::merge::{Draft, TextEdit};
 use crate::sync::lock;
 use crate::tasks::time;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A watch sends a client the whole record twice for each key, also for its own. So it polls instead, until nobody has typed for this long.
+const TYPING_PAUSE: Duration = Duration::from_secs(3);
+const POLL_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// Wakes the task.
     pub(super) on_edit: Notify,
-    /// Wakes the call of the editor that waits.
-    pub(super) on_progress: Notify,
+    /// Wakes the calls that wait.
+    on_progress: Notify,
+}
+
+impl Shared {
+    /// Waits until a function of the state has a result.
+    pub(super) async fn wait_for<T>(&self, mut result: impl FnMut(&mut State) -> Option<T>) -> T {
+        loop {
+            let progress = self.on_progress.notified();
+            if let Some(result) = result(&mut lock(&self.state)) {
+                return result;
+            }
+            progress.await;
+        }
+    }
 }
 
 pub(super) struct State {
     pub(super) draft: Draft,
-    pub(super) has_record: bool,
+    has_record: bool,
     /// The name of the record type, if its key has a new record while the app still shows the text of the old one.
-    pub(super) replaced: Option<&'static str>,
+    replaced: Option<&'static str>,
     /// Why the task has discarded edits, until the app has got that error.
-    pub(super) refusal: Option<Error>,
+    refusal: Option<Error>,
     /// Why the last exchange must be repeated.
-    pub(super) obstacle: Option<Error>,
+    obstacle: Option<Error>,
     pub(super) life: Life,
 }
 
@@ -53,6 +70,23 @@ pub(super) enum Life {
 }
 
 impl State {
+    /// Returns `None` if nothing has happened. `had_record` is as of the last event.
+    pub(super) fn take_event(&mut self, shown: &str, had_record: &mut bool) -> Option<Result<TextEvent>> {
+        if let Some(error) = self.refusal.take() {
+            return Some(Ok(TextEvent::NotSaved { text: shown.to_owned(), error }));
+        }
+        if std::mem::replace(had_record, self.has_record) != self.has_record {
+            return Some(Ok(if self.has_record { TextEvent::Returned } else { TextEvent::Removed }));
+        }
+
+        self.replaced = None;
+        let edits = self.draft.take_news();
+        if edits.is_empty() {
+            return (self.life == Life::Ended).then_some(Err(Error::ShutDown));
+        }
+        Some(Ok(TextEvent::Edited(edits)))
+    }
+
     /// The new record may have other readers, so it gets no edit of the old text.
     pub(super) fn refuse_edits_of_replaced_record(&mut self) {
         let Some(record_name) = self.replaced else { return };
@@ -60,6 +94,16 @@ impl State {
             self.refuse_unsaved(cannot_save(record_name, REPLACED));
         }
         self.draft.forget_steps();
+    }
+
+    /// Returns `None` while edits wait for their save.
+    pub(super) fn take_outcome(&mut self) -> Option<Result<()>> {
+        match self.refusal.take() {
+            Some(error) => Some(Err(error)),
+            None if !self.draft.has_unsaved_edits() => Some(Ok(())),
+            None if self.life == Life::Ended => Some(Err(Error::ShutDown)),
+            None => self.obstacle.take().map(Err),
+        }
     }
 
     fn refuse_unsaved(&mut self, error: Error) {
@@ -74,6 +118,10 @@ pub(super) struct Saver {
     shared: Arc<Shared>,
     /// `None` until the next exchange starts the watch.
     changes: Option<Source>,
+    /// Until then, a client without a copy has no watch.
+    polls_until: time::Instant,
+    /// The edits of the last save, if its outcome is unknown.
+    in_doubt: Option<Vec<TextEdit>>,
 }
 
 impl Saver {
@@ -81,7 +129,7 @@ impl Saver {
         let draft = Draft::new(stored.as_str());
         let state = State { draft, has_record: true, replaced: None, refusal: None, obstacle: None, life: Life::Open };
         let shared = Shared { state: Mutex::new(state), on_edit: Notify::new(), on_progress: Notify::new() };
-        Saver { source, stored, shared: Arc::new(shared), changes: None }
+        Saver { source, stored, shared: Arc::new(shared), changes: None, polls_until: time::now(), in_doubt: None }
     }
 
     pub(super) fn shared(&self) -> Arc<Shared> {
@@ -91,7 +139,7 @@ impl Saver {
     pub(super) async fn run(mut self) {
         loop {
             let outcome = self.exchange().await;
-            self.shared.on_progress.notify_one();
+            self.shared.on_progress.notify_waiters();
             if self.is_finished() {
                 return;
             }
@@ -101,7 +149,7 @@ impl Saver {
                 Err(error) if has_stopped(&error) => return,
                 Err(error) => {
                     lock(&self.shared.state).obstacle = Some(error);
-                    self.shared.on_progress.notify_one();
+                    self.shared.on_progress.notify_waiters();
                     time::sleep(RETRY_DELAY).await;
                 }
             }
@@ -115,7 +163,7 @@ impl Saver {
 
     async fn exchange(&mut self) -> Result<()> {
         self.save().await?;
-        self.shared.on_progress.notify_one();
+        self.shared.on_progress.notify_waiters();
         if lock(&self.shared.state).life == Life::Open {
             self.refresh().await?;
         }
@@ -124,28 +172,52 @@ impl Saver {
 
     /// Fails if the save must be repeated.
     async fn save(&mut self) -> Result<()> {
+        if let Some(edits) = &self.in_doubt {
+            if self.stored.confirm(&self.source, edits).await? {
+                lock(&self.shared.state).draft.end_save();
+            }
+            self.in_doubt = None;
+        }
+
         let edits = lock(&self.shared.state).draft.begin_save();
-        let saved = if edits.is_empty() { Ok(()) } else { self.stored.save(&self.source, None, &edits).await };
+        let mut saved = Ok(());
+        if !edits.is_empty() {
+            self.on_typing();
+            saved = self.stored.save(&self.source, None, &edits).await;
+        }
 
         let mut state = lock(&self.shared.state);
         state.obstacle = None;
         match saved {
             Ok(()) => state.draft.end_save(),
+            Err(error) if error.may_have_happened() => {
+                self.in_doubt = Some(edits);
+                return Err(error);
+            }
             Err(error) if may_pass(&error) || has_stopped(&error) => return Err(error),
-            // If the edits were stored after all, the next read shows them again.
             Err(error) => state.refuse_unsaved(error),
         }
         Ok(())
     }
 
+    fn on_typing(&mut self) {
+        if self.source.is_remote() {
+            self.changes = None;
+            self.polls_until = time::now() + TYPING_PAUSE;
+        }
+    }
+
     async fn refresh(&mut self) -> Result<()> {
-        if self.changes.is_none() {
+        if self.changes.is_none() && time::now() >= self.polls_until {
             let TextSource { origin, vtable, field } = &self.source;
             let key = Bound::Included(field.key.to_vec());
             let plan = Plan { lower: key.clone(), upper: key, ..Plan::all(field.record) };
             self.changes = Some(origin.records(vtable).watch(vtable).start(plan, Start::Now, None).await?);
         }
         let refreshed = self.stored.refresh(&self.source).await?;
+        if matches!(&refreshed, Refreshed::Edited(edits) if !edits.is_empty()) {
+            self.on_typing();
+        }
 
         let mut state = lock(&self.shared.state);
         state.has_record = !matches!(refreshed, Refreshed::Removed);
@@ -163,7 +235,10 @@ impl Saver {
     }
 
     async fn wait_for_work(&mut self) {
-        let Some(changes) = &mut self.changes else { return };
+        let Some(changes) = &mut self.changes else {
+            let _ = time::timeout(POLL_DELAY, self.shared.on_edit.notified()).await;
+            return;
+        };
         let mut next = tokio::select! {
             biased;
             change = poll_fn(|context| changes.poll_next(context)) => Some(change),
@@ -183,8 +258,12 @@ impl Saver {
 
 impl Drop for Saver {
     fn drop(&mut self) {
-        lock(&self.shared.state).life = Life::Ended;
-        self.shared.on_progress.notify_one();
+        let mut state = lock(&self.shared.state);
+        if let Some(error) = state.refusal.as_ref().filter(|_| state.life == Life::Dropped) {
+            tracing::warn!(%error, "the last edits of a dropped editor were not saved");
+        }
+        state.life = Life::Ended;
+        self.shared.on_progress.notify_waiters();
     }
 }
 

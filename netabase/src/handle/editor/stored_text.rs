@@ -12,8 +12,10 @@ use crate::schema::RecordVtable;
 use crate::schema::merge::{IdentifiedText, TextEdit, line_breaks};
 use crate::tasks::time;
 
-/// After a failover, the next member may lack the last keys for a moment. A client waits this long for them.
-const LACKING_WAIT: Duration = Duration::from_secs(3);
+/// After a failover, the next member may lack the last keys until the previous one has restarted. A client waits this long for them.
+const LACKING_WAIT: Duration = Duration::from_secs(30);
+/// A save whose answer was lost reaches the other members within this time, if its own member still runs.
+const DOUBT_WAIT: Duration = Duration::from_secs(3);
 const LACKING_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) const REPLACED: &str = "its record was removed, and the key has a new one";
@@ -120,6 +122,29 @@ impl StoredText {
         Ok(())
     }
 
+    /// Takes the edits of a save with an unknown outcome if the stored text has them, and returns whether it has.
+    pub(super) async fn confirm(&mut self, source: &TextSource, edits: &[TextEdit]) -> Result<bool> {
+        let began = time::now();
+        let edits = &line_breaks::for_storing(self.as_str(), edits);
+        // A deletion can be repeated.
+        if edits.iter().all(|edit| edit.text.is_empty()) {
+            return Ok(false);
+        }
+
+        while let Some(StoredText { text, stock, .. }) = StoredText::read(source).await? {
+            if let Some(first) = self.text.find_saved(edits, &text).filter(|_| self.is_in(&stock)) {
+                self.text.on_saved(edits, Some(first));
+                self.version = None;
+                return Ok(true);
+            }
+            if time::now() >= began + DOUBT_WAIT && !self.may_catch_up(source, &stock, began) {
+                break;
+            }
+            time::sleep(LACKING_PAUSE).await;
+        }
+        Ok(false)
+    }
+
     /// Returns whether a copy has the record of this text, and not a later one under its key. An undo can change the generation.
     fn is_in(&self, stock: &TextStock) -> bool {
         stock.generation == self.stock.generation || stock.known.has_any_of(&self.text)
@@ -127,10 +152,17 @@ impl StoredText {
 
     /// A copy in this process never falls behind its own reads.
     fn may_catch_up(&self, source: &TextSource, stock: &TextStock, began: time::Instant) -> bool {
-        source.origin.records(source.vtable).local().is_none()
+        source.is_remote()
             && time::now() < began + LACKING_WAIT
             && self.is_in(stock)
             && !stock.known.has_all_of(&self.text)
+    }
+}
+
+impl TextSource {
+    /// Returns whether this is a client without a copy.
+    pub(super) fn is_remote(&self) -> bool {
+        self.origin.records(self.vtable).local().is_none()
     }
 }
 

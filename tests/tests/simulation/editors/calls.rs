@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use netabase::testing::{Cluster, Device};
+use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{ClientRules, Error, Result, Text, TextEdit, TextEditor, TextEvent};
 use serde_json::json;
 use tokio::time::sleep;
@@ -278,5 +278,70 @@ fn wrong_positions_and_fields_are_refused() {
         assert!(matches!(db.open_text::<Note>(KEY, |_| &OTHER).await, Err(Error::InvalidCall { .. })));
         assert!(db.open_text::<Note>((1, 2), |note| &note.body).await?.is_none());
         Ok(())
+    });
+}
+
+/// Regression: a shutdown returned `Ok` before the task of a dropped editor had saved.
+#[test]
+fn a_shutdown_saves_the_last_edits_or_fails() {
+    simulate(async |_| {
+        for kind in [Kind::Client, Kind::Copy, Kind::Device] {
+            let cluster = cluster_with("Agenda.").await?;
+            cluster.delay_messages(Duration::from_millis(400)..Duration::from_millis(500));
+            let device = Device::default();
+            let db = start(&cluster, kind, &device).await?;
+            let mut editor = open(&db).await?;
+            editor.insert(7, " Go")?;
+            tokio::task::yield_now().await;
+            editor.insert(10, ".")?;
+            drop(editor);
+            db.shutdown().await?;
+            assert_eq!(body(&start(&cluster, kind, &device).await?).await?.as_deref(), Some("Agenda. Go."), "{kind:?}");
+        }
+
+        let mut cluster = cluster_with("Agenda.").await?;
+        let db = cluster.client().await?;
+        let mut editor = open(&db).await?;
+        cluster.stop(0).await?;
+        editor.insert(7, " Go.")?;
+        assert!(db.shutdown().await.is_err());
+        assert_eq!(editor.text(), "Agenda. Go.");
+        Ok(())
+    });
+}
+
+/// Regression: after a save with an unknown outcome, the editor dropped all keys since then.
+#[test]
+fn a_client_types_through_a_rolling_restart() {
+    Simulation::seeds(4).run(async |mut random| {
+        let mut cluster = Cluster::<Note>::start(3).await?;
+        cluster.node(0).put_record(note("")).await?;
+        pause().await;
+        cluster.delay_messages(Duration::from_millis(20)..Duration::from_millis(40));
+        let mut editor = open(&cluster.client().await?).await?;
+
+        let typed = String::from_iter((0..60).map(|word| format!("w{word} ")));
+        let typing = async {
+            for key in typed.chars() {
+                type_key(&mut editor, key)?;
+                sleep(Duration::from_millis(200)).await;
+                editor.try_changed()?;
+            }
+            Result::<()>::Ok(())
+        };
+        let restarts = async {
+            for host in 0..3 {
+                sleep(Duration::from_millis(3_000 + random.below(200))).await;
+                cluster.stop(host).await?;
+                sleep(Duration::from_secs(10)).await;
+                cluster.restart(host).await?;
+            }
+            Ok(())
+        };
+        tokio::try_join!(typing, restarts)?;
+
+        events(&mut editor).await?;
+        assert_eq!((editor.text(), body(&cluster.node(0)).await?.as_deref()), (&*typed, Some(&*typed)));
+        Result::<()>::Ok(())
     });
 }

@@ -8,7 +8,7 @@
 //! | absent | live | a put or an insert: a contribution if it has merged values, and the plain fields | `write.rs`, `guess/beginning.rs` |
 //! | live | live | a save: the next contribution of this copy, and the plain fields unless an update has left them alone | `write.rs` |
 //! | live | live | the save of an editor: only the next contribution | `editors.rs` |
-//! | live | removed | a tombstone, and a *fate* that ends the authors so far. Their contributions stay for 30 days | `fate.rs`, `generations.rs` |
+//! | live | removed | a tombstone, and a *fate* that ends the authors so far. Their contributions and the *remains* of the plain fields stay for 30 days | `contributions.rs`, `remains.rs` |
 //! | live | moved | a put under another key, and a removal whose tombstone names that key | `guess/moves.rs` |
 //! | removed | returned | a save of an earlier read: a fate that undoes the removal, and the plain fields | `guess/beginning.rs`, `returns.rs` |
 //! | removed | returned | a later write to the plain fields whose copy had not received the removal | `late_saves.rs` |

@@ -40,9 +40,9 @@ pub struct KnownCharacters(BTreeMap<Author, u64>);
 impl KnownCharacters {
     pub(super) fn of(order: &Order) -> Self {
         let mut known = BTreeMap::new();
-        for (run, _) in order.runs() {
-            let end: &mut u64 = known.entry(run.author).or_default();
-            *end = run.numbers.end.max(*end);
+        for runs in order.runs_alone().chunk_by(|run, next| run.author == next.author) {
+            let end: &mut u64 = known.entry(runs[0].author).or_default();
+            *end = runs.iter().map(|run| run.numbers.end).fold(*end, u64::max);
         }
         KnownCharacters(known)
     }
@@ -62,10 +62,11 @@ impl KnownCharacters {
 
 impl IdentifiedText {
     pub(super) fn of(order: &Order) -> Self {
-        let shown = order.runs().filter(|(run, _)| run.bytes > 0);
-        let spans =
-            shown.map(|(run, text)| Span { author: run.author, numbers: run.numbers.clone(), bytes: text.len() });
-        IdentifiedText { spans: spans.collect(), text: order.text().to_owned() }
+        let mut spans = Vec::with_capacity(order.runs_alone().len());
+        for run in order.runs_alone().iter().filter(|run| run.bytes > 0) {
+            spans.push(Span { author: run.author, numbers: run.numbers.clone(), bytes: run.bytes as usize });
+        }
+        IdentifiedText { spans, text: order.text().to_owned() }
     }
 
     pub fn as_str(&self) -> &str {
@@ -83,6 +84,7 @@ impl IdentifiedText {
         let mut left = None;
         for Edit { range, text } in edits {
             self.text.get(reader.position..range.start).and(self.text.get(range.clone()))?;
+            left = reader.skip_spans_before(range.start).iter().rev().find_map(last_known).or(left);
             reader.read_to(range.start, |span| left = last_known(&span).or(left));
             if !text.is_empty() {
                 let right = reader.next.iter().chain(reader.later).find_map(first_known);
@@ -105,6 +107,7 @@ impl IdentifiedText {
         let mut spans = Vec::with_capacity(self.spans.len() + 2 * edits.len());
         let mut reader = Reader::new(self);
         for Edit { range, text } in edits {
+            spans.extend_from_slice(reader.skip_spans_before(range.start));
             reader.read_to(range.start, |span| spans.push(span));
             reader.read_to(range.end, drop);
 
@@ -126,14 +129,37 @@ impl IdentifiedText {
         }
     }
 
+    /// Returns the first character that a save of these edits has inserted, if a later version has that text at its place.
+    pub fn find_saved(&self, edits: &[Edit], newer: &IdentifiedText) -> Option<Character> {
+        let own = edits.iter().find(|edit| !edit.text.is_empty())?;
+
+        let mut removed = 0;
+        let mut inserted = 0;
+        for Edit { range, text } in self.edits_to(newer) {
+            if range.start <= own.range.end
+                && own.range.start <= range.end
+                && let Some(offset) = text.find(&own.text)
+            {
+                let mut reader = Reader::new(newer);
+                reader.read_to(range.start - removed + inserted + offset, drop);
+                return reader.next.map(|span| Character { author: span.author, number: span.numbers.start });
+            }
+            removed += range.len();
+            inserted += text.len();
+        }
+        None
+    }
+
     /// Returns the edits that lead to another version: they remove the characters that only this one has, and insert those of the other.
     pub fn edits_to(&self, newer: &IdentifiedText) -> Vec<Edit> {
-        let mut old = Reader::new(self);
-        let mut new = Reader::new(newer);
-        while old.next.is_some() && old.next == new.next {
-            old.read(u64::MAX);
-            new.read(u64::MAX);
-        }
+        // Most spans are equal, and need not be sorted.
+        let first = self.spans.iter().zip(&newer.spans).take_while(|(old, new)| old == new).count();
+        let later_pairs = self.spans[first..].iter().rev().zip(newer.spans[first..].iter().rev());
+        let last = later_pairs.take_while(|(old, new)| old == new).count();
+        let position = self.spans[..first].iter().map(|span| span.bytes).sum();
+
+        let mut old = Reader::of_spans(&self.text, position, &self.spans[first..self.spans.len() - last]);
+        let mut new = Reader::of_spans(&newer.text, position, &newer.spans[first..newer.spans.len() - last]);
         let in_old = CharacterSet::of(&old);
         let in_new = CharacterSet::of(&new);
 
@@ -208,12 +234,33 @@ struct Reader<'t> {
     /// The unread part of the current span.
     next: Option<Span>,
     later: &'t [Span],
+    all: &'t [Span],
 }
 
 impl<'t> Reader<'t> {
     fn new(text: &'t IdentifiedText) -> Self {
-        let later = text.spans.get(1..).unwrap_or_default();
-        Reader { text: &text.text, position: 0, next: text.spans.first().cloned(), later }
+        Reader::of_spans(&text.text, 0, &text.spans)
+    }
+
+    fn of_spans(text: &'t str, position: usize, spans: &'t [Span]) -> Self {
+        Reader { text, position, next: spans.first().cloned(), later: spans.get(1..).unwrap_or_default(), all: spans }
+    }
+
+    /// Skips and returns the spans that end before a position, if nothing was read yet. That is faster than `read_to`.
+    fn skip_spans_before(&mut self, position: usize) -> &'t [Span] {
+        if self.position > 0 {
+            return &[];
+        }
+
+        let mut start = 0;
+        let mut skipped = 0;
+        while let Some(span) = self.all.get(skipped).filter(|span| start + span.bytes < position) {
+            start += span.bytes;
+            skipped += 1;
+        }
+        let (before, rest) = self.all.split_at(skipped);
+        *self = Reader::of_spans(self.text, start, rest);
+        before
     }
 
     /// Reads up to this many characters of the current span.

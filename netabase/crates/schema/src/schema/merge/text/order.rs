@@ -69,6 +69,10 @@ impl Order {
         &self.incomplete
     }
 
+    pub(super) fn runs_alone(&self) -> &[Run] {
+        &self.runs
+    }
+
     /// Returns the runs with their texts.
     pub(super) fn runs(&self) -> impl Iterator<Item = (&Run, &str)> {
         self.runs.iter().scan(&*self.text, |rest, run| {
@@ -128,7 +132,7 @@ impl Order {
     fn isolate(&mut self, Character { author, number }: Character) -> Option<(usize, usize)> {
         let mut at = 0;
         let index = self.runs.iter().position(|run| {
-            let is_found = run.numbers.contains(&number) && run.author == author;
+            let is_found = is_among(number, &run.numbers) && run.author == author;
             at += if is_found { 0 } else { run.bytes as usize };
             is_found
         })?;
@@ -169,6 +173,11 @@ impl Order {
     }
 }
 
+/// Like `contains`, with one comparison. The first of two would hold for every other run, which a processor cannot predict.
+fn is_among(number: u64, numbers: &Range<u64>) -> bool {
+    number.wrapping_sub(numbers.start) < numbers.end.wrapping_sub(numbers.start)
+}
+
 /// Finds the characters at positions of the text.
 pub(super) struct Positions<'o> {
     order: &'o Order,
@@ -185,6 +194,10 @@ impl Positions<'_> {
     pub(super) fn find(&self, characters: &[Character]) -> Vec<Option<Range<usize>>> {
         let mut found = vec![None; characters.len()];
         for (run, end) in self.order.runs.iter().zip(&self.ends) {
+            // A keystroke names two characters. A binary search for each run would take most of its time.
+            if characters.len() <= 4 && !characters.iter().any(|character| is_among(character.number, &run.numbers)) {
+                continue;
+            }
             let first = characters.partition_point(|character| *character < run.character(run.numbers.start));
             for (character, bytes) in characters[first..].iter().zip(&mut found[first..]) {
                 if *character >= run.character(run.numbers.end) {

@@ -1,7 +1,7 @@
 //! Chooses the author of a contribution of this copy.
 //!
 //! An author has one contribution to a record. A removal ends it, and an undo can bring it back. So a copy that changes the record
-//! after a removal must keep that contribution, and becomes another author. Its fate has an author of its own, too.
+//! while that removal stands must keep that contribution, and becomes another author. Its fate has an author of its own, too.
 
 use bytes::Bytes;
 
@@ -35,6 +35,7 @@ pub(crate) fn next_author(
         let is_usable = verdict.ended_at(generation, author).is_none() && verdict.stand_in(author) < sequence;
         let is_full = |it: &Contribution| generation == FATE && it.changes.len() > FATE_BYTES_MAX;
         match stored_contribution(draft.rows(), record, key, author)?.map(|(_, stored)| stored) {
+            // A standing removal has ended this author, so the loop tries the next one.
             _ if !is_usable => {}
             None => break,
             Some(stored) if stored.generation == generation && !is_full(&stored) => return Ok((author, sequence)),

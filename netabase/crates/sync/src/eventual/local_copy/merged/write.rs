@@ -32,6 +32,7 @@ pub(crate) fn write_merged(
     basis: &Basis,
 ) -> Result<Outcome> {
     let sent_stamp = Stamp::of(write.payload());
+    // The basis says what the writer has read under this key. It is `Nothing` for a record that the app has built.
     let is_update = matches!(basis, Basis::Stored(_));
     let may_bring_back = *basis != Basis::Nothing && *sent_stamp.source() != StampSource::Binding;
     // An update has a stamp only if its merged fields come from an earlier read.
