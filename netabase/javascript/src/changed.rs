@@ -1,7 +1,5 @@
 //! The changes that a page has made to a record or a text since its read.
 
-use std::ops::Range;
-
 use netabase::JsonRecords;
 use serde::Deserialize;
 use serde_json::Value;

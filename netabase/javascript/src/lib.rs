@@ -32,7 +32,7 @@ use wasm_bindgen::prelude::*;
 #[doc(hidden)]
 pub use {wasm_bindgen, wasm_bindgen_futures};
 
-use crate::changed::{Origin, in_bytes};
+use crate::changed::Origin;
 use crate::failure::{coded, invalid, of_watch};
 pub use crate::open::Settings;
 pub use crate::streams::{Changes, LiveList, ScopeEvents};

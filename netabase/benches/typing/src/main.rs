@@ -1,6 +1,6 @@
 //! Measures what a keystroke costs as a text grows, next to yrs, and what a write costs after many starts.
 //!
-//! Run it on Linux with `cargo run --release --manifest-path netabase/benches/typing/Cargo.toml -- [EDITS [STARTS]]`.
+//! Run it on Linux with `cargo run --release --manifest-path netabase/benches/typing/Cargo.toml -- [KEYSTROKES [STARTS]]`.
 //! The files are in `TMPDIR`. The CPU time is that of the whole process, so it includes both devices and the kernel.
 
 mod session;
@@ -32,9 +32,11 @@ struct Note {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result {
     let argument = |position, default| std::env::args().nth(position).map_or(Ok(default), |word| word.parse());
-    let (edits, starts) = (argument(1, 100_000)?, argument(2, 1_000)?);
+    let keystrokes = argument(1, 2_000)?;
+    let starts = argument(2, 1_000)?;
+
     let directory = tempfile::tempdir()?;
-    typing::compare(directory.path(), &session::generate(edits)).await?;
+    typing::compare(directory.path(), keystrokes).await?;
     starts::compare(directory.path(), starts as u64).await
 }
 

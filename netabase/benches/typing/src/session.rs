@@ -1,5 +1,7 @@
 //! A generated typing session: words, corrections with the backspace key, and jumps of the cursor.
 
+use std::ops::Range;
+
 use netabase::testing::Random;
 
 /// How often the cursor jumps to a random place, and how often a correction begins, per thousand keystrokes.
@@ -15,10 +17,11 @@ pub(crate) enum Keystroke {
     Remove(usize),
 }
 
-pub(crate) fn generate(keystrokes: usize) -> Vec<Keystroke> {
+/// Types without end into a text of this length.
+pub(crate) fn keystrokes(mut length: usize) -> impl Iterator<Item = Keystroke> {
     let mut random = Random::new(1);
-    let (mut length, mut cursor, mut to_remove) = (0, 0, 0);
-    let next = || {
+    let (mut cursor, mut to_remove) = (length / 2, 0);
+    let next = move || {
         if to_remove == 0 && random.happens(JUMPS) {
             cursor = random.index(length + 1);
         }
@@ -32,5 +35,25 @@ pub(crate) fn generate(keystrokes: usize) -> Vec<Keystroke> {
         (length, cursor) = (length + 1, cursor + 1);
         Keystroke::Insert(cursor - 1, LETTERS[random.index(LETTERS.len())].into())
     };
-    std::iter::repeat_with(next).take(keystrokes).collect()
+    std::iter::repeat_with(next)
+}
+
+/// Returns the keystrokes that fill an empty text up to this length.
+pub(crate) fn filling(bytes: usize) -> Vec<Keystroke> {
+    let mut length = 0;
+    let is_needed = |keystroke: &Keystroke| {
+        length = if matches!(keystroke, Keystroke::Insert(..)) { length + 1 } else { length - 1 };
+        length <= bytes
+    };
+    keystrokes(0).take_while(is_needed).collect()
+}
+
+impl Keystroke {
+    /// Returns the range that it replaces, and the new text.
+    pub(crate) fn edit(self) -> (Range<usize>, String) {
+        match self {
+            Keystroke::Insert(at, letter) => (at..at, letter.into()),
+            Keystroke::Remove(at) => (at..at + 1, String::new()),
+        }
+    }
 }

@@ -1,28 +1,37 @@
-//! One device types. After each keystroke, another one reads the whole text.
+//! One device types into a text of 5 KB and into one of 100 KB. Another device shows each keystroke before the next one.
 //!
 //! Both nodes of Netabase sync each keystroke to their disks, and are connected by loopback TCP. Its bytes are those of both
 //! directions, with encryption and the regular comparisons. The documents of yrs are in memory, and its bytes are those of the
 //! update alone.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::SlowLink;
-use netabase::{Changes, NetworkKey};
+use netabase::{NetworkKey, TextEditor};
 use yrs::updates::decoder::Decode as _;
 use yrs::{Doc, GetString as _, Text as _, TextRef, Transact as _, Update};
 
-use crate::session::Keystroke;
+use crate::session::{self, Keystroke};
 use crate::{Note, Result, cpu_time, micros};
 
-/// The first and the last fifth are typed in turns of this many keystrokes, so that a busy machine slows both.
-const TURN_KEYSTROKES: usize = 500;
+const SIZES: [usize; 2] = [5_000, 100_000];
+/// Both texts get their keystrokes in turns of this many, so that a busy machine slows both.
+const TURN_KEYSTROKES: usize = 200;
+
+/// How a text has reached its size. A typed one has many more pieces and deleted characters.
+#[derive(Clone, Copy, Debug)]
+enum Origin {
+    Pasted,
+    Typed,
+}
 
 /// Two devices with the same text.
 trait Pair {
-    /// Returns the number of bytes that were sent.
-    async fn press(&mut self, keystroke: Keystroke) -> Result<u64>;
+    /// Waits until the other device shows the edit. Returns the number of bytes that were sent.
+    async fn replace(&mut self, range: Range<usize>, text: &str) -> Result<u64>;
 
     /// Stops the devices, and returns the text of the reader.
     async fn end(self) -> Result<String>;
@@ -36,45 +45,74 @@ struct Costs {
     sent: Vec<u64>,
 }
 
-pub(crate) async fn compare(directory: &Path, session: &[Keystroke]) -> Result {
-    println!("per keystroke           CPU µs   written   sent: mean    p95    max");
-    let nodes = [Nodes::start(&directory.join("first")).await?, Nodes::start(&directory.join("last")).await?];
-    let ours = measure("Netabase", nodes, session).await?;
-    let theirs = measure("yrs", [Documents::new(), Documents::new()], session).await?;
-    assert!(ours == theirs, "the texts differ");
-    println!("The text has {} bytes after the first fifth, and {} at the end.", ours[0].len(), ours[1].len());
+pub(crate) async fn compare(directory: &Path, keystrokes: usize) -> Result {
+    println!("per keystroke              CPU µs   written   sent: mean    p95    max");
+    for origin in [Origin::Pasted, Origin::Typed] {
+        let start = async |bytes| Nodes::start(&directory.join(format!("{origin:?} {bytes}"))).await;
+        let ours = measure("Netabase", [start(SIZES[0]).await?, start(SIZES[1]).await?], origin, keystrokes).await?;
+        let theirs = measure("yrs", [Documents::new(), Documents::new()], origin, keystrokes).await?;
+        assert!(ours == theirs, "the texts differ");
+    }
     Ok(())
 }
 
-/// Types the first fifth of the session on one pair, and all of it on the other. Returns their texts.
-async fn measure(name: &str, [mut young, mut old]: [impl Pair; 2], session: &[Keystroke]) -> Result<[String; 2]> {
-    let (fifth, [mut first, mut earlier, mut last]) = (session.len() / 5, <[Costs; 3]>::default());
-    let (earlier_keystrokes, last_keystrokes) = session.split_at(session.len() - fifth);
-    earlier.add(&mut old, earlier_keystrokes).await?;
-    for (of_first, of_last) in session[..fifth].chunks(TURN_KEYSTROKES).zip(last_keystrokes.chunks(TURN_KEYSTROKES)) {
-        first.add(&mut young, of_first).await?;
-        last.add(&mut old, of_last).await?;
+/// Returns the final texts.
+async fn measure(name: &str, mut pairs: [impl Pair; 2], origin: Origin, keystrokes: usize) -> Result<Vec<String>> {
+    for (pair, bytes) in pairs.iter_mut().zip(SIZES) {
+        fill(pair, origin, bytes).await?;
     }
-    for (part, Costs { cpu, written_bytes, mut sent }) in
-        [("first fifth", first), ("fifths 1 to 4", earlier), ("last fifth", last)]
-    {
-        sent.sort_unstable();
-        let (count, max) = (sent.len(), *sent.last().ok_or("the session needs at least 5 keystrokes")?);
-        let (cpu, written) = (micros(cpu, count), written_bytes / count as u64);
-        let (mean, p95) = (sent.iter().sum::<u64>() / count as u64, sent[count * 95 / 100]);
-        println!("{name:<9}{part:<14}{cpu:>7.1} {written:>9} {mean:>12} {p95:>6} {max:>6}");
+
+    let mut sessions = SIZES.map(session::keystrokes);
+    let mut costs = <[Costs; 2]>::default();
+    for _ in 0..keystrokes.div_ceil(TURN_KEYSTROKES) {
+        for ((pair, session), costs) in pairs.iter_mut().zip(&mut sessions).zip(&mut costs) {
+            costs.add(pair, session.take(TURN_KEYSTROKES)).await?;
+        }
     }
-    Ok([young.end().await?, old.end().await?])
+
+    let mut texts = Vec::new();
+    for ((pair, costs), bytes) in pairs.into_iter().zip(costs).zip(SIZES) {
+        costs.print(&format!("{name:<9}{origin:?} {} KB", bytes / 1_000))?;
+        texts.push(pair.end().await?);
+    }
+    Ok(texts)
+}
+
+async fn fill(pair: &mut impl Pair, origin: Origin, bytes: usize) -> Result {
+    let mut pasted = String::new();
+    for (range, text) in session::filling(bytes).into_iter().map(Keystroke::edit) {
+        match origin {
+            Origin::Pasted => pasted.replace_range(range, &text),
+            Origin::Typed => _ = pair.replace(range, &text).await?,
+        }
+    }
+    if !pasted.is_empty() {
+        pair.replace(0..0, &pasted).await?;
+    }
+    Ok(())
 }
 
 impl Costs {
-    async fn add(&mut self, pair: &mut impl Pair, keystrokes: &[Keystroke]) -> Result {
+    async fn add(&mut self, pair: &mut impl Pair, keystrokes: impl Iterator<Item = Keystroke>) -> Result {
         let (written, cpu) = (written_bytes()?, cpu_time());
-        for keystroke in keystrokes {
-            self.sent.push(pair.press(*keystroke).await?);
+        for (range, text) in keystrokes.map(Keystroke::edit) {
+            self.sent.push(pair.replace(range, &text).await?);
         }
         self.cpu += cpu_time() - cpu;
         self.written_bytes += written_bytes()? - written;
+        Ok(())
+    }
+
+    fn print(mut self, label: &str) -> Result {
+        self.sent.sort_unstable();
+        let count = self.sent.len();
+        let max = *self.sent.last().ok_or("pass at least one keystroke")?;
+        let mean = self.sent.iter().sum::<u64>() / count as u64;
+        let p95 = self.sent[count * 95 / 100];
+
+        let cpu = micros(self.cpu, count);
+        let written = self.written_bytes / count as u64;
+        println!("{label:<26}{cpu:>7.1} {written:>9} {mean:>12} {p95:>6} {max:>6}");
         Ok(())
     }
 }
@@ -89,7 +127,8 @@ struct Nodes {
     writer: Netabase<Note>,
     reader: Netabase<Note>,
     link: SlowLink,
-    changes: Changes<Note>,
+    typed: TextEditor,
+    shown: TextEditor,
 }
 
 impl Nodes {
@@ -105,27 +144,27 @@ impl Nodes {
             writer.put_record(Note { opened: 1.into(), ..Note::default() }).await?;
             changes.next().await.ok_or("the reader has stopped")??;
         }
-        Ok(Nodes { writer, reader, link, changes })
+
+        let open = async |db: &Netabase<Note>| -> Result<TextEditor> {
+            Ok(db.open_text::<Note>(0, |note| &note.body).await?.ok_or("the note is missing")?)
+        };
+        Ok(Nodes { typed: open(&writer).await?, shown: open(&reader).await?, writer, reader, link })
     }
 }
 
 impl Pair for Nodes {
-    async fn press(&mut self, keystroke: Keystroke) -> Result<u64> {
+    async fn replace(&mut self, range: Range<usize>, text: &str) -> Result<u64> {
         let sent = self.link.bytes();
-        let press = move |note: &mut Note| match keystroke {
-            Keystroke::Insert(at, letter) => note.body.insert(at, &letter.to_string()),
-            Keystroke::Remove(at) => note.body.remove(at..at + 1),
-        };
-        self.writer.update_record::<Note>(0, press).await?;
-        self.changes.next().await.ok_or("the reader has stopped")??;
+        self.typed.replace(range, text)?;
+        self.typed.saved().await?;
+        self.shown.changed().await?;
         Ok(self.link.bytes() - sent)
     }
 
     async fn end(self) -> Result<String> {
-        let note = self.reader.get_record::<Note>(0).await?.ok_or("the note is missing")?;
         self.reader.shutdown().await?;
         self.writer.shutdown().await?;
-        Ok(note.body.into())
+        Ok(self.shown.text().to_owned())
     }
 }
 
@@ -144,12 +183,13 @@ impl Documents {
 }
 
 impl Pair for Documents {
-    async fn press(&mut self, keystroke: Keystroke) -> Result<u64> {
+    async fn replace(&mut self, range: Range<usize>, inserted: &str) -> Result<u64> {
         let ((writer, typed), (reader, text)) = (&self.writer, &self.reader);
         let mut transaction = writer.transact_mut();
-        match keystroke {
-            Keystroke::Insert(at, letter) => typed.insert(&mut transaction, at.try_into()?, &letter.to_string()),
-            Keystroke::Remove(at) => typed.remove_range(&mut transaction, at.try_into()?, 1),
+        if inserted.is_empty() {
+            typed.remove_range(&mut transaction, range.start.try_into()?, range.len().try_into()?);
+        } else {
+            typed.insert(&mut transaction, range.start.try_into()?, inserted);
         }
         let update = transaction.encode_update_v1();
         drop(transaction);
