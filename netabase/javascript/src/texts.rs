@@ -65,6 +65,7 @@ impl Connection {
         stamp: Option<String>,
         follows_save: Option<bool>,
         characters: Option<String>,
+        is_retry: Option<bool>,
     ) -> Result<Option<String>, JsError> {
         let records = self.once(&operation)?;
         let key = json(&key)?;
@@ -74,7 +75,10 @@ impl Connection {
         {
             let edits = in_bytes(&before, edits);
             if let Some(characters) = characters {
-                match records.save_open_text(&record_type, &key, &field, &characters, &edits).await {
+                match records
+                    .save_open_text(&record_type, &key, &field, &characters, &edits, is_retry == Some(true))
+                    .await
+                {
                     Err(Error::UpgradePending { .. }) => {}
                     saved => return saved.map(Some).map_err(coded),
                 }

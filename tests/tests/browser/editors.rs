@@ -1,6 +1,7 @@
 //! Users type into text areas with `bindText`. The keys come from the browser, as those of a keyboard do.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use netabase_tests::{Random, TestError};
 use serde_json::json;
@@ -70,6 +71,17 @@ impl Editor {
         records.update_record("post", &json!(1), &json!({ "body": body })).await.map(drop).map_err(failed)
     }
 
+    /// Like `receive`, where a comparison of both texts could find other edits.
+    async fn receive_edits(&mut self, edits: &[(Range<usize>, &str)], expected: &str) -> Result<(), TestError> {
+        let records = self.site.member.json().map_err(failed)?;
+        let post = records.get_record("post", &json!(1)).await.map_err(failed)?.unwrap_or_default();
+        let before = post["body"].as_str().unwrap_or_default();
+
+        let edits = Vec::from_iter(edits.iter().map(|(range, text)| (range.clone(), text.to_string())));
+        records.edit_text("post", &json!(1), "body", before, &edits, None, false).await.map_err(failed)?;
+        self.expect(expected)
+    }
+
     /// Lets others change the text to this one, and expects its selection.
     async fn receive(&mut self, expected: &str) -> Result<(), TestError> {
         self.edit_at_member(&expected.replace(['[', ']'], "")).await?;
@@ -86,12 +98,19 @@ async fn the_selection_stays_between_the_edits_of_others() -> Result<(), TestErr
     editor.press(Key::Character('s'), "😀one twos[] three!")?;
 
     editor.run("editor.area.setSelectionRange(6, 10, 'backward')")?;
-    editor.receive("😁one ten [twos], three").await?;
+    editor
+        .receive_edits(&[(0..4, "😁"), (8..8, "ten "), (12..12, ","), (18..19, "")], "😁one ten [twos], three")
+        .await?;
     editor.run("equal(editor.area.selectionDirection, 'backward')")?;
 
     let lines = (0..400).map(|number| format!("line {number}\n")).collect::<Vec<_>>().concat();
-    editor.receive(&format!("{lines}😁one ten [twos], three{lines}")).await?;
-    editor.receive(&format!("A{lines}ten [twos], four{lines}Z")).await?;
+    editor
+        .receive_edits(&[(0..0, &lines), (23..23, &lines)], &format!("{lines}😁one ten [twos], three{lines}"))
+        .await?;
+    let at = lines.len();
+    let end = 2 * at + 23;
+    let edits = [(0..0, "A"), (at..at + 8, ""), (at + 18..at + 23, "four"), (end..end, "Z")];
+    editor.receive_edits(&edits, &format!("A{lines}ten [twos], four{lines}Z")).await?;
     editor.press(Key::Backspace, &format!("A{lines}ten [], four{lines}Z"))?;
     editor.site.stop().await
 }

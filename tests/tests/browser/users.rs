@@ -132,7 +132,10 @@ async fn a_page_from_the_cache_follows_a_renewal_and_a_logout() -> Result<(), Te
         site.run(&cached, &format!("until(async () => await {OWNERS} === 'bob')"))?;
 
         site.run(&cached, "setCached(true)")?;
+        site.run(&cached, "storage = JSON.stringify(localStorage)")?;
         site.run(&other, "db.setToken('').then(db.close)")?;
+        // The local storage of another process can change later than a message arrives.
+        site.run(&cached, "until(() => JSON.stringify(localStorage) !== storage)")?;
         site.run(&cached, "until(() => life.dropped.at(-1) === '').then(() => setCached(false))")?;
         assert_eq!(site.run(&cached, OWNERS)?, "");
         site.run(&cached, "db.close()")?;

@@ -80,8 +80,8 @@ export function database(calls, persistent) {
                 const [stored, stamp = null, isMerged = false] = Array.isArray(read) ? read : [read];
                 return { stored, characters: null, edits: null, stamp, isMerged };
             },
-            write: ({ before, after, edits, characters, stamp, followsSave }) =>
-                make("editText", operation(), ...place, encode([before, after], field), edits, stamp, followsSave, characters),
+            write: ({ before, after, edits, characters, stamp, followsSave, isRetry }) =>
+                make("editText", operation(), ...place, encode([before, after], field), edits, stamp, followsSave, characters, isRetry),
             delayCalls: (written) => turns.delay(type, written),
             changes: (signal) => live(type, { equals: key }, { signal }),
         };

@@ -33,6 +33,7 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {string | null} characters Those of `before`.
  * @property {string | null} stamp
  * @property {boolean} followsSave Whether `before` is the `after` of the last write, and not a read.
+ * @property {boolean} isRetry Whether the same write has had an unknown outcome. The worker then looks for its text first.
  */
 
 /**
@@ -42,6 +43,7 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {string | null} characters Those of `stored`.
  * @property {"read" | "save" | "failedSave"} source Where `stored` comes from.
  * @property {boolean} isMerged That of the last read.
+ * @property {TextWrite} [inDoubt] The last write, if it must be retried.
  */
 
 /**
@@ -167,24 +169,40 @@ export class TextBinding {
         }
     }
 
+    /** @returns {Promise<void>} */
     async #write() {
         const editing = this.#editing;
         // After a failed save, only a read shows where the next keys belong.
         if (!editing || this.#deferred !== undefined || editing.source === "failedSave") return;
+
+        if (editing.inDoubt) {
+            await this.#send(editing, editing.inDoubt);
+            return this.#write();
+        }
 
         const { draft, stored, characters } = editing;
         const unsent = draft.beginWrite();
         if (unsent.length === 0) return;
 
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
-        const edited = applyEdits(stored, edits);
+        const after = applyEdits(stored, edits);
+        const followsSave = editing.source === "save";
+        await this.#send(editing, { before: stored, after, edits, characters, stamp: this.#stamp, followsSave, isRetry: false });
+    }
+
+    /**
+     * @param {Editing} editing
+     * @param {TextWrite} write
+     */
+    async #send(editing, write) {
+        const { draft } = editing;
         this.#isWriting = true;
         try {
-            const write = { before: stored, after: edited, edits, characters, stamp: this.#stamp, followsSave: editing.source === "save" };
             editing.characters = (await this.#field.write(write)) ?? null;
             editing.source = "save";
         } catch (/** @type {any} */ error) {
-            if (isPassing(error) && error.code !== "OutcomeUnknown") throw error;
+            if (error.code === "OutcomeUnknown" && write.characters !== null) editing.inDoubt = { ...write, isRetry: true };
+            if (isPassing(error) && (error.code !== "OutcomeUnknown" || editing.inDoubt)) throw error;
             // A second write would fail again, or might count twice. If the field lacks the edits, the next read reverts them.
             this.#onError(Object.assign(error, { text: draft.shown }));
             // The key may have another record, which must get neither the later keys nor an undo.
@@ -195,7 +213,8 @@ export class TextBinding {
             this.#isWriting = false;
         }
         draft.finishWrite();
-        editing.stored = edited;
+        editing.stored = write.after;
+        editing.inDoubt = undefined;
     }
 
     /**

@@ -123,7 +123,7 @@ impl StoredText {
     }
 
     /// Takes the edits of a save with an unknown outcome if the stored text has them, and returns whether it has.
-    pub(super) async fn confirm(&mut self, source: &TextSource, edits: &[TextEdit]) -> Result<bool> {
+    pub(in crate::handle) async fn confirm(&mut self, source: &TextSource, edits: &[TextEdit]) -> Result<bool> {
         let began = time::now();
         let edits = &line_breaks::for_storing(self.as_str(), edits);
         // A deletion can be repeated.

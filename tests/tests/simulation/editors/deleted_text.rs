@@ -83,7 +83,7 @@ fn the_daily_pass_drops_the_deleted_words_of_a_long_text_on_all_nodes() {
             // A pass follows each start.
             cluster.stop(round % 3).await?;
             cluster.restart(round % 3).await?;
-            pause().await;
+            sleep(Duration::from_secs(60)).await;
 
             for node in (0..3).map(|host| cluster.node(host)) {
                 let (_, backup) = node.backup_to(Vec::new()).await?;

@@ -251,13 +251,18 @@ impl LocalCopy {
     }
 
     /// Lets this copy drop deleted text for all others. A client may have no right to such writes.
-    pub(super) fn drop_deleted_text(&mut self) {
-        self.writes.track_changed_records();
+    pub(super) fn drop_deleted_text(&mut self, may_drop: merged::MayDropText) {
+        self.writes.track_changed_records(ChangedRecords::new(may_drop));
+    }
+
+    /// Returns whether deleted text waits for the next pass of [`Batch::drop_old`].
+    pub(super) fn take_due_text_pass(&mut self) -> bool {
+        self.writes.changed_records().is_some_and(ChangedRecords::take_due_pass)
     }
 
     /// Returns the time until the next [`Batch::drop_rested_text`], if there may be work for it.
     pub(super) fn text_rest(&mut self) -> Option<Duration> {
-        self.writes.changed_records().filter(|changed| !changed.is_empty()).map(|_| ChangedRecords::REST)
+        self.writes.changed_records().filter(|changed| changed.has_work()).map(|_| ChangedRecords::REST)
     }
 
     /// Moves the copy into the budget of its node or client.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::layout;
 use super::row::{Content, Row, WritePosition};
 use crate::memory::{Memory, Part, Share};
+use crate::schema::merge::value_hash;
 use crate::storage::{Base, Patch, Rows};
 
 /// A smaller contribution is sent whole.
@@ -23,8 +24,8 @@ pub(super) const RESTORED_BYTES_MAX: usize = 5 << 20;
 /// Makes the changes of a contribution from earlier ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RowPatch {
-    /// The sequence of the earlier contribution. For a relayed row, it is a hash of the result instead: a device may have given
-    /// two members different contributions with one sequence.
+    /// A hash of the result, since two contributions can have one sequence: a node drops deleted text from one, and a device may
+    /// give two members different ones. For a row that is not relayed, 0.1.5 and earlier have the sequence of the base here.
     check: u64,
     patch: Patch,
 }
@@ -78,7 +79,7 @@ impl RecentContributions {
         let patch = base.and_then(|base| {
             let changes = &contribution.changes;
             let patch = Base::new(base.changes.clone()).patch_to(changes, changes.len() / 2)?;
-            Some(RowPatch { check: if row.author.is_some() { hash(changes) } else { base.sequence }, patch })
+            Some(RowPatch { check: hash(row, changes), patch })
         });
 
         self.keep(row);
@@ -138,12 +139,11 @@ impl RowPatch {
 
     fn apply(&self, row: &mut Row, base_sequence: u64, base: &Bytes, bytes_max: usize) -> Option<usize> {
         let changes = match row.author {
-            None if base_sequence != self.check => None,
             // The receiver may have the result already, from its own upload or from another member.
             Some((_, sequence)) if sequence == base_sequence => Some(base.clone()),
             _ => self.patch.apply(base, bytes_max),
         }?;
-        if changes.len() > bytes_max || row.author.is_some() && hash(&changes) != self.check {
+        if changes.len() > bytes_max || hash(row, &changes) != self.check {
             return None;
         }
 
@@ -157,8 +157,40 @@ fn row_key(row: &Row) -> Bytes {
     layout::contribution_key(row.record, &row.key, row.author().0)
 }
 
-fn hash(changes: &[u8]) -> u64 {
+fn hash(row: &Row, changes: &[u8]) -> u64 {
+    // An author cannot gain anything by a collision in its own row.
+    if row.author.is_none() {
+        return value_hash(changes);
+    }
+
     let mut hash = [0; 8];
     blake3::Hasher::new().update(changes).finalize_xof().fill(&mut hash);
     u64::from_be_bytes(hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::eventual::row::{Contribution, Generation, Timestamp};
+    use crate::schema::RecordId;
+
+    fn row(sequence: u64, changes: &str) -> Row {
+        let contribution = Contribution { generation: Generation::default(), changes: changes.to_owned().into() };
+        Row::new(RecordId(1), Bytes::new(), Timestamp::default(), sequence, Content::Contribution(contribution))
+    }
+
+    /// Regression: a node had dropped deleted text from the base, and the next key of its author garbled a letter.
+    #[test]
+    fn a_patch_fits_no_other_contribution_with_the_same_sequence() {
+        let base = "The quick brown fox jumps over the lazy dog, and the password is tulip-4711.";
+        let whole = row(2, &format!("{base}!"));
+        let mut sent = RecentContributions::new(1, &Memory::default());
+        sent.keep(&row(1, base));
+        let mut short = whole.clone();
+        let patch = sent.shorten(&mut short, |_| true).expect("only one letter is new");
+
+        assert_eq!(patch.apply(&mut short, 1, &base.replace("tulip", "daisy").into(), usize::MAX), None);
+        assert!(patch.apply(&mut short, 1, &base.into(), usize::MAX).is_some());
+        assert_eq!(short, whole);
+    }
 }

@@ -226,13 +226,15 @@ impl EventualStore {
         let (audits, audit_requests) = mpsc::channel(1);
         let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_memory(&parts.memory, scratch_folder);
         let mut copy = copy.with_role(role).with_read_rules(read_rules);
-        if peers.is_cluster() || peers.gossip.is_some() {
-            copy.drop_deleted_text();
-        }
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
 
         let peers = Arc::new(peers);
+        if peers.is_cluster() || peers.gossip.is_some() {
+            let peers = Arc::clone(&peers);
+            let network = parts.network.clone();
+            copy.drop_deleted_text(Box::new(move || peers.all_check_patches(&network)));
+        }
         let (unsent, own_rows) = {
             let peers = Arc::clone(&peers);
             let network = parts.network.clone();

@@ -46,7 +46,7 @@ impl JsonRecords {
         }
     }
 
-    /// Returns the characters after these edits.
+    /// Returns the characters after these edits. `is_retry` says that a call with the same ones had an unknown outcome.
     pub async fn save_open_text(
         &self,
         record_type: &str,
@@ -54,9 +54,13 @@ impl JsonRecords {
         field: &str,
         characters: &str,
         edits: &[TextEdit],
+        is_retry: bool,
     ) -> Result<String> {
         let mut stored = decode(characters)?;
-        stored.save(&self.text_source(record_type, key, field)?, self.request, edits).await?;
+        let source = self.text_source(record_type, key, field)?;
+        if !(is_retry && stored.confirm(&source, edits).await?) {
+            stored.save(&source, self.request, edits).await?;
+        }
         encode(&stored)
     }
 

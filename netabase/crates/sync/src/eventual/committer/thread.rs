@@ -114,6 +114,9 @@ impl CommitterThread {
             }
             if texts_due.take_if(|due| *due <= Instant::now()).is_some() {
                 self.drop_rested_text().await?;
+                if self.copy.take_due_text_pass() {
+                    pass = CleanupPass { next: None, due: Instant::now() };
+                }
             }
             texts_due = texts_due.or_else(|| Some(Instant::now() + self.copy.text_rest()?));
             let fold_due = next_fold.max(Instant::now() + FOLD_DELAY);

@@ -44,6 +44,7 @@ mod write;
 pub(super) use self::arrivals::{Aftermath, ArrivingRemoval};
 pub(super) use self::blank::{BLANK, BLANK_SEQUENCE, written_sequence};
 pub(super) use self::contributions::Contributions;
+pub(in crate::eventual) use self::deleted_text::MayDropText;
 pub(super) use self::deleted_text::{ChangedRecords, drop_deleted_text, drop_rested_text};
 pub(super) use self::editors::{read_text, save_text};
 pub use self::erasure::has_removed_fields;

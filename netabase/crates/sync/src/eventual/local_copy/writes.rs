@@ -99,8 +99,8 @@ impl Writes {
         &mut self.remains
     }
 
-    pub(super) fn track_changed_records(&mut self) {
-        self.changed_records = Some(ChangedRecords::default());
+    pub(super) fn track_changed_records(&mut self, changed: ChangedRecords) {
+        self.changed_records = Some(changed);
     }
 
     pub(super) fn changed_records(&mut self) -> Option<&mut ChangedRecords> {

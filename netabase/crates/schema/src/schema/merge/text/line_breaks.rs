@@ -34,11 +34,14 @@ pub fn for_storing(old: &str, edits: &[Edit]) -> Vec<Edit> {
 }
 
 /// Moves each insertion of whole lines before the line break that precedes it. So a cursor at the start of a line stays in that line.
+///
+/// The end of the text is no line yet. Two users may both have pressed Enter there, and each must stay after the own break.
 pub fn for_showing(old: &str, mut edits: Vec<Edit>) -> Vec<Edit> {
     let mut last_end = None;
     for Edit { range, text } in &mut edits {
         let is_apart = last_end.replace(range.end).is_none_or(|end| end + 1 < range.start);
-        if is_apart && range.start == range.end && text.ends_with('\n') && old[..range.start].ends_with('\n') {
+        let is_before_line = range.start == range.end && range.end < old.len() && old[..range.start].ends_with('\n');
+        if is_apart && is_before_line && text.ends_with('\n') {
             *range = range.start - 1..range.end - 1;
             *text = format!("\n{}", &text[..text.len() - 1]);
         }

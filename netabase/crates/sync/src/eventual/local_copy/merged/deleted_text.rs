@@ -24,30 +24,52 @@ use crate::schema::merge::has_texts;
 const EARLY_BYTES_MAX: usize = 16 << 10;
 const RECORDS_MAX: usize = 1_024;
 
-/// The records that have got a contribution lately, each with whether that was since the last check.
-#[derive(Default)]
-pub(crate) struct ChangedRecords(BTreeMap<(RecordId, Bytes), bool>);
+/// Returns whether no other node runs 0.1.5 or earlier. Such a node would apply the next patch of an author to the shorter contribution.
+pub(crate) type MayDropText = Box<dyn Fn() -> bool + Send>;
+
+pub(crate) struct ChangedRecords {
+    /// The records that have got a contribution lately, each with whether that was since the last check.
+    recent: BTreeMap<(RecordId, Bytes), bool>,
+    may_drop: MayDropText,
+    /// Whether `may_drop` has held a record back.
+    needs_pass: bool,
+}
 
 impl ChangedRecords {
     /// The time between two checks. A record that has rested from one to the next has no typist who would resend its text.
     pub(crate) const REST: Duration = Duration::from_secs(45);
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(crate) fn new(may_drop: MayDropText) -> Self {
+        ChangedRecords { recent: BTreeMap::new(), may_drop, needs_pass: false }
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        self.needs_pass || !self.recent.is_empty()
+    }
+
+    /// Returns whether a pass over all records must find those that were held back.
+    pub(crate) fn take_due_pass(&mut self) -> bool {
+        (self.may_drop)() && std::mem::take(&mut self.needs_pass)
+    }
+
+    fn holds_back(&mut self) -> bool {
+        let holds_back = !(self.may_drop)();
+        self.needs_pass |= holds_back;
+        holds_back
     }
 
     pub(crate) fn add(&mut self, record: RecordId, key: &Bytes) {
-        if let Some(is_recent) = self.0.get_mut(&(record, key.clone())) {
+        if let Some(is_recent) = self.recent.get_mut(&(record, key.clone())) {
             *is_recent = true;
-        } else if self.0.len() < RECORDS_MAX {
+        } else if self.recent.len() < RECORDS_MAX {
             // The key may share the memory of a whole page.
-            self.0.insert((record, Bytes::copy_from_slice(key)), true);
+            self.recent.insert((record, Bytes::copy_from_slice(key)), true);
         }
     }
 
     fn take_rested(&mut self) -> Vec<(RecordId, Bytes)> {
         let mut rested = Vec::new();
-        self.0.retain(|record, is_recent| {
+        self.recent.retain(|record, is_recent| {
             if !*is_recent {
                 rested.push(record.clone());
             }
@@ -93,6 +115,9 @@ pub(crate) fn drop_deleted_text(
         let row = contribution_by(draft.rows(), record, key, author)?;
         let Some(row) = row.filter(|row| row.author() == (author, sequence)) else { continue };
 
+        if writes.changed_records().is_some_and(ChangedRecords::holds_back) {
+            break;
+        }
         if own.outrank(draft, writes, &row)? {
             merges.forget(record, key);
             let content = Content::Contribution(Contribution { generation: stored.generation, changes });
