@@ -16,7 +16,8 @@ pub(super) struct OldNote {
     #[netabase(key)]
     pub(super) id: u64,
     pub(super) title: String,
-    pub(super) trashed_on: Option<u64>,
+    pub(super) is_trashed: bool,
+    pub(super) touched_on: u64,
     #[netabase(merge)]
     pub(super) body: Text,
 }
@@ -29,7 +30,8 @@ pub(super) struct Note {
     #[netabase(key)]
     id: u64,
     title: String,
-    trashed_on: Option<u64>,
+    is_trashed: bool,
+    touched_on: u64,
     #[netabase(merge)]
     body: Text,
     #[netabase(since = 2)]
@@ -64,8 +66,14 @@ impl App {
     pub(super) async fn notes(&self) -> Result<Vec<OldNote>> {
         use netabase::Record as _;
         in_app!(self, |db| {
-            let old =
-                |it: N| OldNote { team: it.team, id: it.id, title: it.title, trashed_on: it.trashed_on, body: it.body };
+            let old = |N { team, id, title, is_trashed, touched_on, body, .. }| OldNote {
+                team,
+                id,
+                title,
+                is_trashed,
+                touched_on,
+                body,
+            };
             Ok(db.query(N::all()).await?.into_iter().map(old).collect())
         })
     }
@@ -79,8 +87,11 @@ impl App {
     }
 
     /// A click. Returns whether the note exists.
-    pub(super) async fn set_trashed(&self, id: u64, day: Option<u64>) -> Result<bool> {
-        in_app!(self, |db| Ok(db.update_record::<N>((TEAM, id), move |note| note.trashed_on = day).await?.is_some()))
+    pub(super) async fn set_trashed(&self, id: u64, is_trashed: bool, day: u64) -> Result<bool> {
+        in_app!(self, |db| {
+            let click = move |note: &mut N| (note.is_trashed, note.touched_on) = (is_trashed, day);
+            Ok(db.update_record::<N>((TEAM, id), click).await?.is_some())
+        })
     }
 
     /// A form, which is open until `submitted` ends.
@@ -97,11 +108,12 @@ impl App {
     }
 
     /// Returns how many there were.
-    pub(super) async fn retry_refused_writes(&self) -> Result<usize> {
+    pub(super) async fn retry_refused_writes(&self, day: u64) -> Result<usize> {
         in_app!(self, |db| {
             let refused = db.refused_writes::<N>().await?;
             for write in &refused {
                 db.retry_refused_write(write.id).await?;
+                db.update_record::<N>((TEAM, write.key.id), move |note| note.touched_on = day).await?;
             }
             Ok(refused.len())
         })

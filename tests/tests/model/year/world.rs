@@ -138,7 +138,7 @@ impl World {
         sleep(Duration::from_secs(if self.random.happens(200) { 100 } else { 2 })).await;
 
         for note in self.server.notes().await? {
-            if note.trashed_on.is_some_and(|day| day + 2 * TRASH_DAYS < self.day) {
+            if note.is_trashed && note.touched_on + 2 * TRASH_DAYS < self.day {
                 netabase::testing::note(format_args!("day {}: the server removes {note:?}", self.day));
                 self.server.remove(note.id).await?;
                 self.ledger.on_emptied(&note);
@@ -151,9 +151,9 @@ impl World {
         let day = self.day;
         let machine = &mut self.machines[index];
         let app = machine.app.clone();
-        let retried = app.retry_refused_writes().await?;
+        let retried = app.retry_refused_writes(day).await?;
         let mut notes = app.notes().await?;
-        notes.retain(|note| note.trashed_on.is_none_or(|trashed| day <= trashed + TRASH_DAYS));
+        notes.retain(|note| !note.is_trashed || day <= note.touched_on + TRASH_DAYS);
         let action = self.random.below(20);
         note(format_args!("day {day}: device {index} has retried {retried} writes, and takes action {action}"));
 
@@ -168,10 +168,11 @@ impl World {
         let chosen = &notes[self.random.index(notes.len())];
         match action {
             0 | 1 => {
-                let trashed_on = chosen.trashed_on.is_none().then_some(day);
-                if app.set_trashed(chosen.id, trashed_on).await? {
-                    self.ledger.on_trashed(chosen.id, trashed_on.is_some());
+                if app.set_trashed(chosen.id, !chosen.is_trashed, day).await? {
+                    self.ledger.on_trashed(chosen.id, !chosen.is_trashed);
                 }
+                // Of two clicks in one millisecond, neither is the last one.
+                sleep(Duration::from_millis(10)).await;
             }
             2 => app.rename(chosen.id, &format!("day {day}"), sleep(Duration::from_secs(1))).await?,
             3 | 4 => self.restart_app(index, false).await?,
@@ -272,7 +273,7 @@ impl World {
             let notes = self.server.notes().await?;
             let mut differences = Vec::new();
             for (index, Machine { app, window, .. }) in self.machines.iter_mut().enumerate() {
-                let mut is_settled = app.retry_refused_writes().await? == 0 && app.is_synced().await?;
+                let mut is_settled = app.retry_refused_writes(self.day).await? == 0 && app.is_synced().await?;
                 if let Some(window) = window {
                     window.draw()?;
                     let stored = notes.iter().find(|note| note.id == window.id).map(|note| note.body.as_str());

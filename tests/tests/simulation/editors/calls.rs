@@ -345,3 +345,23 @@ fn a_client_types_through_a_rolling_restart() {
         Result::<()>::Ok(())
     });
 }
+
+/// Regression: Enter at the end of a line took the word along that had arrived there, but was not shown yet.
+#[test]
+fn a_new_line_takes_no_word_that_the_editor_has_not_shown() {
+    simulate(async |_| {
+        for has_read in [false, true] {
+            let cluster = cluster_with("milk\nrum").await?;
+            let db = cluster.node(0);
+            let mut editor = open(&db).await?;
+            db.update_record::<Note>(KEY, |note| note.body.insert(4, " 2 l")).await?;
+            if has_read {
+                pause().await;
+            }
+            editor.insert(4, "\ntea")?;
+            events(&mut editor).await?;
+            assert_eq!(editor.text(), "milk 2 l\ntea\nrum");
+        }
+        Ok(())
+    });
+}

@@ -94,3 +94,25 @@ fn the_daily_pass_drops_the_deleted_words_of_a_long_text_on_all_nodes() {
         Ok(())
     });
 }
+
+/// Regression: a node noted 1,024 changed records, and left the others for the next day.
+#[test]
+fn a_word_that_is_deleted_from_many_records_stops_spreading() {
+    simulate(async |_| {
+        const BOOKS: u64 = 1_100;
+        let mut cluster = Cluster::<Book>::start(1).await?;
+        cluster.node(0).put_records((0..BOOKS).map(|id| Book { id, body: "secret and so on".into() })).await?;
+        cluster.stop(0).await?;
+        cluster.restart(0).await?;
+        pause().await;
+
+        let node = cluster.node(0);
+        let deletions = (0..BOOKS).map(|id| node.update_record::<Book>(id, |book| book.body.remove(0..7)));
+        futures::future::try_join_all(deletions).await?;
+        sleep(Duration::from_secs(120)).await;
+
+        let (_, backup) = node.backup_to(Vec::new()).await?;
+        assert!(contains(&backup, "and so on") && !contains(&backup, "secret"));
+        Ok(())
+    });
+}

@@ -78,10 +78,15 @@ impl Draft {
         }
 
         let done = self.done;
-        let start = self.cut(range.start, |state| state.is_shown(done));
+        let mut start = self.cut(range.start, |state| state.is_shown(done));
         let end = self.cut(range.end, |state| state.is_shown(done));
         for piece in self.pieces[start..end].iter_mut().filter(|piece| piece.state.is_shown(done)) {
             piece.state.removal = done;
+        }
+
+        // What others have added at the end of this line stays in it.
+        if range.is_empty() && text.starts_with('\n') {
+            start += self.pieces[start..].iter().take_while(|piece| !piece.state.is_shown(done)).count();
         }
         let state = State { is_stored: false, is_sent: false, insertion: done, ..STORED };
         self.pieces.insert(start, Piece { text: text.clone(), state });
@@ -153,8 +158,9 @@ impl Draft {
         for Edit { range, text } in edits.iter().rev() {
             let mut start = self.cut(range.start, |state| state.is_stored);
             let end = self.cut(range.end, |state| state.is_stored);
-            // The unsaved keys at this place continue the text before them, so they stay next to it.
-            start += self.pieces[start..].iter().take_while(|piece| !piece.state.is_stored).count();
+            // The unsaved keys at this place continue the text before them, so they stay next to it. A new line does not.
+            let continues = |piece: &&Piece| !piece.state.is_stored && !piece.text.starts_with('\n');
+            start += self.pieces[start..].iter().take_while(continues).count();
 
             let removed = self.pieces.get_mut(start..end).unwrap_or_default();
             for Piece { state, .. } in removed.iter_mut().filter(|piece| piece.state.is_stored) {

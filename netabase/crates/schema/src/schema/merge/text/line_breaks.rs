@@ -7,7 +7,7 @@
 //! as stored    milk⏎[tea⏎]rum    always "milk 2 l⏎tea"
 //! ```
 
-use super::edit::Edit;
+use super::edit::{self, Edit};
 
 /// Moves each insertion or removal of whole lines past the line break that follows it.
 pub fn for_storing(old: &str, edits: &[Edit]) -> Vec<Edit> {
@@ -36,15 +36,17 @@ pub fn for_storing(old: &str, edits: &[Edit]) -> Vec<Edit> {
 /// Moves each insertion of whole lines before the line break that precedes it. So a cursor at the start of a line stays in that line.
 ///
 /// The end of the text is no line yet. Two users may both have pressed Enter there, and each must stay after the own break.
-pub fn for_showing(old: &str, mut edits: Vec<Edit>) -> Vec<Edit> {
-    let mut last_end = None;
-    for Edit { range, text } in &mut edits {
-        let is_apart = last_end.replace(range.end).is_none_or(|end| end + 1 < range.start);
-        let is_before_line = range.start == range.end && range.end < old.len() && old[..range.start].ends_with('\n');
-        if is_apart && is_before_line && text.ends_with('\n') {
-            *range = range.start - 1..range.end - 1;
-            *text = format!("\n{}", &text[..text.len() - 1]);
+pub fn for_showing(old: &str, edits: Vec<Edit>) -> Vec<Edit> {
+    let mut moved: Vec<Edit> = Vec::new();
+    for Edit { range, text } in edits {
+        let is_before_line = range.is_empty() && range.end < old.len() && old[..range.start].ends_with('\n');
+        let is_break_kept = moved.last().is_none_or(|last| last.range.end < range.start);
+        match text.strip_suffix('\n') {
+            Some(lines) if is_before_line && is_break_kept => {
+                edit::push(&mut moved, range.start - 1..range.end - 1, &format!("\n{lines}"));
+            }
+            _ => moved.push(Edit { range, text }),
         }
     }
-    edits
+    moved
 }

@@ -19,10 +19,13 @@ use crate::eventual::local_copy::stored::{STEP_BYTES, contribution_by};
 use crate::eventual::row::{Content, Contribution, Row};
 use crate::schema::RecordId;
 use crate::schema::merge::has_texts;
+use crate::tasks::time::Instant;
 
-/// All copies get such a contribution again. So a larger one waits for the daily pass over all records, as do further records.
+/// All copies get such a contribution again. So a larger one waits for the daily pass over all records.
 const EARLY_BYTES_MAX: usize = 16 << 10;
 const RECORDS_MAX: usize = 1_024;
+/// Further records need an extra pass. A busy node has too many all the time, so those passes keep this distance.
+const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Returns whether no other node runs 0.1.5 or earlier. Such a node would apply the next patch of an author to the shorter contribution.
 pub(crate) type MayDropText = Box<dyn Fn() -> bool + Send>;
@@ -31,8 +34,9 @@ pub(crate) struct ChangedRecords {
     /// The records that have got a contribution lately, each with whether that was since the last check.
     recent: BTreeMap<(RecordId, Bytes), bool>,
     may_drop: MayDropText,
-    /// Whether `may_drop` has held a record back.
+    /// Whether a record was left out, since there were too many or `may_drop` has held it back.
     needs_pass: bool,
+    last_pass: Option<Instant>,
 }
 
 impl ChangedRecords {
@@ -40,16 +44,22 @@ impl ChangedRecords {
     pub(crate) const REST: Duration = Duration::from_secs(45);
 
     pub(crate) fn new(may_drop: MayDropText) -> Self {
-        ChangedRecords { recent: BTreeMap::new(), may_drop, needs_pass: false }
+        ChangedRecords { recent: BTreeMap::new(), may_drop, needs_pass: false, last_pass: None }
     }
 
     pub(crate) fn has_work(&self) -> bool {
         self.needs_pass || !self.recent.is_empty()
     }
 
-    /// Returns whether a pass over all records must find those that were held back.
+    /// Returns whether a pass over all records must find those that were left out.
     pub(crate) fn take_due_pass(&mut self) -> bool {
-        (self.may_drop)() && std::mem::take(&mut self.needs_pass)
+        let has_paused = self.last_pass.is_none_or(|last| last.elapsed() >= PASS_INTERVAL);
+        let is_due = self.needs_pass && has_paused && (self.may_drop)();
+        if is_due {
+            self.needs_pass = false;
+            self.last_pass = Some(Instant::now());
+        }
+        is_due
     }
 
     fn holds_back(&mut self) -> bool {
@@ -64,6 +74,8 @@ impl ChangedRecords {
         } else if self.recent.len() < RECORDS_MAX {
             // The key may share the memory of a whole page.
             self.recent.insert((record, Bytes::copy_from_slice(key)), true);
+        } else {
+            self.needs_pass = true;
         }
     }
 
@@ -85,6 +97,9 @@ pub(crate) fn drop_rested_text(parts: &mut Parts<'_>) -> Result<()> {
     for (record, key) in parts.writes.changed_records().map(ChangedRecords::take_rested).unwrap_or_default() {
         if bytes < STEP_BYTES {
             bytes += drop_deleted_text(parts, record, &key, EARLY_BYTES_MAX)?;
+        } else if let Some(changed) = parts.writes.changed_records() {
+            // It waits for the next call.
+            changed.recent.insert((record, key), false);
         }
     }
     Ok(())
