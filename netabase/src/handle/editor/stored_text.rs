@@ -91,7 +91,7 @@ impl StoredText {
     ) -> Result<()> {
         let failure = |cause| cannot_save(source.vtable.name, cause);
         let began = time::now();
-        let edits = &line_breaks::for_storing(self.as_str(), edits);
+        let edits = &line_breaks::for_storing(&self.text, &self.stock.known, edits);
         // Set if the copy lacks a part of this text for good, as after a refused write.
         let mut lacking: Option<TextStock> = None;
         let (first, version) = loop {
@@ -125,7 +125,7 @@ impl StoredText {
     /// Takes the edits of a save with an unknown outcome if the stored text has them, and returns whether it has.
     pub(in crate::handle) async fn confirm(&mut self, source: &TextSource, edits: &[TextEdit]) -> Result<bool> {
         let began = time::now();
-        let edits = &line_breaks::for_storing(self.as_str(), edits);
+        let edits = &line_breaks::for_storing(&self.text, &self.stock.known, edits);
         // A deletion can be repeated.
         if edits.iter().all(|edit| edit.text.is_empty()) {
             return Ok(false);

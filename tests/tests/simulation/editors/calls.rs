@@ -365,3 +365,25 @@ fn a_new_line_takes_no_word_that_the_editor_has_not_shown() {
         Ok(())
     });
 }
+
+/// Regression: Bob's line landed in the empty one that Ada had just begun.
+#[test]
+fn a_new_line_stays_out_of_one_that_someone_else_has_begun() {
+    Simulation::seeds(6).run(async |_| {
+        let cluster = cluster_with("milk\nrum").await?;
+        let ada = start(&cluster, Kind::Device, &Device::default()).await?;
+        let mut hers = open(&ada).await?;
+        hers.insert(4, "\n")?;
+        pause().await;
+        ada.pause_sync()?;
+        hers.insert(5, "tea")?;
+
+        let mut his = open(&cluster.node(0)).await?;
+        his.insert(4, "\njam")?;
+        pause().await;
+        ada.resume_sync()?;
+        events(&mut his).await?;
+        assert_eq!(his.text(), "milk\njam\ntea\nrum");
+        Result::<()>::Ok(())
+    });
+}

@@ -51,6 +51,11 @@ impl KnownCharacters {
         span.numbers.start..span.numbers.end.min(self.0.get(&span.author).copied().unwrap_or(0))
     }
 
+    /// Returns whether the author of the character at this position has inserted no later one.
+    pub(super) fn is_last_of_author(&self, text: &IdentifiedText, position: usize) -> bool {
+        text.character_at(position).is_some_and(|it| self.0.get(&it.author) == it.number.checked_add(1).as_ref())
+    }
+
     pub fn has_all_of(&self, text: &IdentifiedText) -> bool {
         text.spans.iter().all(|span| span.author == NO_AUTHOR || self.part_of(span) == span.numbers)
     }
@@ -71,6 +76,12 @@ impl IdentifiedText {
 
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+
+    fn character_at(&self, position: usize) -> Option<Character> {
+        let mut reader = Reader::new(self);
+        reader.read_to(position, drop);
+        reader.next.map(|span| Character { author: span.author, number: span.numbers.start })
     }
 
     /// Returns the same edits with the characters at their positions, or with the nearest `known` ones. `None` if they do not fit.
@@ -140,9 +151,7 @@ impl IdentifiedText {
                 && own.range.start <= range.end
                 && let Some(offset) = text.find(&own.text)
             {
-                let mut reader = Reader::new(newer);
-                reader.read_to(range.start - removed + inserted + offset, drop);
-                return reader.next.map(|span| Character { author: span.author, number: span.numbers.start });
+                return newer.character_at(range.start - removed + inserted + offset);
             }
             removed += range.len();
             inserted += text.len();

@@ -8,13 +8,23 @@
 //! ```
 
 use super::edit::{self, Edit};
+use super::identified::{IdentifiedText, KnownCharacters};
 
 /// Moves each insertion or removal of whole lines past the line break that follows it.
-pub fn for_storing(old: &str, edits: &[Edit]) -> Vec<Edit> {
+///
+/// There it would compete with the first key of someone who has just begun the next line. So it stays if that line is empty, and its
+/// author has typed nothing since.
+pub fn for_storing(text: &IdentifiedText, known: &KnownCharacters, edits: &[Edit]) -> Vec<Edit> {
+    let old = text.as_str();
+    let is_begun_line = |start| old.as_bytes().get(start) == Some(&b'\n') && known.is_last_of_author(text, start);
+
     let mut moved = edits.to_vec();
     for (index, Edit { range, text }) in moved.iter_mut().enumerate() {
         let is_apart = edits.get(index + 1).is_none_or(|next| next.range.start > range.end + 1);
         if !is_apart || old.as_bytes().get(range.end) != Some(&b'\n') {
+            continue;
+        }
+        if range.start == range.end && is_begun_line(range.end + 1) {
             continue;
         }
 
