@@ -12,6 +12,7 @@ pub(super) use self::fetch::Fetching;
 pub(in crate::eventual) use self::fetch::{PushOutcome, Received};
 pub(super) use self::pages::{Part, read_content, read_part, written_row};
 pub(in crate::eventual) use self::pages::{load_dropped, load_vector, load_vector_and_rest, page, start_session};
+#[cfg(any(test, feature = "testing"))]
 pub(super) use self::range_sums::CurrentRows;
 pub(in crate::eventual) use self::range_sums::{
     LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums,

@@ -20,6 +20,7 @@ use crate::testing::ForgetfulDisk;
 
 /// The first byte of the meta rows, which belong to one disk.
 const META: u8 = 0x0f;
+const HISTORY: u8 = 0x05;
 
 impl Node {
     fn rows(&self) -> BTreeMap<Bytes, Bytes> {
@@ -37,7 +38,13 @@ impl Node {
         rows.into_engine(&*disk, RoundSource::Eventual.name().as_bytes(), &|| true).expect("the file is valid");
         let disk: Arc<dyn Engine> = disk;
         let restored = Node { copy: open(&disk), disk, skew_s: 0 };
-        assert_eq!(restored.rows(), self.rows());
+
+        // The schema has a text, so the history stays behind.
+        let without_history =
+            |node: &Node| Vec::from_iter(node.rows().into_iter().filter(|(key, _)| key[0] != HISTORY));
+        assert_eq!(without_history(&restored), without_history(self));
+        let oldest_change = restored.copy.durable_view().oldest_change().expect("in memory");
+        assert_eq!(oldest_change, state.round() + 1);
         restored
     }
 }
