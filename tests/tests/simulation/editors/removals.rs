@@ -1,6 +1,6 @@
 //! A removal or a move meets a change that its author has not seen.
 
-use netabase::testing::{Device, in_own_process, skew_clock};
+use netabase::testing::{Cluster, Device, in_own_process, skew_clock};
 use netabase::{Netabase, Record as _, Result};
 
 use super::{KEY, Kind, Note, body, cluster_with, pause, simulate, start};
@@ -106,28 +106,66 @@ fn a_like_and_a_deletion_end_with_their_record() {
 #[test]
 fn no_move_ends_an_unseen_rename() {
     simulate(async |_| {
-        for is_mover_offline in [false, true] {
+        let pairs = [[Kind::Device; 2], [Kind::Copy; 2], [Kind::Device, Kind::Copy], [Kind::Copy, Kind::Device]];
+        for (kinds, is_mover_offline) in pairs.into_iter().flat_map(|kinds| [(kinds, false), (kinds, true)]) {
             let cluster = cluster_with("Agenda.").await?;
-            let ada = start(&cluster, Kind::Device, &Device::default()).await?;
-            let bob = start(&cluster, Kind::Device, &Device::default()).await?;
-            ada.subscribe(2_u64).await?;
+            let [ada, bob] = start_movers(&cluster, kinds).await?;
             let offline = if is_mover_offline { &ada } else { &bob };
             offline.pause_sync()?;
             pause().await;
 
             bob.update_record::<Note>(KEY, |note| note.title = "Rome".into()).await?;
             pause().await;
-            ada.put_record(Note { team: 2, ..ada.get_record(KEY).await?.expect("the note exists") }).await?;
-            ada.remove_record::<Note>(KEY).await?;
-            pause().await;
+            // The mover has seen a later change, but to another field.
+            ada.update_record::<Note>(KEY, |note| note.folder = "Old".into()).await?;
+            move_note(&ada).await?;
             offline.resume_sync()?;
             pause().await;
 
             let notes = notes_anywhere(&cluster.node(0), [&ada, &bob]).await?;
             let mut found = Vec::from_iter(notes.iter().map(|it| (it.team, it.title.as_str(), it.body.as_str())));
             found.sort_unstable();
-            assert_eq!(found, [(1, "Rome", "Agenda."), (2, "Trip", "Agenda.")], "{is_mover_offline}");
+            assert_eq!(found, [(1, "Rome", "Agenda."), (2, "Trip", "Agenda.")], "{kinds:?} {is_mover_offline}");
         }
         Ok(())
     });
+}
+
+#[test]
+fn a_move_that_has_seen_the_changes_of_an_offline_copy_stays() {
+    simulate(async |_| {
+        for kind in [Kind::Device, Kind::Copy] {
+            let cluster = cluster_with("Agenda.").await?;
+            let [ada, bob] = start_movers(&cluster, [kind, Kind::Copy]).await?;
+            bob.update_record::<Note>(KEY, |note| note.title = "Rome".into()).await?;
+            pause().await;
+            bob.pause_sync()?;
+            pause().await;
+
+            ada.update_record::<Note>(KEY, |note| note.folder = "Old".into()).await?;
+            move_note(&ada).await?;
+            bob.resume_sync()?;
+            pause().await;
+
+            let notes = notes_anywhere(&bob, [&ada, &bob]).await?;
+            assert_eq!(Vec::from_iter(notes.iter().map(|it| (it.team, it.title.as_str()))), [(2, "Rome")], "{kind:?}");
+        }
+        Ok(())
+    });
+}
+
+/// The first handle can move the note.
+async fn start_movers(cluster: &Cluster<Note>, [first, second]: [Kind; 2]) -> Result<[Netabase<Note>; 2]> {
+    let mover = start(cluster, first, &Device::default()).await?;
+    if first == Kind::Device {
+        mover.subscribe(2_u64).await?;
+    }
+    Ok([mover, start(cluster, second, &Device::default()).await?])
+}
+
+async fn move_note(db: &Netabase<Note>) -> Result<()> {
+    db.put_record(Note { team: 2, ..db.get_record(KEY).await?.expect("the note exists") }).await?;
+    db.remove_record::<Note>(KEY).await?;
+    pause().await;
+    Ok(())
 }

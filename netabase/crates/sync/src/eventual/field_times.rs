@@ -19,6 +19,11 @@ impl FieldId {
         let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
         FieldId([a, b, c, d])
     }
+
+    /// Returns an id that does not sort before `first`, since 0.1.5 reads the first entry of a tombstone. Two fields rarely get the same one.
+    fn after(self, first: FieldId) -> Self {
+        FieldId(std::array::from_fn(|index| self.0[index] | first.0[index]))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +39,34 @@ impl FieldTimes {
         FieldTimes { rest: time, changed: SortedMap::new() }
     }
 
-    /// For the tombstone of a move. Its only entry has the first bytes of the `record_hash` of the new key.
-    pub(super) fn of_move(destination: u64) -> Self {
+    /// For the tombstone of a move. Its first entry has the first bytes of the `record_hash` of the new key. The other entries and `rest`
+    /// are the times of the record that the mover has `seen`. 0.1.5 writes none of them.
+    pub(super) fn of_move(destination: u64, seen: &FieldTimes) -> Self {
         let [a, b, c, d, ..] = destination.to_be_bytes();
-        FieldTimes { rest: HybridTime::default(), changed: [(FieldId([a, b, c, d]), HybridTime::default())].into() }
+        let first = FieldId([a, b, c, d]);
+
+        let mut times = FieldTimes { rest: seen.rest, changed: [(first, HybridTime::default())].into() };
+        for field in seen.changed.keys().filter(|field| seen.is_changed(**field)) {
+            times.set(field.after(first), seen.of(*field));
+        }
+        times
+    }
+
+    /// Returns the times of the tombstone of a move, without those of fields that have none of these names.
+    pub(super) fn of_move_within(&self, names: &[&str]) -> Option<FieldTimes> {
+        let first = *self.changed.keys().next()?;
+        let mut seen = FieldTimes::all(self.rest);
+        for field in names.iter().map(|name| FieldId::named(name)) {
+            seen.set(field, self.of(field.after(first)));
+        }
+        Some(FieldTimes::of_move(*self.destination()?.start(), &seen))
+    }
+
+    /// Returns whether the move with this tombstone is known to have missed a change with these times.
+    pub(super) fn has_missed(&self, times: &FieldTimes) -> bool {
+        let Some(first) = self.changed.keys().next() else { return false };
+        let is_unseen = |field: &FieldId| times.of(*field) > self.of(field.after(*first));
+        self.rest != HybridTime::default() && (times.rest > self.rest || times.changed.keys().any(is_unseen))
     }
 
     /// Returns the hashes that the new key may have, if these are the times of a tombstone.
@@ -119,8 +148,20 @@ mod tests {
     #[test]
     fn stored_destinations_stay_valid() {
         let times: FieldTimes = codec::decode(&[0, 1, 0, 0, 0, 7, 0]).expect("field times");
-        assert_eq!(times, FieldTimes::of_move(0x7_0000_0009));
         assert_eq!(times.destination(), Some(0x7_0000_0000..=0x7_ffff_ffff));
+        assert!(!times.has_missed(&FieldTimes::all(HybridTime(9))));
+    }
+
+    /// The fixture of such a tombstone with the times that its writer has seen.
+    #[test]
+    fn stored_seen_times_stay_valid() {
+        let field = FieldId([0, 0, 0, 1]);
+        let changed_at = |time| FieldTimes { rest: HybridTime(3), changed: [(field, HybridTime(time))].into() };
+        let times: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 6, 0, 0, 0, 0, 7, 5]).expect("field times");
+
+        assert_eq!(times, FieldTimes::of_move(0x6_0000_0009, &changed_at(5)));
+        assert_eq!(times.destination(), Some(0x6_0000_0000..=0x6_ffff_ffff));
+        assert_eq!([4, 5, 6].map(|time| times.has_missed(&changed_at(time))), [false, false, true]);
     }
 
     /// The fixture of this entry.

@@ -13,7 +13,7 @@
 //! | removed | returned | a save of an earlier read: a fate that undoes the removal, and the plain fields | `guess/beginning.rs`, `returns.rs` |
 //! | removed | returned | a later write to the plain fields whose copy had not received the removal | `late_saves.rs` |
 //! | removed | returned | text that the remover had not seen | `own_removals.rs` |
-//! | moved | returned | any change that the mover had not seen | `guess/moves.rs` |
+//! | moved | returned | any change that the mover had not seen | `guess/moves.rs`, `late_saves.rs` |
 //! | removed | live | a new record, in the next *generation* | `guess/beginning.rs` |
 //! | removed | erased | `forget_history`, which replaces the contributions by *blanks* | `erasure.rs` |
 //!
@@ -58,7 +58,7 @@ pub(super) use self::generations::{
 };
 pub(super) use self::guess::{INCOMPLETE_MOVE, Moved, has_later_values, refuse_move};
 pub(super) use self::join::Join;
-pub(super) use self::late_saves::{LastWrites, undo_earlier_removals};
+pub(super) use self::late_saves::{LastWrites, undo_arriving_removals, undo_earlier_removals};
 pub use self::merges::MERGED_BYTES_MAX;
 pub(super) use self::merges::{CONTRIBUTION_BYTES_MAX, Merges, changes_fates, check_growth, check_size};
 pub(super) use self::own_fates::store_fate;

@@ -132,8 +132,8 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let time = next_time(draft, writes, record, replaced.as_ref());
     let removed = replaced.as_ref().and_then(|write| write.generation).filter(|_| value.is_none());
     let copy = removed.and_then(|_| merges.moves.last_copy(draft.program().record_hash(record, &key)?));
-    let field_times = match copy {
-        Some(copy) => Some(FieldTimes::of_move(copy.route.to)),
+    let field_times = match copy.zip(replaced.as_ref()) {
+        Some((copy, write)) => Some(FieldTimes::of_move(copy.route.to, &written_times(draft, write))),
         None => times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?,
     };
     let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
@@ -172,7 +172,10 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
 
 /// Returns the times of the plain fields that this program shows for a write.
 fn shown_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) -> FieldTimes {
-    let known = known_times(draft, record, write).ok().flatten();
-    let stored = || stored_times(draft.rows(), write.position()).ok().flatten();
-    known.or_else(stored).unwrap_or(FieldTimes::all(write.timestamp.time))
+    known_times(draft, record, write).ok().flatten().unwrap_or_else(|| written_times(draft, write))
+}
+
+/// Returns the times that a write has carried.
+fn written_times(draft: &CopyDraft<'_>, write: &CurrentWrite) -> FieldTimes {
+    stored_times(draft.rows(), write.position()).ok().flatten().unwrap_or(FieldTimes::all(write.timestamp.time))
 }

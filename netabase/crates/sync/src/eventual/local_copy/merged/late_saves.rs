@@ -12,13 +12,16 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::arrivals::{Aftermath, ArrivingRemoval, arriving_removals};
 use super::fate::{Fate, Removal};
+use super::fields::valid_times;
 use super::own_fates::store_fate;
 use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::replication::{store_as_own, written_row};
 use crate::eventual::local_copy::stored::contribution_rows;
-use crate::eventual::row::{HybridTime, Row, Vector, WritePosition, WriterId};
+use crate::eventual::row::{Content, HybridTime, Row, Timestamp, Vector, WritePosition, WriterId};
 use crate::schema::RecordId;
 
 const POSTPONED_MAX: usize = 4_096;
@@ -118,6 +121,34 @@ impl Postponed {
         self.0.push_back(row.position());
         Ok(true)
     }
+}
+
+/// Must be called before a node or a full copy stores the rows of another one.
+pub(crate) fn undo_arriving_removals(parts: &mut Parts<'_>, rows: &[Row]) -> Result<()> {
+    for tombstone in rows.iter().filter(|row| row.content == Content::Removal) {
+        repeat_missed_write(parts, tombstone)?;
+    }
+    undo_earlier_removals(parts, rows).map(drop)
+}
+
+/// If the tombstone of a move would replace plain fields that the mover has not seen, they could never reach the mover. So this copy
+/// writes them again just after it, with their old times. Like any late save, that undoes the removal.
+fn repeat_missed_write(parts: &mut Parts<'_>, tombstone: &Row) -> Result<()> {
+    let Row { record, key, timestamp, .. } = tombstone;
+    let Some(seen) = valid_times(tombstone).filter(|_| !parts.writes.covers(tombstone)) else { return Ok(()) };
+    let Some(stored) = parts.draft.current(*record, key)? else { return Ok(()) };
+    let Some(written) = written_row(parts.draft.rows(), *record, key)? else { return Ok(()) };
+
+    let times = written.field_times.clone().unwrap_or(FieldTimes::all(stored.timestamp.time));
+    let is_replaced = stored.generation.is_some() && stored.rank() < tombstone.rank();
+    if !is_replaced || written.content == Content::Removal || !seen.has_missed(&times) {
+        return Ok(());
+    }
+
+    let time = timestamp.time.next(0);
+    LastWrites::note(&mut parts.draft, *record, key, time, false)?;
+    let repeated = Row { timestamp: Timestamp { time, ..Timestamp::default() }, field_times: Some(times), ..written };
+    store_as_own(parts, repeated, Some(&stored)).map(drop)
 }
 
 /// Must be called before rows of another node are stored. Returns the removals that stay.

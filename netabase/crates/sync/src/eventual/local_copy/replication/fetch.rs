@@ -13,7 +13,7 @@ use super::received::{RefusedRow, RowOutcome, adopt, lacks, merge_row};
 use super::spans::{Span, find_unnamed};
 use crate::error::Result;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::{Contributions, undo_earlier_removals};
+use crate::eventual::local_copy::merged::{Contributions, undo_arriving_removals};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::message::{Page, SessionStart, Then, WriteRange};
@@ -125,7 +125,7 @@ impl Fetching {
             return Ok(false);
         }
 
-        undo_earlier_removals(parts, rows)?;
+        undo_arriving_removals(parts, rows)?;
         for row in rows {
             if let RowOutcome::Refused(_) = merge_row(parts, row)? {
                 return Ok(false);
@@ -137,7 +137,7 @@ impl Fetching {
 
     /// Stores new writes of another node.
     pub(crate) fn push(&mut self, parts: &mut Parts<'_>, rows: &[Row]) -> Result<PushOutcome> {
-        undo_earlier_removals(parts, rows)?;
+        undo_arriving_removals(parts, rows)?;
         for row in rows {
             if parts.writes.covers(row) {
                 continue;
@@ -196,7 +196,7 @@ impl Fetch {
             self.start = start.clone();
         }
 
-        undo_earlier_removals(parts, &page.rows)?;
+        undo_arriving_removals(parts, &page.rows)?;
         let mut received = Received::default();
         for row in &page.rows {
             let outcome =

@@ -417,9 +417,7 @@ fn accepted_times(draft: &CopyDraft<'_>, row: &Row) -> Option<FieldTimes> {
     let times = row.field_times.as_ref()?;
     let vtable = draft.program().catalog().record(row.record)?;
     match (&row.content, vtable.separate) {
-        (Content::Removal, _) => {
-            vtable.merged.and(times.destination()).map(|hashes| FieldTimes::of_move(*hashes.start()))
-        }
+        (Content::Removal, fields) => vtable.merged.and(times.of_move_within(fields.map_or(&[], |it| it.names))),
         (_, Some(fields)) => Some(times.within(fields.names, row.timestamp.time)),
         (_, None) => vtable.merged.map(|_| FieldTimes::all(times.last().min(row.timestamp.time))),
     }

@@ -6,7 +6,8 @@
 //! 12:00  that change reaches her copy           which undoes her removal, so both records exist
 //! ```
 //! The stamp of the put names the old key. The put and the removal may come in either order, but in the same start of the copy.
-//! If the put is the first, the tombstone names the new key. So each copy recognises a move back.
+//! If the put is the first, the tombstone names the new key. So each copy recognises a move back. It also has the times of the
+//! plain fields, so a copy with a later change keeps that (`late_saves.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
