@@ -24,7 +24,7 @@ impl OpenEditors {
 
         let mut outcome = Ok(());
         for editor in editors {
-            outcome = outcome.and(editor.wait_for(State::take_outcome).await);
+            outcome = outcome.and(editor.wait_for(State::take_outcome_for_shutdown).await);
         }
         outcome
     }

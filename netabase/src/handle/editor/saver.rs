@@ -106,6 +106,14 @@ impl State {
         }
     }
 
+    /// Like `take_outcome`. The app may wait for the same save, and must not take discarded edits for saved ones.
+    pub(super) fn take_outcome_for_shutdown(&mut self) -> Option<Result<()>> {
+        match &mut self.refusal {
+            Some(refusal) => Some(Err(std::mem::replace(refusal, Error::ShutDown))),
+            None => self.take_outcome(),
+        }
+    }
+
     fn refuse_unsaved(&mut self, error: Error) {
         self.draft.discard_unsaved();
         self.refusal = Some(error);

@@ -310,6 +310,23 @@ fn a_shutdown_saves_the_last_edits_or_fails() {
     });
 }
 
+/// Regression: only the shutdown got the refusal, and the editor then reported the discarded edit as saved.
+#[test]
+fn a_save_that_is_refused_during_a_shutdown_fails_for_both_callers() {
+    simulate(async |_| {
+        let cluster = cluster_with("Agenda.").await?;
+        let db = cluster.client().await?;
+        let mut editor = open(&db).await?;
+        cluster.delay_messages(Duration::from_millis(400)..Duration::from_millis(500));
+        cluster.node(0).remove_record::<Note>(KEY).await?;
+
+        editor.insert(7, " Go.")?;
+        assert!(matches!(db.shutdown().await, Err(Error::InvalidCall { .. })));
+        assert!(matches!(editor.saved().await, Err(Error::ShutDown)));
+        Ok(())
+    });
+}
+
 /// Regression: after a save with an unknown outcome, the editor dropped all keys since then.
 #[test]
 fn a_client_types_through_a_rolling_restart() {
