@@ -49,7 +49,7 @@ pages! {
     monitoring: "operate/monitoring.md" needs "metrics" needs "http",
     sizing: "operate/sizing.md",
     tools: "operate/tools.md" needs "console",
-    encryption: "operate/encryption.md",
+    encryption: "operate/encryption.md" needs "age",
     guarantees: "reference/guarantees.md",
     failures: "reference/failures.md",
     other_calls: "reference/other-calls.md",

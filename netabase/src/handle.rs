@@ -91,6 +91,8 @@ mod state_hash;
 mod upgrade;
 
 use std::marker::PhantomData;
+#[cfg(feature = "paxos")]
+use std::sync::Arc;
 
 use libp2p::PeerId;
 
@@ -135,6 +137,8 @@ pub use self::{
 };
 #[cfg(feature = "native")]
 pub use self::{node_network::NodeNetwork, start::Start};
+#[cfg(feature = "paxos")]
+use crate::backup_encryption::BackupEncryption;
 use crate::error::Result;
 pub(crate) use crate::read::{Page, PageToken, QueryPlan};
 pub(crate) use crate::receipt::Receipt;
@@ -199,6 +203,9 @@ pub struct Netabase<S: Schema> {
     #[cfg(feature = "dht")]
     publishing: Option<published::Progress>,
     editors: OpenEditors,
+    /// `None` if this node writes no backups, since its files are encrypted.
+    #[cfg(feature = "paxos")]
+    backup_encryption: Option<Arc<BackupEncryption>>,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -209,6 +216,8 @@ impl<S: Schema> Clone for Netabase<S> {
             publishing: self.publishing.clone(),
             origin: self.origin.clone(),
             editors: self.editors.clone(),
+            #[cfg(feature = "paxos")]
+            backup_encryption: self.backup_encryption.clone(),
             schema: PhantomData,
         }
     }
@@ -227,6 +236,8 @@ impl<S: Schema> Netabase<S> {
             #[cfg(feature = "dht")]
             publishing: None,
             editors: OpenEditors::default(),
+            #[cfg(feature = "paxos")]
+            backup_encryption: Some(Arc::default()),
             schema: PhantomData,
         }
     }

@@ -151,8 +151,11 @@
     allow(dead_code, unreachable_pub, unused_imports, reason = "members of a cluster use the rest")
 )]
 
+mod backup_encryption;
 mod deprecated;
 pub mod docs;
+#[cfg(feature = "encryption")]
+pub mod encryption;
 mod migrations;
 mod new_uuid;
 mod read;
@@ -197,7 +200,7 @@ mod tests;
 // The modules of the inner crates.
 #[cfg(feature = "testing")]
 use netabase_base::simulated;
-use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sync, system};
+use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sealing, sync, system};
 #[doc(hidden)]
 pub use netabase_schema::__private;
 use netabase_schema::schema;
@@ -233,7 +236,7 @@ pub use crate::migrations::{MigrationTx, Migrations};
 pub use crate::read::{Loaded, Page, PageToken, QueryPlan, Referenced};
 pub use crate::receipt::Receipt;
 pub use crate::storage::StoreKind;
-pub use error::{Error, OrAbort, Result};
+pub use error::{Error, KeyProblem, OrAbort, Result};
 #[cfg(feature = "handle")]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
@@ -286,7 +289,7 @@ pub use crate::{
     cluster::BackupStatus,
     eventual::ScopeAccess,
     handle::{AgreedRecords, Backup, ClientRules, StateHash},
-    node::Recovery,
+    node::{Recovery, Restore},
     rights::ScopeLimits,
 };
 #[cfg(feature = "dht")]

@@ -19,6 +19,8 @@ mod browser;
 mod expire;
 mod open;
 mod options;
+#[cfg(feature = "age")]
+mod restore;
 #[cfg(test)]
 mod spellings;
 mod transaction;
@@ -28,11 +30,12 @@ use std::fmt;
 use std::iter;
 use std::marker::PhantomData;
 use std::ops::RangeFull;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
+use self::backup::BackupFormat;
 pub use self::options::StoreOptions;
 pub use self::transaction::StoreTx;
 use crate::command::{Refusal, Write};
@@ -47,7 +50,7 @@ use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
     TotalsPlan, check_moved_fields,
 };
-use crate::storage::{self, Engine, Pages, RowsExt, StoreError, StoreKind, Urgency, View, Views};
+use crate::storage::{self, Engine, Pages, RowsExt, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -105,6 +108,7 @@ struct Inner {
     versions: Versions,
     views: Views,
     writer: Mutex<Writer>,
+    backups: BackupFormat,
 }
 
 struct Writer {
@@ -145,14 +149,15 @@ impl<S> Store<S> {
         catalog: Catalog,
         steps: &StepList,
         memory: &Memory,
-        scratch_folder: Option<PathBuf>,
+        scratch_folder: Option<ScratchFolder>,
+        backups: BackupFormat,
     ) -> Result<Self> {
         let catalog = steps.declare_in(catalog)?;
         // 0 bytes for the change table: a store without a node has no watchers.
         let mut store = storage::Store::open_with(engine, 0)?;
         store.set_memory(memory, scratch_folder.clone());
         store.keep_removed_numbers(true);
-        upgrade::rehearse(store.view(), &catalog, steps, scratch_folder)?;
+        upgrade::rehearse(store.view(), &catalog, steps, scratch_folder.map(|folder| folder.path))?;
 
         let versions = bind_standalone(&mut store, &catalog, &catalog.founding_versions())?;
         expire::log_if_clock_ahead(&store.view())?;
@@ -163,7 +168,7 @@ impl<S> Store<S> {
         // Remove expired records before the conversion: in the new version they may expire later, or never.
         expire::remove_expired(&mut writer, &write_rules, &versions)?;
         let versions = upgrade::to_newest(&mut writer, &catalog, steps, versions)?;
-        let inner = Inner { catalog, stored_schema, write_rules, versions, views, writer: Mutex::new(writer) };
+        let inner = Inner { catalog, stored_schema, write_rules, versions, views, writer: Mutex::new(writer), backups };
         Ok(Store { inner: Arc::new(inner), schema: PhantomData })
     }
 }

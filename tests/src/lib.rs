@@ -4,6 +4,8 @@
 pub mod boards;
 #[cfg(feature = "second-tier")]
 pub mod chain;
+#[cfg(feature = "second-tier")]
+mod encrypted_disks;
 mod error;
 mod eventual;
 mod host;
@@ -23,6 +25,8 @@ mod versions;
 mod waiting;
 pub mod words;
 
+#[cfg(feature = "second-tier")]
+pub use encrypted_disks::draw_encryption;
 pub use error::{TestError, failed};
 pub use eventual::{Draft, Memo, Records};
 pub use host::{Host, apply_environment};

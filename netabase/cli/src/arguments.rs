@@ -59,6 +59,12 @@ pub(crate) struct Options {
     /// Read the directory of a stopped node, or the file of a closed `Store`, instead of a cluster
     #[arg(long, global = true)]
     pub(crate) dir: Option<PathBuf>,
+    /// The file with the key of an encrypted directory or `Store`
+    #[arg(long, global = true, env = "NETABASE_ENCRYPTION_KEY_FILE", hide_env_values = true, value_name = "FILE")]
+    pub(crate) encryption_key_file: Option<PathBuf>,
+    /// Also accept files with this earlier key
+    #[arg(long, global = true, requires = "encryption_key_file", value_name = "FILE")]
+    pub(crate) previous_key_file: Option<PathBuf>,
     /// Print JSON, one value per line
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -90,14 +96,21 @@ pub(crate) enum Command {
     /// Say what is wrong with a cluster, a directory or both, and what to do
     Doctor,
     /// Create a new data directory from a backup or a `Store`
-    Restore {
-        /// The file that `backup` wrote, a closed `Store`, which stays unchanged, or - for standard input
-        backup: PathBuf,
-        /// A directory that is empty or does not exist
-        new_dir: PathBuf,
-        /// The key of the node that will run there, from `netabase keys` [default: a new key in the directory]
-        #[arg(long, value_name = "FILE")]
-        key: Option<PathBuf>,
+    ///
+    /// With `--encryption-key-file`, the new directory is encrypted.
+    Restore(Restoring),
+    /// Encrypt a stopped directory, a closed `Store` or an identity, with `--encryption-key-file`
+    ///
+    /// The disk needs room for a copy of the files. After an interruption, run the command again. To change the key of
+    /// encrypted files, add `--previous-key-file`.
+    Encrypt {
+        /// The directory or the file
+        path: PathBuf,
+    },
+    /// Decrypt a stopped directory, a closed `Store` or an identity, with `--encryption-key-file`
+    Decrypt {
+        /// The directory or the file
+        path: PathBuf,
     },
     /// Create a key for each founder of a new cluster, and print the list of founders
     Keys {
@@ -112,6 +125,20 @@ pub(crate) enum Command {
         /// The shell that runs the script
         shell: clap_complete::Shell,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct Restoring {
+    /// The file that `backup` wrote, a closed `Store`, which stays unchanged, or - for standard input
+    pub(crate) backup: PathBuf,
+    /// A directory that is empty or does not exist
+    pub(crate) new_dir: PathBuf,
+    /// The key of the node that will run there, from `netabase keys` [default: a new key in the directory]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) key: Option<PathBuf>,
+    /// The file of `age-keygen` that decrypts the backup
+    #[arg(long, value_name = "FILE")]
+    pub(crate) backup_identity_file: Option<PathBuf>,
 }
 
 // The commands that open a cluster or a directory.
@@ -333,6 +360,12 @@ pub(crate) enum Inspect {
     Backup {
         /// A file that does not exist, or - for standard output
         file: PathBuf,
+        /// Encrypt the backup for this public key of age. Repeat it for several
+        #[arg(long = "recipient", value_name = "AGE1")]
+        recipients: Vec<String>,
+        /// Write a plain backup, although the files of the node are encrypted
+        #[arg(long, conflicts_with = "recipients")]
+        plain: bool,
     },
     /// Create an invite for one new node or client, valid for an hour
     Invite {

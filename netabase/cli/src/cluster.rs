@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
+use netabase::encryption::BackupEncryption;
 use netabase::tools::{self, Finding, MemberOverview, Overview};
 use netabase::{JsonIndex, PeerId, Route};
 use serde_json::json;
@@ -116,7 +117,7 @@ impl Session<'_> {
         fail_if_any(&result.findings)
     }
 
-    pub(crate) async fn backup(&self, file: &Path) -> Result {
+    pub(crate) async fn backup(&self, file: &Path, encryption: Option<BackupEncryption>) -> Result {
         if is_standard_stream(file) && io::stdout().is_terminal() {
             return Err(Failure::Usage("a backup is binary: pipe it into another program, or name a file".into()));
         }
@@ -126,14 +127,18 @@ impl Session<'_> {
         }
         let progress =
             progress(if self.options.dir.is_some() { "backing up" } else { "backing up: {bytes}, {bytes_per_sec}" });
+        let inspector = match encryption {
+            Some(encryption) => self.inspector.clone().backup_encryption(encryption),
+            None => self.inspector.clone(),
+        };
         if is_standard_stream(file) {
-            let (backup, _) = self.inspector.backup_to(io::stdout(), |bytes| progress.set_position(bytes)).await?;
+            let (backup, _) = inspector.backup_to(io::stdout(), |bytes| progress.set_position(bytes)).await?;
             drop(progress);
             let text = format!("Wrote round {}: {}.", backup.round, HumanBytes(backup.bytes));
             note(&if self.options.json { json!(backup).to_string() } else { text });
             return Ok(());
         }
-        let backup = self.inspector.backup(file, |bytes| progress.set_position(bytes)).await?;
+        let backup = inspector.backup(file, |bytes| progress.set_position(bytes)).await?;
         drop(progress);
         self.options.print(&backup, || {
             format!("Wrote round {} to {}: {}.", backup.round, file.display(), HumanBytes(backup.bytes))
@@ -144,7 +149,10 @@ impl Session<'_> {
 pub(crate) async fn doctor(options: &Options) -> Result {
     let invite = options.invite.as_deref().map(|invite| cluster_invite(invite, options)).transpose()?;
     let progress = progress("examining");
-    let examination = tools::examine(invite.as_ref(), options.dir.as_deref(), options.timeout).await?;
+    let examination = match (options.dir.as_deref(), options.encryption_key()?) {
+        (Some(dir), Some(key)) => tools::examine_encrypted(invite.as_ref(), dir, key, options.timeout).await?,
+        (dir, _) => tools::examine(invite.as_ref(), dir, options.timeout).await?,
+    };
     drop(progress);
 
     let findings = &examination.findings;

@@ -61,6 +61,7 @@ impl Failure {
                 Error::InvalidCall { .. }
                 | Error::Codec { .. }
                 | Error::Configuration { .. }
+                | Error::EncryptionKey { .. }
                 | Error::UniqueViolation { .. }
                 | Error::MissingReference { .. }
                 | Error::StillReferenced { .. }

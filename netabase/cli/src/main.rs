@@ -8,6 +8,7 @@ mod export_line;
 mod failure;
 mod import;
 mod invite;
+mod keys;
 mod output;
 mod record_types;
 mod records;
@@ -20,11 +21,9 @@ mod upgrade;
 mod utc_offset;
 
 use std::io::ErrorKind;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
-use netabase::Identity;
 use netabase::tools;
 use serde_json::json;
 
@@ -99,7 +98,7 @@ async fn run(command: Command, options: &Options) -> Result {
             let inspector = session::open(options).await?.ok_or_else(no_source)?;
             // An interrupt must not leave a partial backup or the copy of a store behind. Both are removed when they are dropped.
             let has_temporary_files =
-                options.dir.is_some() || matches!(&*command, Inspect::Backup { file } if !is_standard_stream(file));
+                options.dir.is_some() || matches!(&*command, Inspect::Backup { file, .. } if !is_standard_stream(file));
             let session = Session { inspector: &inspector, options };
             let result = tokio::select! {
                 result = session.run(*command) => result,
@@ -110,19 +109,13 @@ async fn run(command: Command, options: &Options) -> Result {
         }
         Command::Doctor if options.invite.is_none() && options.dir.is_none() => Err(no_source()),
         Command::Doctor => cluster::doctor(options).await,
-        Command::Restore { backup, new_dir, key } => {
-            let identity = key.as_deref().map(read_key).transpose()?;
-            let progress = output::progress("restoring");
-            match (is_standard_stream(&backup), identity) {
-                (true, Some(identity)) => tools::restore_from_as(std::io::stdin(), &new_dir, identity).await?,
-                (true, None) => tools::restore_from(std::io::stdin(), &new_dir).await?,
-                (false, Some(identity)) => tools::restore_as(backup, &new_dir, identity).await?,
-                (false, None) => tools::restore(backup, &new_dir).await?,
-            }
-            drop(progress);
-            let dir = new_dir.display().to_string();
-            options.print(&json!({"dir": dir}), || format!("Restored. Start your program with `data_dir({dir:?})`."))
-        }
+        Command::Restore(arguments) => keys::restore(arguments, options).await,
+        Command::Encrypt { path } => keys::encrypt(&path, options),
+        Command::Decrypt { path } => keys::decrypt(&path, options),
+        Command::Keys { .. } if options.encryption_key_file.is_some() => Err(Failure::Usage(
+            "`keys` writes plain files: run it without an encryption key, and then `netabase encrypt` on each file"
+                .into(),
+        )),
         Command::Keys { key_dir, founders } => {
             let usage = || {
                 Failure::Usage(
@@ -174,7 +167,9 @@ impl Session<'_> {
                 self.options.print(&json!({"forgotten": true}), || "Every node has forgotten the history.".into())
             }
             Inspect::Verify => self.verify().await,
-            Inspect::Backup { file } => self.backup(&file).await,
+            Inspect::Backup { file, recipients, plain } => {
+                self.backup(&file, keys::backup_encryption(&recipients, plain)?).await
+            }
             Inspect::Invite { role, shared } => {
                 let invite = self.inspector.invite(role, shared).await?;
                 let expires = humantime::format_rfc3339_seconds(invite.expires_at()).to_string();
@@ -189,17 +184,6 @@ impl Session<'_> {
             Inspect::Serve(serve) => self.serve(serve).await,
         }
     }
-}
-
-/// Creates no key, since a mistyped name would then give the directory to a node that does not exist.
-fn read_key(path: &Path) -> Result<Identity> {
-    if matches!(path.try_exists(), Ok(false)) {
-        return Err(Failure::Usage(format!(
-            "the key `{}` does not exist: name a file that `netabase keys` has created",
-            path.display()
-        )));
-    }
-    Ok(Identity::load_or_create_file(path)?)
 }
 
 fn no_source() -> Failure {

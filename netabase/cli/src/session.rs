@@ -22,8 +22,13 @@ impl Session<'_> {
 /// Opens the directory or the cluster that the options name. `None` if they name neither.
 pub(crate) async fn open(options: &Options) -> Result<Option<Inspector>> {
     let inspector = match (&options.dir, &options.invite) {
-        (Some(dir), _) if options.stale => Inspector::open(dir).await?.allow_incomplete_backup(),
-        (Some(dir), _) => Inspector::open(dir).await?,
+        (Some(dir), _) => {
+            let inspector = match options.encryption_key()? {
+                Some(key) => Inspector::open_encrypted(dir, key).await?,
+                None => Inspector::open(dir).await?,
+            };
+            if options.stale { inspector.allow_incomplete_backup() } else { inspector }
+        }
         (None, Some(invite)) => Inspector::connect(&cluster_invite(invite, options)?, options.timeout).await?,
         (None, None) => return Ok(None),
     };

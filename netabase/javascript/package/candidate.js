@@ -17,6 +17,9 @@ const RETRY_MS = 1000;
  * @property {boolean} [scoped] Whether the copy stores only the subscribed scopes.
  * @property {string} [user] The user to whom the copy belongs.
  * @property {boolean} [acceptRestoredCluster]
+ * @property {Uint8Array} [encryptionKey]
+ * @property {Uint8Array} [previousKey]
+ * @property {string} [keyHash] Lets tabs compare their keys.
  * @property {boolean} [isAlone] Whether the browser refuses locks, so that this tab shares its connection with no other one.
  * @property {boolean} [wasOpen] Whether `connect` has succeeded.
  *

@@ -41,6 +41,7 @@ export interface NetabaseError extends Error {
      * - `Unavailable`, `UpgradePending`, `ShutDown`: nothing was written, and a later call can succeed.
      * - `OutcomeUnknown`, `NotDurable`: the write may still take effect.
      * - `Storage`: the browser refuses the file, for example at its quota. The package opens it again.
+     * - `WrongKey`, `NotEncrypted`: the `encryptionKey` is missing or wrong, or the copy was stored without one. Nothing has changed.
      * - `SchemaMismatch`, `OtherTab`: the members or another tab have other records, options or users.
      * - `Outdated`: a newer release of the app has the copy in another tab. Reload the page.
      * - `Closed`, `Failed`: this database is closed, or any other cause.
@@ -48,7 +49,7 @@ export interface NetabaseError extends Error {
     code:
         | "InvalidCall" | "InvalidRecord" | "TooLarge" | "AlreadyExists" | "UniqueViolation" | "MissingReference" | "StillReferenced"
         | "NotAuthorized" | "LoginRefused" | "InvalidInvite" | "Unavailable" | "UpgradePending" | "ShutDown" | "OutcomeUnknown"
-        | "NotDurable" | "Storage" | "SchemaMismatch" | "OtherTab" | "Outdated" | "Closed" | "Failed";
+        | "NotDurable" | "Storage" | "WrongKey" | "NotEncrypted" | "SchemaMismatch" | "OtherTab" | "Outdated" | "Closed" | "Failed";
 }
 
 /** A live query or a watch continues by itself after a lost connection, and after an expired token is replaced. */
@@ -514,6 +515,13 @@ export interface Options {
      * and keeps its copy. `eraseCopy` discards that.
      */
     acceptRestoredCluster?: boolean;
+    /**
+     * Encrypts the file of the copy with these 32 random bytes. Get them from your server at the login, or derive them from a password.
+     * Do not store them in the browser. The invite in the local storage stays plain. `eraseCopy` needs no key.
+     */
+    encryptionKey?: Uint8Array | ArrayBuffer;
+    /** Also accepts a copy with this earlier key, and gives it the `encryptionKey`. */
+    previousKey?: Uint8Array | ArrayBuffer;
     /**
      * Starts the module `netabase_worker.js`, if the browser refuses its usual address: on another origin, or with Trusted Types.
      * For example, pass `() => new Worker(url, { type: "module" })`.

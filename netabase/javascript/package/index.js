@@ -12,6 +12,7 @@ import { openChannel } from "./parts/channel.js";
 import { database, text } from "./parts/database.js";
 import { failure } from "./parts/errors.js";
 import { newInvite } from "./parts/invites.js";
+import { keySettings } from "./parts/keys.js";
 import { eraseMemoryCopy, openMemoryCopy } from "./parts/memory_copy.js";
 import { openCalls, openStoredCopy } from "./parts/opening.js";
 import { placeInList, positionBetween } from "./parts/position.js";
@@ -39,10 +40,11 @@ export async function connect(invite, options = {}) {
     }
     if (offline && name.includes("/")) throw failure("Storage", "the browser cannot open the file: use a `name` without `/`");
 
+    const keys = await keySettings(options, Boolean(offline));
     const copy = offline ? name : undefined;
     const shared = { name: `netabase/${name}`, token: token ?? undefined, copy, scoped: Boolean(scoped), user, acceptRestoredCluster };
     const offered = typeof invite === "function" ? undefined : await newInvite(invite);
-    const opening = { settings: { ...shared, offered }, source: invite, worker };
+    const opening = { settings: { ...shared, ...keys, offered }, source: invite, worker };
 
     if (!offline) return database(await openCalls(opening, await newInvite(invite)), Promise.resolve(false));
     if (await siteFiles(name)) return database(await openStoredCopy(name, opening), persist());

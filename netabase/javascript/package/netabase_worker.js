@@ -53,7 +53,7 @@ onmessage = async ({ data: { owner, name, mustRetire, ...settings }, ports: [own
 };
 
 /** @param {import("./candidate.js").Settings} settings */
-async function open({ invite, offered, secret, token, copy, isInMemory, scoped, user, acceptRestoredCluster, wasOpen }) {
+async function open({ invite, offered, secret, token, copy, isInMemory, scoped, user, acceptRestoredCluster, wasOpen, ...keys }) {
     openedInvite = invite;
     await loaded;
     // A page in the cache has missed `eraseCopy`. Back must not download the records again after a logout.
@@ -64,7 +64,7 @@ async function open({ invite, offered, secret, token, copy, isInMemory, scoped, 
             navigator.locks.request(`netabase-file/${copy}`, () => new Promise(() => granted())).catch(refused);
         });
     }
-    return connect(invite, token, copy, scoped, user, acceptRestoredCluster, offered, secret, isInMemory);
+    return connect(invite, token, copy, scoped, user, acceptRestoredCluster, offered, secret, isInMemory, keys.encryptionKey, keys.previousKey);
 }
 
 /**
@@ -274,6 +274,11 @@ class Session {
             reason = "for another user: use another `name` for each user";
         } else if (theirs && ((theirs.hasCopy && ours.copy === undefined) || theirs.scoped !== ours.scoped)) {
             reason = "with another value of `offline` or `scoped`: use the same one, or another `name`";
+        } else if (ours.keyHash !== undefined && theirs?.keyHash !== ours.keyHash) {
+            const advice = "check `encryptionKey`. To change it, close the other tabs first";
+            throw (this.#mismatch = failure("WrongKey", `another tab has this database open with another key: ${advice}`));
+        } else if (theirs?.keyHash !== undefined && ours.keyHash === undefined) {
+            reason = "without `encryptionKey`: close that tab";
         } else {
             this.#mismatch = theirs && releaseMismatch(ours, theirs);
             if (this.#mismatch) throw this.#mismatch;

@@ -1,6 +1,6 @@
 //! Turns errors into those of JavaScript, with the `code` that `package/index.d.ts` describes.
 
-use netabase::Error;
+use netabase::{Error, KeyProblem};
 use wasm_bindgen::prelude::*;
 
 pub(crate) fn with_code(code: &str, message: &str) -> JsError {
@@ -54,6 +54,15 @@ fn message_of(error: &Error) -> String {
         Error::UpgradePending { active: None, .. } => format!("{error} (load the newest release of the page)"),
         Error::Configuration { option: "data_dir", reason } => format!("the option `offline` cannot be used: {reason}"),
         Error::DataDirectory { reason } => format!("the copy cannot be used: {reason}"),
+        Error::EncryptionKey { problem: KeyProblem::Missing, .. } => "the copy is encrypted: pass its `encryptionKey`".into(),
+        Error::EncryptionKey { problem: KeyProblem::Wrong, .. } => {
+            "the copy is encrypted with another key: check `encryptionKey`. To change it, also pass the old one as `previousKey`. \
+             Without that key, call `eraseCopy`, which discards the unsent writes"
+                .into()
+        }
+        Error::EncryptionKey { problem: KeyProblem::NotEncrypted, .. } => {
+            "the copy is not encrypted: connect without `encryptionKey` until it has sent its writes, then call `eraseCopy`".into()
+        }
         Error::NotDurable { source } => {
             format!("the disk failed during the write, which may have happened: {READ_FIRST}: {}", message_of(source))
         }
@@ -84,6 +93,8 @@ fn code_of(error: &Error) -> &'static str {
         Error::Timeout | Error::ConnectionLost => "OutcomeUnknown",
         Error::NotDurable { .. } => "NotDurable",
         Error::Storage { .. } | Error::DataDirectory { .. } => "Storage",
+        Error::EncryptionKey { problem: KeyProblem::NotEncrypted, .. } => "NotEncrypted",
+        Error::EncryptionKey { .. } => "WrongKey",
         Error::SchemaMismatch { .. } => "SchemaMismatch",
         _ => "Failed",
     }

@@ -58,6 +58,8 @@ macro_rules! export {
                 offered_invite: ::std::option::Option<::std::string::String>,
                 secret: ::std::option::Option<::std::vec::Vec<u8>>,
                 is_in_memory: ::std::option::Option<bool>,
+                encryption_key: ::std::option::Option<::std::vec::Vec<u8>>,
+                previous_key: ::std::option::Option<::std::vec::Vec<u8>>,
             ) -> ::std::result::Result<$crate::Connection, wasm_bindgen::JsError> {
                 let settings = $crate::Settings {
                     token,
@@ -67,7 +69,9 @@ macro_rules! export {
                     accepts_restored_cluster: accepts_restored_cluster.unwrap_or(false),
                     offered_invite,
                     secret,
+                    encryption_key: None,
                 };
+                let settings = settings.with_keys(encryption_key, previous_key)?;
                 match (invite, is_in_memory) {
                     (Some(invite), Some(true)) => {
                         $crate::Connection::open_in_memory::<$schema>(&invite, settings).await

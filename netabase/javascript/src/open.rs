@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use netabase::encryption::EncryptionKey;
 use netabase::{Invite, Keypair, Netabase, Schema};
 use wasm_bindgen::JsError;
 
@@ -28,6 +29,20 @@ pub struct Settings {
     pub offered_invite: Option<String>,
     /// The key of a client without a copy.
     pub secret: Option<Vec<u8>>,
+    pub encryption_key: Option<EncryptionKey>,
+}
+
+impl Settings {
+    /// Sets the key of the copy. Only a current key can have a previous one.
+    pub fn with_keys(self, current: Option<Vec<u8>>, previous: Option<Vec<u8>>) -> Result<Self, JsError> {
+        let key =
+            |bytes: Vec<u8>| <[u8; 32]>::try_from(bytes).map_err(|_| invalid("an encryption key must have 32 bytes"));
+        let mut encryption_key = current.map(key).transpose()?.map(EncryptionKey::from);
+        if let Some(previous) = previous.map(key).transpose()? {
+            encryption_key = encryption_key.map(|key| key.previous_key(previous));
+        }
+        Ok(Settings { encryption_key, ..self })
+    }
 }
 
 impl Connection {
@@ -63,8 +78,11 @@ impl Connection {
     #[doc(hidden)]
     pub async fn open_without_invite<S: Schema>(settings: Settings) -> Result<Self, JsError> {
         let copy = settings.copy.clone().ok_or_else(|| invalid("only a stored copy opens without an invite"))?;
-        let invite = Netabase::<S>::invite_of_copy(&copy).await.map_err(coded)?;
-        Self::connect::<S>(invite, Some(CopyPlace::File(copy)), settings).await
+        let invite = match settings.encryption_key.clone() {
+            Some(key) => Netabase::<S>::invite_of_encrypted_copy(&copy, key).await,
+            None => Netabase::<S>::invite_of_copy(&copy).await,
+        };
+        Self::connect::<S>(invite.map_err(coded)?, Some(CopyPlace::File(copy)), settings).await
     }
 
     async fn connect<S: Schema>(kept: Invite, place: Option<CopyPlace>, settings: Settings) -> Result<Self, JsError> {
@@ -84,6 +102,9 @@ impl Connection {
                 CopyPlace::Memory => connect.copy_in_memory(),
             };
             connect = if settings.is_scoped { connect.scoped() } else { connect };
+        }
+        if let Some(key) = settings.encryption_key {
+            connect = connect.encryption_key(key);
         }
         if let Some(user) = settings.user {
             connect = connect.user(user);

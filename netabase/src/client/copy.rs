@@ -26,9 +26,12 @@ use crate::error::{Error, Result};
 use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::machine::{Consistencies, has_records, other_consistency, stored_consistencies, with_other_consistency};
 use crate::memory::Memory;
+#[cfg(feature = "native")]
+use crate::network::IdentityInternal as _;
 use crate::network::{ClusterId, Identity};
 use crate::schema::evolution::{Phase, Upgrade};
 use crate::schema::{Catalog, RecordId, codec};
+use crate::sealing::Encryption;
 use crate::storage::{Engine, PruningRule, Store, layout};
 
 /// The name of the meta row with [`KnownCluster`].
@@ -74,10 +77,10 @@ pub(super) struct KnownCluster {
 impl CopyFiles {
     /// Opens the files in this directory, and creates it if necessary.
     #[cfg(feature = "native")]
-    pub(crate) async fn open(directory: &std::path::Path, memory: &Memory) -> Result<Self> {
+    pub(crate) async fn open(directory: &std::path::Path, memory: &Memory, encryption: &Encryption) -> Result<Self> {
         wait_until_unlocked(directory).await;
-        let disk = Arc::new(Directory::open(directory, memory.clone())?);
-        Self::on_disk(disk, Identity::load_or_create(directory)?)
+        let disk = Arc::new(Directory::open(directory, memory.clone(), encryption.clone())?);
+        Self::on_disk(disk, Identity::load_or_create_with(&directory.join(Identity::FILE), encryption)?)
     }
 
     /// Opens the file on this disk, or creates it.
@@ -91,11 +94,12 @@ impl CopyFiles {
 
     /// Opens the file with this name, or creates it.
     #[cfg(target_family = "wasm")]
-    pub(crate) async fn open(name: &std::path::Path, memory: &Memory) -> Result<Self> {
+    pub(crate) async fn open(name: &std::path::Path, memory: &Memory, encryption: &Encryption) -> Result<Self> {
         let name = name.to_string_lossy().into_owned();
         let memory = memory.clone();
+        let encryption = encryption.clone();
         // In a task of its own, since the objects of the browser are not `Send`.
-        let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name, &memory).await });
+        let opened = crate::tasks::spawn(async move { crate::storage::opfs::open(&name, &memory, &encryption).await });
         Self::in_engine(Arc::new(opened.await.ok_or(Error::ShutDown)??))
     }
 

@@ -5,12 +5,13 @@ use std::path::Path;
 use super::CopyFiles;
 #[cfg(feature = "native")]
 use crate::directory::{
-    Directory, EVENTUAL, EVENTUAL_COMPACT, EVENTUAL_JOURNAL, LOG, REDB, sync_directory, wait_until_unlocked,
+    Directory, EVENTUAL, EVENTUAL_COMPACT, EVENTUAL_JOURNAL, LOG, REDB, check_key, sync_directory, wait_until_unlocked,
 };
 use crate::error::{Error, Result};
 use crate::memory::Memory;
 #[cfg(feature = "native")]
 use crate::network::{Identity, IdentityInternal as _};
+use crate::sealing::Encryption;
 #[cfg(target_family = "wasm")]
 use crate::storage::opfs;
 
@@ -26,12 +27,13 @@ pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
     }
 
     wait_until_unlocked(path).await;
-    let directory = Directory::open(path, Memory::default())?;
-    // A damaged file does not say whose it is. But a node of a cluster has a log.
-    let is_copy = match directory.open_eventual_store().and_then(CopyFiles::is_copy) {
-        Err(Error::DataDirectory { reason }) if reason.contains("is damaged") => {
-            ![LOG, REDB].iter().any(|name| path.join(name).exists())
-        }
+    let directory = Directory::lock(path, Memory::default(), Encryption::OFF)?;
+    // A damaged or an encrypted file does not say whose it is. But a node of a cluster has a log.
+    let lacks_log = ![LOG, REDB].iter().any(|name| path.join(name).exists());
+    let opened = check_key(path, &Encryption::OFF).and_then(|()| directory.open_eventual_store());
+    let is_copy = match opened.and_then(CopyFiles::is_copy) {
+        Err(Error::DataDirectory { reason }) if reason.contains("is damaged") => lacks_log,
+        Err(Error::EncryptionKey { .. }) => lacks_log,
         known => known?,
     };
     check_is_copy(path, is_copy)?;
@@ -58,7 +60,11 @@ pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
         if !opfs::exists(&name).await? {
             return Ok(());
         }
-        check_is_copy(&path, CopyFiles::is_copy(std::sync::Arc::new(opfs::open(&name, &Memory::default()).await?))?)?;
+        match opfs::open(&name, &Memory::default(), &Encryption::OFF).await {
+            // A user who has forgotten the password must be able to start over.
+            Err(Error::EncryptionKey { .. }) => {}
+            engine => check_is_copy(&path, CopyFiles::is_copy(std::sync::Arc::new(engine?))?)?,
+        }
         opfs::remove(&name).await
     };
     crate::tasks::spawn(erase).await.unwrap_or(Err(Error::ShutDown))

@@ -23,9 +23,9 @@ pub(super) fn decode_request(payload: &[u8]) -> Option<(Request, Option<u64>)> {
         request => {
             let id = match &request {
                 Request::Transact { lease, .. } | Request::Read { view: Some(lease), .. } => Some(lease.id),
-                Request::Tool(ToolRequest::Admin(AdminRequest::BeginBackup | AdminRequest::BackupChunk)) => {
-                    Some(BACKUP_LEASE)
-                }
+                Request::Tool(ToolRequest::Admin(
+                    AdminRequest::BeginBackup | AdminRequest::BeginChosenBackup | AdminRequest::BackupChunk,
+                )) => Some(BACKUP_LEASE),
                 _ => None,
             };
             Some((request, id))

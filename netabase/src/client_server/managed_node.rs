@@ -31,8 +31,8 @@ pub(crate) trait ManagedNode: Send + Sync {
     fn planned_changes(&self) -> LocalBoxFuture<'_, Result<Vec<PlannedChange>>>;
     fn forget_history(&self) -> LocalBoxFuture<'_, Result<()>>;
     fn backup_spool(&self) -> Option<Arc<dyn Spool>>;
-    /// Returns the round of a new backup, and the function that writes it.
-    fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>>;
+    /// Returns the round of a new backup, and the function that writes it. With encrypted files, the admin must have chosen its encryption.
+    fn begin_backup(&self, has_chosen: bool) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>>;
 }
 
 /// A temporary file for the part of a backup that its client has not read yet.

@@ -78,7 +78,7 @@ impl Tools {
     }
 
     async fn answer_admin(&self, client: &Client, node: &dyn ManagedNode, request: AdminRequest, reply: Reply) {
-        if matches!(request, AdminRequest::BeginBackup | AdminRequest::Verify)
+        if matches!(request, AdminRequest::BeginBackup | AdminRequest::BeginChosenBackup | AdminRequest::Verify)
             && let Err(error) = self.parts.gate.first_sync().wait_briefly().await
         {
             return send::<()>(reply, Err(error.into()));
@@ -105,8 +105,8 @@ impl Tools {
                 Some(damage) => send(reply, Ok(Some(damage))),
                 None => send(reply, self.verify(client).await),
             },
-            AdminRequest::BeginBackup => {
-                let begun = node.begin_backup().await.map_err(admin_error);
+            AdminRequest::BeginBackup | AdminRequest::BeginChosenBackup => {
+                let begun = node.begin_backup(request == AdminRequest::BeginChosenBackup).await.map_err(admin_error);
                 send(
                     reply,
                     begun.and_then(|(round, write)| {

@@ -87,6 +87,8 @@ pub(crate) enum AdminRequest {
     Removals { removed: RemovedRecords, limit: u32 },
     /// `UndoReport`. From protocol level 5 on.
     Undo(UndoRequest),
+    /// Like `BeginBackup`, which a node with encrypted files refuses. The admin has chosen how to store the backup. From protocol level 6 on.
+    BeginChosenBackup,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

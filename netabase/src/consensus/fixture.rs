@@ -9,6 +9,7 @@ use super::log::{Accepted, Log, LogOwner};
 use super::message::AcceptedRow;
 use crate::command::{BatchBuilder, Command, Entry, EntryId};
 use crate::network::ClusterId;
+use crate::sealing::Encryption;
 use crate::testing::ForgetfulDisk;
 
 pub(super) const OWNER: LogOwner =
@@ -48,6 +49,6 @@ pub(super) fn voters(count: usize) -> (Voters, Vec<PeerId>) {
 }
 
 pub(super) fn open_log(disk: &ForgetfulDisk) -> Log {
-    Log::open_or_create(crate::testing::open_log(disk).expect("the database is valid"), OWNER)
+    Log::open_or_create(crate::testing::open_log(disk, &Encryption::OFF).expect("the database is valid"), OWNER)
         .expect("the log belongs to this owner")
 }

@@ -86,6 +86,8 @@ pub(crate) use self::incarnations::{OwnIncarnations, incarnations_in};
 pub(crate) use self::leadership::Timing;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::log::Mirror;
+#[cfg(feature = "encryption")]
+pub(crate) use self::log::close_log;
 pub(crate) use self::log::{Log, LogFiles, LogInUse, LogOwner, LogSite, NewLog, SalvagedEntry, SalvagedLog};
 pub(crate) use self::member::{
     ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LeaderRequest, LocalStatus, Report,

@@ -4,9 +4,10 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use super::Netabase;
+use crate::backup_encryption::{BackupEncryption, must_choose};
 use crate::error::{Error, Result};
 use crate::node::backup::{self, BackupParts, BackupSource};
-use crate::node::{RestoreSource, restore};
+use crate::node::{Restore, restore};
 use crate::schema::{Catalog, Schema};
 use crate::tasks;
 
@@ -29,7 +30,7 @@ impl<S: Schema> Netabase<S> {
     /// writes of other nodes may be missing. In a [private network](crate::Start::private_network), the backup contains
     /// only such records.
     ///
-    /// The file is not encrypted. On Unix, only its owner can read it. It contains no keys, members or invites.
+    /// The file is plain, unless the node has a [`backup_encryption`](crate::docs::encryption#backups). On Unix, only its owner can read it. It contains no keys, members or invites.
     ///
     /// The file gets its name only when it is complete and synced; until then, the name ends in `.unfinished`. The
     /// node's stores cannot reuse the space of replaced records during the backup, so they may grow. A backup needs
@@ -57,7 +58,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// After an error, no file is left behind:
-    /// - [`Error::InvalidCall`] if the file already exists.
+    /// - [`Error::InvalidCall`] if the file already exists, or if the node has an `encryption_key` and no `backup_encryption`.
     /// - [`Error::Storage`] if the file cannot be written, the records cannot be read, or the writes during the backup
     ///   would fill the disk of the node.
     /// - [`Error::Network`] if this node is new, and still fetches the eventually consistent records.
@@ -65,8 +66,11 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
         let path = path.as_ref().to_owned();
-        let (round, bytes) =
-            self.write_backup(move |parts, should_continue| backup::write(parts, &path, should_continue)).await?;
+        let (round, bytes) = self
+            .write_backup(move |parts, encryption, should_continue| {
+                backup::write(parts, &path, &encryption, should_continue)
+            })
+            .await?;
         Ok(Backup { round, bytes })
     }
 
@@ -97,17 +101,21 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Those of [`backup`](Self::backup), and [`Error::Storage`] if the writer fails. Discard the part that was written.
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W) -> Result<(Backup, W)> {
-        let (round, (writer, bytes)) =
-            self.write_backup(|parts, should_continue| backup::write_to(parts, writer, should_continue)).await?;
+        let (round, (writer, bytes)) = self
+            .write_backup(|parts, encryption, should_continue| {
+                backup::write_to(parts, writer, encryption, should_continue)
+            })
+            .await?;
         Ok((Backup { round, bytes }, writer))
     }
 
     /// Passes the records to `write`, on a thread that may block. Returns their round and its result.
     async fn write_backup<T: Send + 'static>(
         &self,
-        write: impl FnOnce(&BackupParts<BackupSource>, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
+        write: impl FnOnce(&BackupParts<BackupSource>, BackupEncryption, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
     ) -> Result<(u64, T)> {
         self.origin.check_node("backup")?;
+        let encryption = self.backup_encryption.as_deref().cloned().ok_or_else(must_choose)?;
         let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {
             Some(member) => {
@@ -121,7 +129,7 @@ impl<S: Schema> Netabase<S> {
         let written = tasks::spawn_blocking(move || {
             let is_open =
                 || member.as_ref().map_or_else(|| origin.exchanged("backup").is_ok(), |member| member.is_open());
-            write(&parts, &|| is_awaited() && is_open())
+            write(&parts, encryption, &|| is_awaited() && is_open())
         });
         Ok((round, written.await??))
     }
@@ -178,8 +186,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::SchemaMismatch`] if the backup was written with an incompatible schema.
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
-        let catalog = Catalog::of::<S>()?;
-        restore(RestoreSource::File(backup.as_ref().to_owned()), data_dir.as_ref(), None, |_| Ok(catalog)).await
+        Self::restore_with(Restore::file(backup), data_dir).await
     }
 
     /// Like [`restore`](Self::restore), but reads the backup from a reader, on a thread that may block. Both calls accept the
@@ -193,8 +200,19 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Those of [`restore`](Self::restore), and [`Error::Storage`] if the reader fails or ends early.
     pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
+        Self::restore_with(Restore::reader(backup), data_dir).await
+    }
+
+    /// Like [`restore`](Self::restore), with the keys of an [encrypted](crate::docs::encryption#backups) backup or directory.
+    ///
+    /// # Cancel safety
+    /// As for [`restore`](Self::restore).
+    ///
+    /// # Errors
+    /// Those of [`restore_from`](Self::restore_from), and [`Error::EncryptionKey`] if the backup needs another identity or key.
+    pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<()> {
         let catalog = Catalog::of::<S>()?;
-        restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), None, |_| Ok(catalog)).await
+        restore(backup, data_dir.as_ref(), |_| Ok(catalog)).await
     }
 }
 

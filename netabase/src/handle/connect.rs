@@ -17,11 +17,16 @@ use crate::network::Discovery;
 #[cfg(feature = "discovery")]
 use crate::network::DiscoveryInternal as _;
 use crate::network::Identity;
+#[cfg(feature = "native")]
+use crate::network::IdentityInternal as _;
 #[cfg(not(feature = "discovery"))]
 use crate::network::Sockets;
 #[cfg(feature = "paxos")]
 use crate::node::Tuning;
 use crate::schema::{Catalog, Schema};
+use crate::sealing::Encryption;
+#[cfg(feature = "encryption")]
+use crate::sealing::EncryptionKey;
 
 /// The options of a client. Created by [`Netabase::connect`]; await it to connect.
 ///
@@ -62,6 +67,7 @@ pub struct Connect<S: Schema> {
     identity: Option<Identity>,
     identity_file: Option<PathBuf>,
     copy: Option<CopyPlace>,
+    encryption: Encryption,
     is_scoped: bool,
     accepts_restored_cluster: bool,
     user: Option<String>,
@@ -138,6 +144,7 @@ impl<S: Schema> Netabase<S> {
             identity: None,
             identity_file: None,
             copy: None,
+            encryption: Encryption::OFF,
             is_scoped: false,
             accepts_restored_cluster: false,
             user: None,
@@ -185,15 +192,15 @@ impl<S: Schema> Netabase<S> {
     /// client. Call it at a logout, after [`shutdown`](Self::shutdown). [`scopes`](Self::scopes) shows what is unsent.
     ///
     /// The directory remains, with the empty file `lock` and your own files. The next `connect` with it is a first start, for any user.
-    /// Does nothing if there is no copy. The bytes are not overwritten, so only [an encrypted disk](crate::docs::encryption) protects
+    /// Does nothing if there is no copy. The bytes are not overwritten, so only [encryption](crate::docs::encryption) protects
     /// them from recovery tools.
     ///
     /// # Cancel safety
     /// If you drop the future, the copy may be deleted. The call can be repeated.
     ///
     /// # Errors
-    /// [`Error::DataDirectory`] if the directory is in use, or belongs to a node. Nothing is deleted then. A damaged copy is
-    /// erased, and so are the damaged records of a node of a private network, which look the same.
+    /// [`Error::DataDirectory`] if the directory is in use, or belongs to a node. Nothing is deleted then. A damaged or encrypted copy is
+    /// erased without its key. So are such records of a node of a private network, which look the same.
     pub async fn erase_copy(data_dir: impl AsRef<Path>) -> Result<()> {
         erase_copy(data_dir.as_ref()).await
     }
@@ -202,7 +209,13 @@ impl<S: Schema> Netabase<S> {
     #[cfg(target_family = "wasm")]
     #[doc(hidden)]
     pub async fn invite_of_copy(name: &str) -> Result<Invite> {
-        CopyFiles::open(Path::new(name), &Memory::default()).await?.into_invite()
+        CopyFiles::open(Path::new(name), &Memory::default(), &Encryption::OFF).await?.into_invite()
+    }
+
+    #[cfg(all(target_family = "wasm", feature = "encryption"))]
+    #[doc(hidden)]
+    pub async fn invite_of_encrypted_copy(name: &str, key: EncryptionKey) -> Result<Invite> {
+        CopyFiles::open(Path::new(name), &Memory::default(), &key.into()).await?.into_invite()
     }
 }
 
@@ -327,6 +340,18 @@ impl<S: Schema> Connect<S> {
         self
     }
 
+    /// [Encrypts](crate::docs::encryption) the copy in [`data_dir`](Self::data_dir), also in a web page, or the `identity_file`. Needs the
+    /// cargo feature `encryption`.
+    ///
+    /// # Errors
+    /// Awaiting the connection returns [`Error::EncryptionKey`] if the files have another key or are
+    /// [not encrypted yet](crate::encryption::encrypt).
+    #[cfg(feature = "encryption")]
+    pub fn encryption_key(mut self, key: impl Into<EncryptionKey>) -> Self {
+        self.encryption = key.into().into();
+        self
+    }
+
     /// Sets the [memory budget](crate::docs::sizing#memory) of the client and its copy, in bytes: at least 64 MiB. The default is a
     /// third of the machine or the container, and at most 192 MiB.
     pub fn memory_bytes(mut self, bytes: usize) -> Self {
@@ -366,7 +391,7 @@ impl<S: Schema> Connect<S> {
             (None, None, Some(files)) => Ok(files.identity.clone()),
             (Some(identity), None, None) => Ok(identity.clone()),
             #[cfg(feature = "native")]
-            (None, Some(path), None) => Identity::load_or_create_file(path),
+            (None, Some(path), None) => Identity::load_or_create_with(path, &self.encryption),
             _ => Err(Error::Configuration {
                 option: "identity",
                 reason: "more than one key is given, by `identity`, `identity_file` or `data_dir`: keep one of them"
@@ -377,7 +402,7 @@ impl<S: Schema> Connect<S> {
 
     async fn open_copy(&self, place: &CopyPlace, memory: &Memory) -> Result<CopyFiles> {
         let files = match place {
-            CopyPlace::DataDir(path) => CopyFiles::open(path, memory).await?,
+            CopyPlace::DataDir(path) => CopyFiles::open(path, memory, &self.encryption).await?,
             #[cfg(target_family = "wasm")]
             CopyPlace::Memory => CopyFiles::in_engine(std::sync::Arc::new(crate::storage::MemoryEngine::default()))?,
         };
@@ -409,7 +434,7 @@ impl<S: Schema> Connect<S> {
         let has_stored_key = is_given || self.key_file().is_some() || files.is_some();
         let catalog = Catalog::of::<S>()?;
         #[cfg(feature = "discovery")]
-        let sockets = self.discovery.sockets(identity.peer_id(), None)?;
+        let sockets = self.discovery.sockets(identity.peer_id(), None, &self.encryption)?;
         #[cfg(not(feature = "discovery"))]
         let sockets = Sockets::System;
         let next_to_key =

@@ -248,6 +248,30 @@ impl<S: Schema> Start<S> {
         self.options.backups = Some(crate::node::BackupOptions { folder: folder.as_ref().to_owned(), interval, keep });
         self
     }
+
+    /// [Encrypts](crate::docs::encryption) all files of this node that have records or keys. Each node chooses its own key, or none.
+    /// Needs the cargo feature `encryption`.
+    ///
+    /// The node then writes backups only with a `backup_encryption`.
+    ///
+    /// # Errors
+    /// Awaiting the start returns [`Error::EncryptionKey`](crate::Error::EncryptionKey) if the directory has another key or is
+    /// [not encrypted yet](crate::encryption::encrypt), and [`Error::Configuration`](crate::Error::Configuration) with sled or fjall.
+    #[cfg(feature = "encryption")]
+    pub fn encryption_key(mut self, key: impl Into<crate::sealing::EncryptionKey>) -> Self {
+        self.options.encryption = key.into().into();
+        self
+    }
+
+    /// Sets the encryption of the backups that this node writes: the [scheduled ones](Self::backups), and those of
+    /// [`backup`](Netabase::backup) and [`backup_to`](Netabase::backup_to). A tool chooses by itself. Needs the cargo feature `encryption`.
+    ///
+    /// By default, backups are plain, and a node with an [`encryption_key`](Self::encryption_key) refuses them.
+    #[cfg(all(feature = "encryption", feature = "paxos"))]
+    pub fn backup_encryption(mut self, encryption: crate::backup_encryption::BackupEncryption) -> Self {
+        self.options.backup_encryption = Some(encryption);
+        self
+    }
 }
 
 /// The parts of a handle that do not depend on the type of its schema.
@@ -297,7 +321,11 @@ impl<S: Schema> IntoFuture for Start<S> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
+        #[cfg(feature = "paxos")]
+        let backup_encryption = self.options.backup_encryption().map(std::sync::Arc::new);
         Box::pin(run(self.options, Catalog::of::<S>).map(|started| Netabase {
+            #[cfg(feature = "paxos")]
+            backup_encryption,
             #[cfg(feature = "dht")]
             publishing: started.publishing,
             ..Netabase::of(started.origin)

@@ -10,14 +10,17 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+pub(crate) use self::output::BackupOutput;
 pub(super) use self::parts::LEFT_OUT;
 pub(crate) use self::parts::{BackupParts, BackupSource};
 pub(crate) use self::stream::{BackupStream, stream_failed};
 use super::{Node, PrivateNode};
+use crate::backup_encryption::BackupEncryption;
 use crate::error::{Error, Result};
 use crate::storage::archive::{ArchiveError, RandomAccessFile};
 pub(crate) use crate::storage::backup_file::{PartialBackup, failed};
 
+mod output;
 mod parts;
 pub(super) mod room;
 mod stream;
@@ -43,10 +46,16 @@ impl PrivateNode {
 
 /// Writes a backup to a new file, and returns its length. Calls `should_continue` from time to time, and stops if it
 /// returns `false`.
-pub(crate) fn write(parts: &BackupParts<BackupSource>, path: &Path, should_continue: &dyn Fn() -> bool) -> Result<u64> {
+pub(crate) fn write(
+    parts: &BackupParts<BackupSource>,
+    path: &Path,
+    encryption: &BackupEncryption,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<u64> {
     let unfinished = PartialBackup::create(path)?;
-    let file: RandomAccessFile = Arc::new(unfinished.open(path)?);
-    let bytes = parts.write(&file, should_continue).map_err(|error| unwritten(error, |error| failed(path, error)))?;
+    let output = BackupOutput::new(Arc::new(unfinished.open(path)?), encryption);
+    parts.write(&output.file(), should_continue).map_err(|error| unwritten(error, |error| failed(path, error)))?;
+    let bytes = output.finish().map_err(|error| failed(path, error))?;
     unfinished.finish(path)?;
     Ok(bytes)
 }
@@ -55,12 +64,13 @@ pub(crate) fn write(parts: &BackupParts<BackupSource>, path: &Path, should_conti
 pub(crate) fn write_to<W: Write + Send + 'static>(
     parts: &BackupParts<BackupSource>,
     writer: W,
+    encryption: BackupEncryption,
     should_continue: &dyn Fn() -> bool,
 ) -> Result<(W, u64)> {
-    let stream = Arc::new(BackupStream::new(writer));
+    let stream = Arc::new(BackupStream::new(writer, encryption));
     let file: RandomAccessFile = stream.clone();
     parts.write(&file, should_continue).map_err(|error| unwritten(error, stream_failed))?;
-    stream.finish()
+    stream.finish().map_err(stream_failed)
 }
 
 fn unwritten(error: ArchiveError, failed: impl FnOnce(io::Error) -> Error) -> Error {

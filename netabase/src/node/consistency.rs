@@ -29,8 +29,9 @@ pub(crate) fn check_private_node(directory: &Directory, catalog: &Catalog) -> Re
     if !path.exists() {
         return Ok(());
     }
-    let replicated =
-        Store::open(Arc::new(RedbEngine::open_file(&path, &Memory::default()).map_err(StoreError::into_error)?))?;
+    let replicated = Store::open(Arc::new(
+        RedbEngine::open_file(&path, &Memory::default(), directory.encryption()).map_err(StoreError::into_error)?,
+    ))?;
     check(directory, Some(&replicated), catalog.records().collect())
 }
 

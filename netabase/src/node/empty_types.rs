@@ -96,7 +96,7 @@ impl NodeParts {
         }
 
         let file = |name| self.volume.read_file(name).map_err(StoreError::into_error);
-        let log = SalvagedLog::read(&file(LOG)?, &file(JOURNAL)?, metadata.log_owner())?;
+        let log = SalvagedLog::read(&file(LOG)?, &file(JOURNAL)?, metadata.log_owner(), self.volume.encryption())?;
         Ok(Tail::read(&log, Epoch(roster.epoch), store).filter(|tail| !tail.may_add_node(&roster)))
     }
 

@@ -10,6 +10,7 @@ use super::Volume;
 use super::backup::room::has_room_for_copy;
 use super::thread::Node;
 use super::volume::SnapshotFile;
+use crate::backup_encryption::must_choose;
 use crate::client_server::{ManagedNode, Spool, WriteBackup};
 use crate::clock;
 use crate::cluster::tool_message::{Health, PeerHealth, StuckRecords};
@@ -120,8 +121,11 @@ impl ManagedNode for Node {
         Some(Arc::new(BackupSpool { file, volume: Arc::downgrade(&volume) }))
     }
 
-    fn begin_backup(&self) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>> {
-        Box::pin(async {
+    fn begin_backup(&self, has_chosen: bool) -> LocalBoxFuture<'_, Result<(Round, WriteBackup)>> {
+        Box::pin(async move {
+            if !has_chosen && self.volume()?.encryption().is_on() {
+                return Err(must_choose());
+            }
             let parts = self.backup_parts()?;
             let round = parts.round();
             let write = move |file| parts.write(&file, &|| true).map(drop).map_err(|error| error.to_string());

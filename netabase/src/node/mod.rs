@@ -89,8 +89,6 @@ mod thread;
 mod volume;
 
 pub(crate) use self::consistency::check_private_node;
-#[cfg(feature = "paxos")]
-pub use self::metadata::Recovery;
 pub(crate) use self::options::Options;
 pub use self::options::{Limits, Tuning};
 pub(crate) use self::private_node::{PrivateNode, PrivateNodeParts};
@@ -99,7 +97,7 @@ pub(crate) use self::{
     assemble::NodeParts,
     join::apply_invite,
     recover_alone::{leave_cluster, read_used_metadata},
-    restore::{RestoreSource, check_restored, restore},
+    restore::{check_restored, restore},
     scheduled_backups::{BackedUpNode, BackupOptions, ScheduledBackups},
     thread::Node,
     volume::Volume,
@@ -117,7 +115,9 @@ pub(crate) use self::{
 pub(crate) use self::{
     damage::SAVE_RECORDS,
     eventual_starts::{EVENTUAL_IS_OLDER, REFETCH_EVENTUAL},
-    restore::unusable as unusable_backup,
+    restore::{BackupContents, OpenBackup, unusable as unusable_backup},
     stopped::{LockedDirectory, StoppedNode},
     store_file::StoreFile,
 };
+#[cfg(feature = "paxos")]
+pub use self::{metadata::Recovery, restore::Restore};

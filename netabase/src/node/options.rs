@@ -9,6 +9,8 @@ use libp2p::{Multiaddr, PeerId};
 use super::cluster_options::{ClusterOptions, ClusterTuning};
 #[cfg(feature = "paxos")]
 use super::scheduled_backups::{BackupOptions, BackupPlan};
+#[cfg(feature = "paxos")]
+use crate::backup_encryption::{self, BackupEncryption};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::memory::{Budget, Memory};
@@ -16,9 +18,12 @@ use crate::memory::{Budget, Memory};
 use crate::network::Discovery;
 #[cfg(feature = "discovery")]
 use crate::network::DiscoveryInternal as _;
-use crate::network::{Identity, NetworkKey, NetworkLimits, NetworkLimitsInternal as _, Sockets};
+use crate::network::{Identity, IdentityInternal as _, NetworkKey, NetworkLimits, NetworkLimitsInternal as _, Sockets};
 use crate::schema::Catalog;
+use crate::sealing::Encryption;
 use crate::storage::PruningRule;
+#[cfg(feature = "paxos")]
+use crate::storage::StoreKindInternal as _;
 
 /// Size limits. Give all nodes of a cluster the same ones. They can be raised one node at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +160,7 @@ pub(crate) struct Options {
     /// The key of the private network that replaces the cluster.
     pub(crate) private_network: Option<NetworkKey>,
     pub(crate) identity: Option<Identity>,
+    pub(crate) encryption: Encryption,
     pub(crate) limits: Limits,
     pub(crate) memory_bytes: Option<usize>,
     pub(crate) network_limits: NetworkLimits,
@@ -165,6 +171,8 @@ pub(crate) struct Options {
     pub(crate) cluster: ClusterOptions,
     #[cfg(feature = "paxos")]
     pub(crate) backups: Option<BackupOptions>,
+    #[cfg(feature = "paxos")]
+    pub(crate) backup_encryption: Option<BackupEncryption>,
 }
 
 impl Options {
@@ -174,6 +182,8 @@ impl Options {
         }
         #[cfg(feature = "paxos")]
         self.cluster.check()?;
+        #[cfg(feature = "paxos")]
+        self.cluster.store.check_encryption(&self.encryption)?;
         self.limits.check()?;
         self.network_limits.check()
     }
@@ -185,18 +195,26 @@ impl Options {
     /// Checks the option `backups`.
     #[cfg(feature = "paxos")]
     pub(crate) fn backup_plan(&self) -> Result<Option<BackupPlan>> {
-        self.backups.as_ref().map(|backups| backups.plan(&self.data_dir)).transpose()
+        self.backups.as_ref().map(|backups| backups.plan(&self.data_dir, self.backup_encryption())).transpose()
+    }
+
+    /// Returns `None` if the node writes no backups, since its files are encrypted and the caller has not chosen.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn backup_encryption(&self) -> Option<BackupEncryption> {
+        backup_encryption::choose(self.backup_encryption.as_ref(), self.encryption.is_on())
     }
 
     /// Returns the key pair of the node. Creates one in a new directory.
     pub(crate) fn load_identity(&self) -> Result<Identity> {
-        self.identity.clone().map_or_else(|| Identity::load_or_create(&self.data_dir), Ok)
+        self.identity
+            .clone()
+            .map_or_else(|| Identity::load_or_create_with(&self.data_dir.join(Identity::FILE), &self.encryption), Ok)
     }
 
     /// Returns the sockets of this node, and starts the discovery of other nodes if it is on.
     #[cfg(feature = "discovery")]
     pub(crate) fn sockets(&self, me: PeerId) -> Result<Sockets> {
-        self.discovery.sockets(me, Some(&self.data_dir))
+        self.discovery.sockets(me, Some(&self.data_dir), &self.encryption)
     }
 
     /// Returns the sockets of this node.

@@ -8,11 +8,17 @@
 //! - The directory is locked while files in it are created or removed. So two restores, or a restore and a node, never remove
 //!   each other's files.
 
+mod options;
+mod source;
+
 use std::ffi::OsStr;
-use std::io::{Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
+pub use self::options::Restore;
+use self::options::RestoreSource;
+pub(crate) use self::source::{BackupContents, OpenBackup};
+use self::source::{SourceKeys, received_path};
 use super::backup::{BackupParts, LEFT_OUT};
 use super::consistency;
 use super::eventual_starts::count_start;
@@ -26,60 +32,45 @@ use crate::error::{Error, ErrorInternal as _, Result};
 use crate::eventual::{EventualRecords, adopt_records};
 use crate::machine::{Machine, Roster, RoundSource, adopt_standalone};
 use crate::memory::{Budget, Memory};
-use crate::network::Identity;
+use crate::network::{Identity, IdentityInternal as _};
 use crate::schema::{Catalog, Descriptor, codec};
-use crate::storage::archive::{ArchiveError, ArchiveReader, CHUNK_BYTES, FilePart};
-use crate::storage::{Store, StoreError, StoreKind, file_backend};
-use crate::system::access::create_private_file;
+use crate::sealing::{Encryption, SmallFile};
+use crate::storage::archive::{ArchiveError, ArchiveReader, FilePart};
+use crate::storage::{Store, StoreError, StoreKind};
 use crate::tasks;
 
 /// The kind of store in a restored directory.
 const KIND: StoreKind = StoreKind::Redb;
 
-/// The copy of a backup that comes from a reader. Its hashes and its header are at its end, so it is stored before it is used.
-const RECEIVED: &str = "received.backup";
-
-/// The place from which a backup is read.
-pub(crate) enum RestoreSource {
-    File(PathBuf),
-    Reader(Box<dyn Read + Send>),
-}
-
-/// Creates the directory of a cluster of one that holds the records of the backup. `catalog` gets the file of the backup.
-/// Without an `identity`, the directory gets a new key.
+/// Creates the directory of a cluster of one that holds the records of the backup. `catalog` gets the open backup.
 pub(crate) async fn restore(
-    source: RestoreSource,
+    options: Restore,
     directory: &Path,
-    identity: Option<Identity>,
-    catalog: impl FnOnce(&Path) -> Result<Catalog> + Send + 'static,
+    catalog: impl FnOnce(&OpenBackup) -> Result<Catalog> + Send + 'static,
 ) -> Result<()> {
     let (directory, (_caller, is_awaited)) = (directory.to_owned(), tasks::caller());
     // In a task, so that the directory is also removed if the caller is cancelled.
-    let restored = tasks::spawn(async move {
-        restore_or_clear(source, &directory, identity, Box::new(catalog), Arc::new(is_awaited)).await
-    });
+    let restored =
+        tasks::spawn(
+            async move { restore_or_clear(options, &directory, Box::new(catalog), Arc::new(is_awaited)).await },
+        );
     restored.await.unwrap_or(Err(Error::ShutDown))
 }
 
 /// Returns whether the caller still waits for the restore.
 type IsAwaited = Arc<dyn Fn() -> bool + Send + Sync>;
-type CatalogOf = Box<dyn FnOnce(&Path) -> Result<Catalog> + Send>;
+type CatalogOf = Box<dyn FnOnce(&OpenBackup) -> Result<Catalog> + Send>;
 
-async fn restore_or_clear(
-    source: RestoreSource,
-    directory: &Path,
-    identity: Option<Identity>,
-    catalog: CatalogOf,
-    is_awaited: IsAwaited,
-) -> Result<()> {
-    check_new(directory)?;
+async fn restore_or_clear(options: Restore, directory: &Path, catalog: CatalogOf, is_awaited: IsAwaited) -> Result<()> {
+    let encryption = options.encryption.clone();
+    check_new(directory, &encryption)?;
     // An operator may have given it an owner and a mode.
     let has_existed = directory.exists();
-    let volume: Arc<dyn Volume> = Arc::new(Directory::open(directory, Memory::new(Budget::of_app(None)?))?);
+    let volume: Arc<dyn Volume> = Arc::new(Directory::lock(directory, Memory::new(Budget::of_app(None)?), encryption)?);
     // Again, now that no other restore and no node can use the directory.
-    check_new(directory)?;
+    check_new(directory, volume.encryption())?;
     clear(directory);
-    let made = make(source, directory, identity, &volume, catalog, is_awaited).await;
+    let made = make(options, directory, &volume, catalog, is_awaited).await;
     if made.is_err() {
         clear(directory);
         let _ = std::fs::remove_file(directory.join(LOCK));
@@ -91,33 +82,35 @@ async fn restore_or_clear(
 }
 
 async fn make(
-    source: RestoreSource,
+    Restore { source, identity, encryption, backup_identity }: Restore,
     directory: &Path,
-    identity: Option<Identity>,
     volume: &Arc<dyn Volume>,
     catalog: CatalogOf,
     is_awaited: IsAwaited,
 ) -> Result<()> {
     // Mark the directory first, so that a start refuses a partial restore.
     volume.write_metadata(&StoredMetadata::Restoring.encode()?)?;
-    let (copy, may_go_on) = (directory.join(RECEIVED), Arc::clone(&is_awaited));
+    let keys = SourceKeys { encryption, identity: backup_identity };
+    let (copy, may_go_on) = (received_path(directory), Arc::clone(&is_awaited));
     let opened = tasks::spawn_blocking(move || {
         let backup = match source {
-            RestoreSource::File(path) => path,
-            RestoreSource::Reader(reader) => receive(reader, &copy, &may_go_on).map(|()| copy)?,
+            RestoreSource::File(path) => keys.open_file(path)?,
+            RestoreSource::Reader(reader) => keys.receive(reader, copy, &*may_go_on)?,
         };
         catalog(&backup).map(|catalog| (backup, catalog))
     });
     let (backup, catalog) = opened.await??;
-    let identity = identity.map_or_else(|| Identity::load_or_create(directory), Ok)?;
+
+    let create_identity = || Identity::load_or_create_with(&directory.join(Identity::FILE), volume.encryption());
+    let identity = identity.map_or_else(create_identity, Ok)?;
     let founder = Founder { peer: identity.peer_id(), incarnation: Incarnation::new(&identity) };
     let incarnation = founder.incarnation;
     let genesis = Genesis::new(vec![founder], &catalog);
     let mut metadata = NodeMetadata::new(genesis, incarnation, identity.peer_id(), Vec::new());
-    let (files, copy) = (Arc::clone(volume), directory.join(RECEIVED));
+    let (files, copy) = (Arc::clone(volume), received_path(directory));
     let filled = tasks::spawn_blocking(move || {
         // A copy that remains does no harm.
-        fill(&backup, &*files, catalog, &is_awaited).inspect(|_| drop(std::fs::remove_file(copy)))
+        fill(backup, &*files, catalog, &is_awaited).inspect(|_| drop(std::fs::remove_file(copy)))
     });
     let Some(round) = filled.await?? else {
         return volume.write_metadata(&StoredMetadata::New { incarnation, rejoins: None }.encode()?);
@@ -130,32 +123,21 @@ async fn make(
     metadata.write(&**volume)
 }
 
-fn receive(mut reader: Box<dyn Read + Send>, copy: &Path, is_awaited: &IsAwaited) -> Result<()> {
-    let unwritten = |error| Error::storage(format!("`{}` cannot be written ({error})", copy.display()), error);
-    let (mut file, mut chunk) = (create_private_file(copy).map_err(unwritten)?, Vec::new());
-    while is_awaited() {
-        chunk.clear();
-        let read = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
-        let read = read.map_err(|error| Error::storage(format!("the backup cannot be read ({error})"), error))?;
-        file.write_all(&chunk).map_err(unwritten)?;
-        if read < CHUNK_BYTES {
-            return Ok(());
-        }
-    }
-    Err(Error::ShutDown)
-}
-
 /// Creates the stores. Returns the round of the replicated records, if the backup has any.
-fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog, is_awaited: &IsAwaited) -> Result<Option<u64>> {
-    if StoreFile::is_at(backup) {
-        return fill_from_store(backup, volume, &catalog, is_awaited).map(Some);
-    }
+fn fill(
+    OpenBackup { path, contents }: OpenBackup,
+    volume: &dyn Volume,
+    catalog: Catalog,
+    is_awaited: &IsAwaited,
+) -> Result<Option<u64>> {
+    let file = match contents {
+        BackupContents::Store(file) => return fill_from_store(&file, volume, &catalog, is_awaited).map(Some),
+        BackupContents::Archives(file) => file,
+    };
 
-    let file = std::fs::File::open(backup)
-        .map_err(|error| Error::storage(format!("the backup `{}` cannot be opened", backup.display()), error))?;
-    let file = file_backend(file).map_err(StoreError::into_error)?;
+    let backup = &path;
     let unusable = |error: ArchiveError| unusable(backup, error);
-    let BackupParts { replicated, eventual } = BackupParts::open(Arc::new(file)).map_err(unusable)?;
+    let BackupParts { replicated, eventual } = BackupParts::open(file).map_err(unusable)?;
     if let Some(archive) = eventual {
         let rows = begin(&archive, backup, &catalog)?;
         let engine = volume.open_eventual_store()?;
@@ -173,9 +155,8 @@ fn fill(backup: &Path, volume: &dyn Volume, catalog: Catalog, is_awaited: &IsAwa
     store.map(|store| Ok(Machine::open(store, catalog, Roster::default())?.applied())).transpose()
 }
 
-fn fill_from_store(path: &Path, volume: &dyn Volume, catalog: &Catalog, is_awaited: &IsAwaited) -> Result<u64> {
+fn fill_from_store(file: &StoreFile, volume: &dyn Volume, catalog: &Catalog, is_awaited: &IsAwaited) -> Result<u64> {
     let eventual_types = if catalog.has_types() { catalog.only_eventual()? } else { None };
-    let file = StoreFile::open(path)?;
     file.check_pages()?;
     let source = Store::open_for_reading(file.engine())?;
 
@@ -230,7 +211,7 @@ pub(crate) fn check_restored(directory: &Directory) -> Result<()> {
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Checks that the directory is missing or empty, or contains only the files of an interrupted restore.
-fn check_new(directory: &Path) -> Result<()> {
+fn check_new(directory: &Path, encryption: &Encryption) -> Result<()> {
     let read = |error| Error::storage(format!("`{}` cannot be read", directory.display()), error);
     let entries = match std::fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -242,8 +223,9 @@ fn check_new(directory: &Path) -> Result<()> {
     if names.iter().all(|name| is_unrelated_file(name)) {
         return Ok(());
     }
-    let is_half_done = std::fs::read(directory.join("node"))
-        .is_ok_and(|metadata| matches!(StoredMetadata::decode(&metadata), Ok(StoredMetadata::Restoring)));
+    let file = std::fs::read(directory.join("node")).ok().and_then(|file| SmallFile::decode(file, encryption).ok());
+    let is_half_done =
+        file.is_some_and(|file| matches!(StoredMetadata::decode(&file.into_contents()), Ok(StoredMetadata::Restoring)));
     if is_half_done {
         return Ok(());
     }
@@ -280,7 +262,10 @@ pub(crate) fn unusable(backup: &Path, error: ArchiveError) -> Error {
             Error::InvalidCall { call: "backup", reason: format!("`{}`: {what}", backup.display()) }
         }
         ArchiveError::Stopped => Error::ShutDown,
-        ArchiveError::Disk(error) => StoreError::Io(error).into_error(),
+        ArchiveError::Disk(error) => match StoreError::from(error) {
+            StoreError::Damaged(_) => unusable(backup, ArchiveError::Damaged("an encrypted part was changed")),
+            error => error.into_error(),
+        },
         ArchiveError::Store(error) => error.into_error(),
         ArchiveError::Source(error) => error,
     }

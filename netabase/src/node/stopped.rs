@@ -29,11 +29,13 @@ use super::volume::{
 use crate::cluster::Round;
 use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;
-use crate::directory::{CHANGES, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB};
-use crate::error::{Error, REPAIR_EVENTUAL, Result, damaged_directory, store_advice};
+use crate::directory::{CHANGES, EVENTUAL, EVENTUAL_JOURNAL, JOURNAL, LOCK, LOG, REDB, check_key};
+use crate::error::{Error, REPAIR_EVENTUAL, Result, damaged_directory, key_error, store_advice};
 use crate::machine::{Machine, Roster, Versions};
 use crate::network::{ClusterId, Identity, IdentityInternal as _};
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
+use crate::sealing::{Encryption, SmallFile};
+use crate::storage::journal::JournalFile;
 use crate::storage::{
     Engine, FileLock, JournaledEngine, MemoryEngine, NamedFile, ReadOnlyFile, RedbEngine, Rows, SpillFile,
     SpillingEngine, Store, StoreError, Sum, View, layout, read_file,
@@ -46,6 +48,7 @@ use crate::system::space::free_bytes;
 #[derive(Debug)]
 pub(crate) struct LockedDirectory {
     path: PathBuf,
+    pub(crate) encryption: Encryption,
     /// Set if the path is that of a `Store`.
     pub(crate) store_file: Option<StoreFile>,
     /// A copy of a directory may lack this file.
@@ -53,13 +56,14 @@ pub(crate) struct LockedDirectory {
 }
 
 impl LockedDirectory {
-    pub(crate) fn open(path: &Path) -> Result<Self> {
+    pub(crate) fn open(path: &Path, encryption: Encryption) -> Result<Self> {
         let refused = |reason: &str| Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) };
         let is_node = [METADATA_FILE, REDB, EVENTUAL].iter().any(|name| path.join(name).exists());
         if path.is_file() || (!is_node && StoreFile::is_at(path)) {
             return Ok(LockedDirectory {
                 path: path.to_owned(),
-                store_file: Some(StoreFile::open(path)?),
+                store_file: Some(StoreFile::open(path, &encryption)?),
+                encryption,
                 _lock: None,
             });
         }
@@ -81,7 +85,11 @@ impl LockedDirectory {
             {
                 Err(refused("its node stopped while it replaced its store: start it once, and it finishes that"))
             }
-            Ok(()) => Ok(LockedDirectory { path: path.to_owned(), store_file: None, _lock: lock.map(FileLock) }),
+            Ok(()) => {
+                let lock = lock.map(FileLock);
+                check_key(path, &encryption)?;
+                Ok(LockedDirectory { path: path.to_owned(), encryption, store_file: None, _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => Err(refused("its node is running: stop it, or connect with an invite")),
             Err(TryLockError::Error(error)) => Err(refused(&error.to_string())),
         }
@@ -100,7 +108,9 @@ impl LockedDirectory {
     pub(crate) fn damaged_files(&self) -> Result<Vec<(&'static str, String)>> {
         let mut damaged = Vec::new();
         for name in [REDB, CHANGES, EVENTUAL].into_iter().filter(|name| self.path.join(name).exists()) {
-            match ReadOnlyFile::open(&self.path.join(name)).and_then(ReadOnlyFile::check_pages) {
+            match ReadOnlyFile::open(&self.path.join(name), &self.encryption)
+                .and_then(|file| file.check_pages(&self.encryption))
+            {
                 Ok(()) => {}
                 Err(StoreError::Io(error)) if error.raw_os_error().is_some() => {
                     return Err(self.unreadable(name, error));
@@ -138,13 +148,19 @@ impl LockedDirectory {
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
         match fs::read(self.path.join(name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            bytes => bytes.map(Some).map_err(|error| self.unreadable(name, error)),
+            Err(error) => Err(self.unreadable(name, error)),
+            Ok(file) => match SmallFile::decode(file, &self.encryption) {
+                Ok(file) => Ok(Some(file.into_contents())),
+                Err(problem) => Err(key_error(&self.path.join(name), problem)),
+            },
         }
     }
 
     fn read_logs(&self, metadata: &NodeMetadata) -> Result<OldLogs> {
         let file = |name| read_file(&self.path.join(name)).map_err(StoreError::into_error);
-        let read = |database, journal| SalvagedLog::read(&file(database)?, &file(journal)?, metadata.log_owner());
+        let read = |database, journal| {
+            SalvagedLog::read(&file(database)?, &file(journal)?, metadata.log_owner(), &self.encryption)
+        };
         // A bad sector under a log that was set aside must not hide the log in use.
         let set_aside = read(LOG_DAMAGED, JOURNAL_DAMAGED).unwrap_or_default();
         Ok(OldLogs { current: read(LOG, JOURNAL)?, set_aside })
@@ -160,14 +176,16 @@ impl LockedDirectory {
         let engine = Arc::new(MemoryEngine::default());
         let path = self.path.join(MEMORY);
         if path.exists() {
-            read_file(&path).and_then(|file| load_snapshot(&engine, &*file)).map_err(StoreError::into_error)?;
+            read_file(&path)
+                .and_then(|file| load_snapshot(&engine, file, &self.encryption))
+                .map_err(StoreError::into_error)?;
         }
         Ok(engine)
     }
 
     fn open_redb(&self) -> Result<Option<Arc<dyn Engine>>> {
         let path = self.path.join(REDB);
-        path.exists().then(|| self.wrap_engine(false, open_read_only(&path))).transpose()
+        path.exists().then(|| self.wrap_engine(false, open_read_only(&path, &self.encryption))).transpose()
     }
 
     /// If their journal is damaged, returns the records with the writes before that place, and the damage.
@@ -178,8 +196,9 @@ impl LockedDirectory {
         }
 
         let mut damage = None;
-        let engine = open_read_only(&path).and_then(|engine| {
-            damage = JournaledEngine::salvage(&*engine, &read_file(&self.path.join(EVENTUAL_JOURNAL))?)?;
+        let engine = open_read_only(&path, &self.encryption).and_then(|engine| {
+            let journal = JournalFile::open(read_file(&self.path.join(EVENTUAL_JOURNAL))?, &self.encryption)?;
+            damage = JournaledEngine::salvage(&*engine, &journal)?;
             Ok(engine)
         });
         Ok((Some(Store::open_for_reading(self.wrap_engine(true, engine)?)?), damage))
@@ -189,7 +208,7 @@ impl LockedDirectory {
     fn wrap_engine(&self, is_eventual: bool, engine: Result<Arc<dyn Engine>, StoreError>) -> Result<Arc<dyn Engine>> {
         let file = self.named_file(is_eventual);
         let engine = engine.map_err(|error| file.explain(error).into_error())?;
-        let changes = Box::new(ReadOnlyChanges(self.path.join(CHANGES)));
+        let changes = Box::new(ReadOnlyChanges { path: self.path.join(CHANGES), encryption: self.encryption.clone() });
         SpillingEngine::open(file.wrap(engine), changes).map_err(StoreError::into_error)
     }
 
@@ -222,16 +241,23 @@ impl LockedDirectory {
     }
 }
 
-fn open_read_only(path: &Path) -> Result<Arc<dyn Engine>, StoreError> {
-    Ok(Arc::new(RedbEngine::open_backend(ReadOnlyFile::open(path)?)?))
+fn open_read_only(path: &Path, encryption: &Encryption) -> Result<Arc<dyn Engine>, StoreError> {
+    Ok(Arc::new(RedbEngine::open_backend(ReadOnlyFile::open(path, encryption)?, encryption)?))
 }
 
 #[derive(Debug)]
-struct ReadOnlyChanges(PathBuf);
+struct ReadOnlyChanges {
+    path: PathBuf,
+    encryption: Encryption,
+}
 
 impl SpillFile for ReadOnlyChanges {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        if self.0.exists() { open_read_only(&self.0) } else { Err(StoreError::Damaged("the file is missing".into())) }
+        if self.path.exists() {
+            open_read_only(&self.path, &self.encryption)
+        } else {
+            Err(StoreError::Damaged("the file is missing".into()))
+        }
     }
 
     fn remove(&self) -> Result<(), StoreError> {

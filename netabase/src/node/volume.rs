@@ -41,9 +41,11 @@ use crate::directory::{
 pub(super) use crate::directory::{FJALL, SLED, stores_in};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::RoundSource;
+use crate::sealing::{Encryption, SmallFile};
 use crate::storage::archive::{ArchiveError, ArchiveReader, RandomAccessFile};
+use crate::storage::journal::JournalFile;
 use crate::storage::{
-    Engine, MemoryEngine, RedbEngine, SpillingEngine, StoreError, StoreKind, file_backend, open_database,
+    Contents, Engine, MemoryEngine, RedbEngine, SpillingEngine, StoreError, StoreKind, file_backend, open_database,
 };
 use crate::system;
 use crate::system::access::{create_private_directories, private_file};
@@ -144,6 +146,16 @@ impl SnapshotFile {
             SnapshotFile::Backup => "snapshot.backup",
         }
     }
+
+    /// Returns the contents of the stored file. A changed part fails the hashes of its snapshot or its backup.
+    pub(crate) fn contents(
+        self,
+        stored: RandomAccessFile,
+        encryption: &Encryption,
+    ) -> Result<RandomAccessFile, StoreError> {
+        // That note has no records.
+        if self == SnapshotFile::IncomingProgress { Ok(stored) } else { Ok(Contents::open(stored, encryption)?.file) }
+    }
 }
 
 pub(crate) const METADATA_FILE: &str = "node";
@@ -182,7 +194,7 @@ fn open_memory(directory: &Directory) -> Result<Arc<dyn Engine>, StoreError> {
     let engine = Arc::new(MemoryEngine::default());
     if directory.file(MEMORY).try_exists()? {
         let file = OpenOptions::new().read(true).write(true).open(directory.file(MEMORY))?;
-        load_snapshot(&engine, &file_backend(file)?)?;
+        load_snapshot(&engine, Arc::new(file_backend(file)?), directory.encryption())?;
     }
     Ok(engine)
 }
@@ -209,8 +221,8 @@ impl Volume for Directory {
     }
 
     fn open_log(&self) -> Result<LogFiles, StoreError> {
-        let database = open_database(self.open_or_create(LOG)?)?;
-        let journal = Arc::new(self.open_or_create(JOURNAL)?);
+        let database = open_database(self.open_or_create(LOG)?, self.encryption())?;
+        let journal = JournalFile::open(Arc::new(self.open_or_create(JOURNAL)?), self.encryption())?;
         self.watched.watch(LOG);
         self.watched.watch(JOURNAL);
         system::sync_file(&self.file(LOG))?;
@@ -274,7 +286,7 @@ impl Volume for Directory {
         let file = self.open_or_create(side.name())?;
         // Sync the name, too: a marker must not survive the file to which it refers.
         system::sync_directory(&self.path)?;
-        Ok(Arc::new(file))
+        side.contents(Arc::new(file), self.encryption())
     }
 
     fn has_snapshot_file(&self, side: SnapshotFile) -> bool {
@@ -303,7 +315,7 @@ impl Volume for Directory {
         let engine: Result<Arc<dyn Engine>, StoreError> = match kind {
             StoreKind::Redb => {
                 let path = replacing::new_redb_path(self).map_err(|error| unreplaced("the store", error))?;
-                RedbEngine::open_file(&path, self.memory()).map(|engine| Arc::new(engine) as _)
+                RedbEngine::open_file(&path, self.memory(), self.encryption()).map(|engine| Arc::new(engine) as _)
             }
             StoreKind::Memory => return Ok(None),
             #[cfg(feature = "sled")]
@@ -360,7 +372,7 @@ impl Volume for Directory {
             create_private_directories(&archive_path)?;
             let mut metadata_file =
                 private_file().create(true).truncate(true).open(archive_path.join(METADATA_FILE))?;
-            metadata_file.write_all(metadata)?;
+            metadata_file.write_all(&SmallFile::encode(metadata, self.encryption())?)?;
             metadata_file.sync_all()?;
             for entry in fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
@@ -392,8 +404,13 @@ fn unreplaced(what: &str, error: std::io::Error) -> Error {
 }
 
 /// Loads a snapshot into memory.
-pub(crate) fn load_snapshot(engine: &MemoryEngine, file: &dyn redb::StorageBackend) -> Result<(), StoreError> {
-    let filled = ArchiveReader::begin(file)
+pub(crate) fn load_snapshot(
+    engine: &MemoryEngine,
+    stored: RandomAccessFile,
+    encryption: &Encryption,
+) -> Result<(), StoreError> {
+    let file = Contents::open(stored, encryption)?.file;
+    let filled = ArchiveReader::begin(&*file)
         .and_then(|rows| rows.into_engine(engine, RoundSource::Node.name().as_bytes(), &|| true));
     match filled {
         Ok(_) => Ok(()),

@@ -1,13 +1,9 @@
 //! Stores in a browser.
 
-use std::sync::Arc;
-
 use super::Store;
 use crate::error::Result;
-use crate::memory::Memory;
 use crate::migrations::Migrations;
-use crate::schema::{Catalog, Schema, assert_no_merged_fields};
-use crate::storage::opfs;
+use crate::schema::Schema;
 
 impl<S: Schema> Store<S> {
     /// Opens the store with this name in a browser, or creates it. Call it in a dedicated worker.
@@ -38,10 +34,6 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// [`Error::MigrationFailed`](crate::Error::MigrationFailed) names a step that has failed. Otherwise as for that call.
     pub async fn open_in_browser_with_migrations(name: &str, migrations: Migrations<S>) -> Result<Self> {
-        const { assert_no_merged_fields::<S>() };
-        let catalog = Catalog::of::<S>()?;
-        let memory = Memory::default();
-        let engine = Arc::new(opfs::open(name, &memory).await?);
-        Store::from_engine(engine, catalog, &migrations.into_list(), &memory, None)
+        Store::options().migrations(migrations).open_in_browser(name).await
     }
 }

@@ -6,6 +6,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::schema::Record as _;
+use crate::sealing::Encryption;
 use crate::testing::fixture::Item;
 use crate::testing::{ForgetfulDisk, Unsynced};
 
@@ -107,13 +108,15 @@ fn a_write_whose_sync_failed_may_have_happened() -> Result<()> {
     for write in writes {
         let disk = ForgetfulDisk::new();
         let open = |disk: &ForgetfulDisk| {
-            let engine = storage::RedbEngine::open_backend(disk.clone()).map_err(StoreError::into_error)?;
+            let engine =
+                storage::RedbEngine::open_backend(disk.clone(), &Encryption::OFF).map_err(StoreError::into_error)?;
             Store::<Item>::from_engine(
                 Arc::new(engine),
                 Catalog::of::<Item>()?,
                 &StepList::default(),
                 &Memory::default(),
                 None,
+                BackupFormat::Store(Encryption::OFF),
             )
         };
         let store = open(&disk)?;

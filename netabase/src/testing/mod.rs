@@ -92,6 +92,8 @@ pub use netabase_network::testing::Traffic;
 pub use netabase_store::testing::{ForgetfulDisk, Unsynced};
 #[doc(hidden)]
 pub use private_network::PrivateNetwork;
+#[cfg(feature = "encryption")]
+pub use simulation::encrypt_disks;
 pub use simulation::{Run, Simulation, fault, limit_batches, note, now, set_protocol_level, spawn};
 pub use slow_link::SlowLink;
 

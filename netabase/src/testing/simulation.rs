@@ -214,6 +214,16 @@ pub fn set_protocol_level(level: u8) {
     }
 }
 
+/// Encrypts the disks of the nodes and the devices that are created from now on in the running [`Simulation`].
+#[cfg(feature = "encryption")]
+#[doc(hidden)]
+pub fn encrypt_disks() {
+    if let Some(world) = World::current() {
+        world.encrypts_disks.set(true);
+        world.note("new disks are encrypted".to_owned());
+    }
+}
+
 /// Starts a task in the running [`Simulation`], or else with `tokio::spawn`. Resolves with `None` if that task has panicked.
 pub fn spawn<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,

@@ -16,12 +16,14 @@ use super::Fuse;
 use super::{ForgetfulDisk, Unsynced};
 use crate::consensus::{LogFiles, NewLog};
 use crate::directory::{Disk, EVENTUAL, EVENTUAL_JOURNAL, REDB as STORE, ReserveFile};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, key_error};
 use crate::memory::Memory;
 use crate::node::{
     MARKER, METADATA_COPY, METADATA_FILE, ReplacedStore, SnapshotFile, Volume, intact_metadata, load_snapshot,
 };
+use crate::sealing::{Encryption, SmallFile};
 use crate::storage::archive::RandomAccessFile;
+use crate::storage::journal::JournalFile;
 use crate::storage::{
     CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, MemoryEngine,
     OverflowFile, RedbEngine, SpillingEngine, StoreError, StoreKind, check_small_file, prefer_newest_commit,
@@ -37,6 +39,7 @@ pub(crate) struct Disks(Arc<Mutex<Files>>);
 struct Files {
     /// How often the power was cut.
     cuts: u64,
+    encryption: Encryption,
     /// The files that are replaced atomically.
     small: BTreeMap<&'static str, Vec<u8>>,
     log: Option<ForgetfulDisk>,
@@ -68,6 +71,7 @@ impl Disks {
         let copied: Names = files.folder.names.iter().map(|(name, disk)| (*name, disk.copy())).collect();
         let copy = Disks::new();
         let mut into = copy.files();
+        into.encryption = files.encryption.clone();
         into.small = files.small.clone();
         into.aside = files.aside.clone();
         into.unusable_log = files.unusable_log.as_ref().map(ForgetfulDisk::copy);
@@ -82,6 +86,7 @@ impl Disks {
         let folder = Folder::new(Names::from([(STORE, ForgetfulDisk::new())]));
         let files = Files {
             cuts: 0,
+            encryption: new_encryption(),
             small: BTreeMap::new(),
             unusable_log: None,
             log: None,
@@ -154,7 +159,26 @@ impl Disks {
     }
 }
 
+fn new_encryption() -> Encryption {
+    #[cfg(feature = "encryption")]
+    if crate::simulated::World::current().is_some_and(|world| world.encrypts_disks.get()) {
+        return crate::sealing::EncryptionKey::from(crate::entropy::bytes()).into();
+    }
+    Encryption::OFF
+}
+
 impl Files {
+    fn read_small(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        let file = self.small.get(name).map(|file| SmallFile::decode(file.clone(), &self.encryption)).transpose();
+        Ok(file.map_err(|problem| key_error(name.as_ref(), problem))?.map(SmallFile::into_contents))
+    }
+
+    fn write_small(&mut self, name: &'static str, contents: &[u8]) -> Result<()> {
+        let file = SmallFile::encode(contents, &self.encryption).map_err(|error| StoreError::Io(error).into_error())?;
+        self.small.insert(name, file);
+        Ok(())
+    }
+
     fn set_fuse(&mut self, fuse: Option<Fuse>) {
         for disk in self.folder.names.values().chain(&self.log).chain(self.left.values()) {
             disk.set_fuse(fuse.clone());
@@ -190,6 +214,7 @@ impl Files {
 pub(crate) struct MountedDisks {
     disks: Disks,
     cuts: u64,
+    encryption: Encryption,
     store: CurrentEngine,
     memory: Memory,
     disk_full_policy: Arc<DiskFullPolicy>,
@@ -206,6 +231,7 @@ impl Disks {
         MountedDisks {
             disks: self.clone(),
             cuts,
+            encryption: self.files().encryption.clone(),
             store: CurrentEngine::default(),
             memory: Memory::default(),
             disk_full_policy: Arc::default(),
@@ -247,7 +273,7 @@ impl MountedDisks {
         let disk = self.open_or_create(file)?;
         let files = DiskSite { file, copy, disks: self.disks.clone(), cuts: self.cuts };
         let disk = OverflowFile::new(disk, Arc::clone(&self.disk_full_policy));
-        let engine = RedbEngine::open_cached(disk, self.memory.budget().cache_bytes(), &self.memory)?;
+        let engine = RedbEngine::open_cached(disk, self.memory.budget().cache_bytes(), &self.memory, &self.encryption)?;
         Ok(CompactingEngine::new(Arc::new(engine), Box::new(files), CompactLimits::default()))
     }
 
@@ -261,14 +287,14 @@ impl MountedDisks {
 impl Volume for MountedDisks {
     fn read_metadata(&self) -> Result<Option<Vec<u8>>> {
         let files = self.files()?;
-        Ok(intact_metadata(files.small.get(METADATA_FILE).cloned(), files.small.get(METADATA_COPY).cloned()))
+        Ok(intact_metadata(files.read_small(METADATA_FILE)?, files.read_small(METADATA_COPY)?))
     }
 
     fn write_metadata(&self, metadata: &[u8]) -> Result<()> {
         let mut files = self.files()?;
         for name in [METADATA_FILE, METADATA_COPY] {
             files.burn().map_err(StoreError::into_error)?;
-            files.small.insert(name, metadata.to_vec());
+            files.write_small(name, metadata)?;
         }
         Ok(())
     }
@@ -287,7 +313,7 @@ impl Volume for MountedDisks {
             let log = files.log.clone().unwrap_or_else(|| files.new_disk());
             files.log.insert(log).clone()
         };
-        open_log(&log)
+        open_log(&log, &self.encryption)
     }
 
     fn log_file_bytes(&self) -> u64 {
@@ -327,7 +353,7 @@ impl Volume for MountedDisks {
             StoreKind::Memory => {
                 let engine = MemoryEngine::default();
                 if let Some(snapshot) = snapshot {
-                    load_snapshot(&engine, &snapshot).map_err(StoreError::into_error)?;
+                    load_snapshot(&engine, Arc::new(snapshot), &self.encryption).map_err(StoreError::into_error)?;
                 }
                 Ok(Arc::new(engine))
             }
@@ -336,7 +362,7 @@ impl Volume for MountedDisks {
     }
 
     fn open_snapshot_file(&self, side: SnapshotFile) -> Result<RandomAccessFile, StoreError> {
-        Ok(Arc::new(self.open_or_create(side.name())?))
+        side.contents(Arc::new(self.open_or_create(side.name())?), &self.encryption)
     }
 
     fn has_snapshot_file(&self, side: SnapshotFile) -> bool {
@@ -354,12 +380,12 @@ impl Volume for MountedDisks {
             *refused += 1;
             return Err(StoreError::Io(io::ErrorKind::StorageFull.into()).into_error());
         }
-        files.small.insert(MARKER, marker.to_vec());
+        files.write_small(MARKER, marker)?;
         files.sync().map_err(StoreError::into_error)
     }
 
     fn read_marker(&self) -> Result<Option<Vec<u8>>> {
-        Ok(self.files()?.small.get(MARKER).cloned())
+        self.files()?.read_small(MARKER)
     }
 
     fn remove_marker(&self) -> Result<()> {
@@ -379,7 +405,9 @@ impl Volume for MountedDisks {
             disk
         };
         match kind {
-            StoreKind::Redb => Ok(Some(Arc::new(RedbEngine::open_backend(disk).map_err(StoreError::into_error)?))),
+            StoreKind::Redb => {
+                Ok(Some(Arc::new(RedbEngine::open_backend(disk, &self.encryption).map_err(StoreError::into_error)?)))
+            }
             StoreKind::Memory => Ok(None),
             other => Err(needs_directory(other)),
         }
@@ -426,21 +454,23 @@ impl Volume for MountedDisks {
 }
 
 /// Opens the files of a log that is on this disk.
-pub(crate) fn open_log(disk: &ForgetfulDisk) -> Result<LogFiles, StoreError> {
-    let database = crate::storage::open_database(disk.clone())?;
-    Ok(LogFiles { database, journal: Arc::new(disk.journal()) })
+pub(crate) fn open_log(disk: &ForgetfulDisk, encryption: &Encryption) -> Result<LogFiles, StoreError> {
+    let database = crate::storage::open_database(disk.clone(), encryption)?;
+    Ok(LogFiles { database, journal: JournalFile::open(Arc::new(disk.journal()), encryption)? })
 }
 
 impl Disk for MountedDisks {
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>> {
         let check = |file: RandomAccessFile| {
-            prefer_newest_commit(&*file)?;
-            check_small_file(file)
+            prefer_newest_commit(Arc::clone(&file), &self.encryption)?;
+            check_small_file(file, &self.encryption)
         };
         self.read_file(EVENTUAL).and_then(check).map_err(StoreError::in_eventual_store)?;
         let engine = self.open_redb_file(EVENTUAL, EVENTUAL_COMPACT).map_err(StoreError::into_error)?;
-        let journal = self.open_or_create(EVENTUAL_JOURNAL).map_err(StoreError::into_error)?;
-        Ok(Arc::new(JournaledEngine::open(engine, Arc::new(journal)).map_err(StoreError::in_eventual_store)?))
+        let journal =
+            self.open_or_create(EVENTUAL_JOURNAL).and_then(|file| JournalFile::open(Arc::new(file), &self.encryption));
+        let journal = journal.map_err(StoreError::into_error)?;
+        Ok(Arc::new(JournaledEngine::open(engine, journal).map_err(StoreError::in_eventual_store)?))
     }
 
     fn has_eventual_store(&self) -> bool {
@@ -465,6 +495,10 @@ impl Disk for MountedDisks {
 
     fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    fn encryption(&self) -> &Encryption {
+        &self.encryption
     }
 
     fn reserve_file(&self) -> Option<ReserveFile> {

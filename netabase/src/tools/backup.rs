@@ -2,7 +2,6 @@
 
 mod store_types;
 
-use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -12,16 +11,17 @@ use libp2p::PeerId;
 
 use super::Inspector;
 use super::survey::Survey;
+use crate::backup_encryption::{BackupEncryption, choose, must_choose};
 use crate::client::Shared;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
-use crate::error::{Error, ErrorInternal as _, Result};
+use crate::error::{Error, Result};
 use crate::handle::Backup;
+use crate::level::Level;
 use crate::network::Identity;
-use crate::node::backup::{self, BackupParts, BackupSource, BackupStream, PartialBackup};
-use crate::node::{self, RestoreSource, StoppedNode, StoreFile, unusable_backup};
+use crate::node::backup::{self, BackupOutput, BackupParts, BackupSource, BackupStream, PartialBackup};
+use crate::node::{self, BackupContents, OpenBackup, Restore, StoppedNode, unusable_backup};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
-use crate::storage::{StoreError, file_backend};
 use crate::tasks;
 
 impl Inspector {
@@ -30,6 +30,14 @@ impl Inspector {
     #[must_use]
     pub fn allow_incomplete_backup(self) -> Self {
         Inspector { allows_incomplete_backup: true, ..self }
+    }
+
+    /// Returns an inspector whose backups have this encryption. Without this call they are plain, and a node with encrypted files refuses
+    /// them. Needs the cargo feature `encryption`.
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn backup_encryption(self, encryption: BackupEncryption) -> Self {
+        Inspector { backup_encryption: Some(encryption), ..self }
     }
 
     /// Writes a backup to a new file on this machine, as [`Netabase::backup`](crate::Netabase::backup) does. The node with the newest
@@ -48,16 +56,24 @@ impl Inspector {
         let path = path.as_ref().to_owned();
         if let Some(node) = self.stopped() {
             let round = node.applied();
-            let bytes =
-                self.write_stopped(node, move |parts, is_awaited| backup::write(parts, &path, is_awaited)).await?;
+            let bytes = self
+                .write_stopped(node, move |parts, encryption, is_awaited| {
+                    backup::write(parts, &path, &encryption, is_awaited)
+                })
+                .await?;
             return Ok(Backup { round, bytes });
         }
         let client = self.client()?;
         let unfinished = PartialBackup::create(&path)?;
-        let file: RandomAccessFile = Arc::new(unfinished.open(&path)?);
-        let backup = self.receive(client, Arc::clone(&file), |error| backup::failed(&path, error), progress).await?;
-        tasks::spawn_blocking(move || check(file, &path).and_then(|_| unfinished.finish(&path))).await??;
-        Ok(backup)
+        let output =
+            BackupOutput::new(Arc::new(unfinished.open(&path)?), &self.backup_encryption.clone().unwrap_or_default());
+        let round = self.receive(client, output.file(), |error| backup::failed(&path, error), progress).await?;
+        let finished = tasks::spawn_blocking(move || {
+            let bytes = output.finish().map_err(|error| backup::failed(&path, error))?;
+            check(output.read_again(&path)?, &path)?;
+            unfinished.finish(&path).map(|()| bytes)
+        });
+        Ok(Backup { round, bytes: finished.await?? })
     }
 
     /// Streams a backup to a writer, as [`Netabase::backup_to`](crate::Netabase::backup_to) does. Otherwise the same as
@@ -71,11 +87,14 @@ impl Inspector {
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W, progress: impl Fn(u64)) -> Result<(Backup, W)> {
         let (round, (writer, bytes)) = if let Some(node) = self.stopped() {
             let round = node.applied();
-            (round, self.write_stopped(node, |parts, is_awaited| backup::write_to(parts, writer, is_awaited)).await?)
+            let write = |parts: &_, encryption, is_awaited: &dyn Fn() -> bool| {
+                backup::write_to(parts, writer, encryption, is_awaited)
+            };
+            (round, self.write_stopped(node, write).await?)
         } else {
-            let stream = Arc::new(BackupStream::new(writer));
-            let received = self.receive(self.client()?, stream.clone(), backup::stream_failed, progress).await?;
-            (received.round, tasks::spawn_blocking(move || stream.finish()).await??)
+            let stream = Arc::new(BackupStream::new(writer, self.backup_encryption.clone().unwrap_or_default()));
+            let round = self.receive(self.client()?, stream.clone(), backup::stream_failed, progress).await?;
+            (round, tasks::spawn_blocking(move || stream.finish()).await?.map_err(backup::stream_failed)?)
         };
         Ok((Backup { round, bytes }, writer))
     }
@@ -84,35 +103,40 @@ impl Inspector {
     async fn write_stopped<T: Send + 'static>(
         &self,
         node: Arc<StoppedNode>,
-        write: impl FnOnce(&BackupParts<BackupSource>, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
+        write: impl FnOnce(&BackupParts<BackupSource>, BackupEncryption, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         if node.directory.store_file.is_some() {
             let reason = "a closed `Store` needs no archive: copy it, or call `Store::backup` in its program".into();
             return Err(Error::InvalidCall { call: "backup", reason });
         }
 
+        let encryption =
+            choose(self.backup_encryption.as_ref(), node.directory.encryption.is_on()).ok_or_else(must_choose)?;
         let must_be_complete = !self.allows_incomplete_backup;
         let (_caller, is_awaited) = tasks::caller();
         let written = tasks::spawn_blocking(move || {
             if must_be_complete {
                 node.check_backup_is_complete()?;
             }
-            write(&node.backup_parts(), &is_awaited)
+            write(&node.backup_parts(), encryption, &is_awaited)
         });
         written.await?
     }
 
-    /// Lets the member with the newest records write a backup to this file.
+    /// Lets the member with the newest records write a backup to this file. Returns its round.
     async fn receive(
         &self,
         client: &Shared,
         file: RandomAccessFile,
         failed: impl Fn(io::Error) -> Error,
         progress: impl Fn(u64),
-    ) -> Result<Backup> {
+    ) -> Result<u64> {
         let member = Survey::of_client(client, self.connect_by).await?.best_member(None)?;
         let _running = RunningBackup { client, member };
-        let round = client.ask_as_admin(member, AdminRequest::BeginBackup).await?;
+        // A member of an earlier release has no encrypted files.
+        let has_chosen = self.backup_encryption.is_some() && client.network().level_with(member) >= Some(Level::SIXTH);
+        let request = if has_chosen { AdminRequest::BeginChosenBackup } else { AdminRequest::BeginBackup };
+        let round = client.ask_as_admin(member, request).await?;
         let mut bytes = 0;
         while let Some::<(u64, Bytes)>((at, chunk)) = client.ask_as_admin(member, AdminRequest::BackupChunk).await? {
             bytes += chunk.len() as u64;
@@ -120,7 +144,7 @@ impl Inspector {
             tasks::spawn_blocking(move || file.write(at, &chunk)).await?.map_err(&failed)?;
             progress(bytes);
         }
-        Ok(Backup { round, bytes })
+        Ok(round)
     }
 }
 
@@ -146,7 +170,7 @@ impl Drop for RunningBackup<'_> {
 /// # Errors
 /// Those of that call.
 pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
-    restore_file(backup.as_ref(), data_dir.as_ref(), None).await
+    restore_with(Restore::file(backup), data_dir).await
 }
 
 /// Like [`restore`], for a node that keeps its key apart from its directory. Start it with this
@@ -159,7 +183,7 @@ pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Re
 /// # Errors
 /// Those of [`restore`].
 pub async fn restore_as(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>, identity: Identity) -> Result<()> {
-    restore_file(backup.as_ref(), data_dir.as_ref(), Some(identity)).await
+    restore_with(Restore::file(backup).identity(identity), data_dir).await
 }
 
 /// Like [`restore`], but from a reader, as [`Netabase::restore_from`](crate::Netabase::restore_from) does it.
@@ -170,7 +194,7 @@ pub async fn restore_as(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>, id
 /// # Errors
 /// Those of that call.
 pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
-    node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), None, catalog_of).await
+    restore_with(Restore::reader(backup), data_dir).await
 }
 
 /// Like [`restore_as`], but from a reader.
@@ -185,24 +209,25 @@ pub async fn restore_from_as(
     data_dir: impl AsRef<Path>,
     identity: Identity,
 ) -> Result<()> {
-    node::restore(RestoreSource::Reader(Box::new(backup)), data_dir.as_ref(), Some(identity), catalog_of).await
+    restore_with(Restore::reader(backup).identity(identity), data_dir).await
 }
 
-async fn restore_file(backup: &Path, data_dir: &Path, identity: Option<Identity>) -> Result<()> {
-    // A wrong file must not cost the directory, which may exist already with its permissions.
-    let path = backup.to_owned();
-    let catalog = tasks::spawn_blocking(move || catalog_of(&path)).await??;
-    node::restore(RestoreSource::File(backup.to_owned()), data_dir, identity, |_| Ok(catalog)).await
+/// Like [`restore`], with the keys of an encrypted backup or directory.
+///
+/// # Cancel safety
+/// As for [`restore`].
+///
+/// # Errors
+/// Those of [`Netabase::restore_with`](crate::Netabase::restore_with).
+pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<()> {
+    node::restore(backup, data_dir.as_ref(), catalog_of).await
 }
 
-fn catalog_of(path: &Path) -> Result<Catalog> {
-    if StoreFile::is_at(path) {
-        return store_types::catalog_of(path);
+fn catalog_of(OpenBackup { path, contents }: &OpenBackup) -> Result<Catalog> {
+    match contents {
+        BackupContents::Store(file) => store_types::catalog_of(file, path),
+        BackupContents::Archives(file) => check(Arc::clone(file), path),
     }
-
-    let failed = |error| Error::storage(format!("the backup `{}` cannot be opened ({error})", path.display()), error);
-    let file = file_backend(File::open(path).map_err(failed)?).map_err(StoreError::into_error)?;
-    check(Arc::new(file), path)
 }
 
 /// Reads the whole backup, and returns its schema if it is valid.

@@ -15,6 +15,9 @@ use crate::cluster::Invite;
 use crate::error::{Error, Result};
 use crate::node::LockedDirectory;
 use crate::schema::Catalog;
+use crate::sealing::Encryption;
+#[cfg(feature = "encryption")]
+use crate::sealing::EncryptionKey;
 use crate::tasks::{self, time};
 
 /// The result of [`examine`].
@@ -48,8 +51,36 @@ pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout:
 /// [`Error::DataDirectory`] if the directory does not exist or its node is running, and [`Error::InvalidInvite`] or
 /// [`Error::NotAuthorized`] if the invite does not allow this.
 pub async fn examine(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Examination> {
+    examine_with(invite, data_dir, Encryption::OFF, timeout).await
+}
+
+/// Like [`examine`], for an encrypted directory or `Store`. Needs the cargo feature `encryption`.
+///
+/// # Cancel safety
+/// As for that call.
+///
+/// # Errors
+/// Those of that call, and [`Error::EncryptionKey`] if the key does not fit.
+#[cfg(feature = "encryption")]
+pub async fn examine_encrypted(
+    invite: Option<&Invite>,
+    data_dir: &Path,
+    key: impl Into<EncryptionKey>,
+    timeout: Duration,
+) -> Result<Examination> {
+    examine_with(invite, Some(data_dir), key.into().into(), timeout).await
+}
+
+async fn examine_with(
+    invite: Option<&Invite>,
+    data_dir: Option<&Path>,
+    encryption: Encryption,
+    timeout: Duration,
+) -> Result<Examination> {
     let (mut findings, node) = match data_dir.map(Path::to_owned) {
-        Some(path) => tasks::spawn_blocking(move || directory::examine(LockedDirectory::open(&path)?)).await??,
+        Some(path) => {
+            tasks::spawn_blocking(move || directory::examine(LockedDirectory::open(&path, encryption)?)).await??
+        }
         None => (Vec::new(), None),
     };
     let mut members = Vec::new();

@@ -41,7 +41,9 @@ use std::time::Duration;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-pub use self::backup::{restore, restore_as, restore_from, restore_from_as};
+pub use self::backup::{restore, restore_as, restore_from, restore_from_as, restore_with};
+#[cfg(feature = "encryption")]
+pub use self::doctor::examine_encrypted;
 pub use self::doctor::{Examination, diagnose, examine};
 #[cfg(feature = "console")]
 pub(crate) use self::finding::short_id;
@@ -51,6 +53,7 @@ pub use self::overview::{MemberOverview, NodeState, Overview};
 use self::survey::{CONNECT_WAIT, Survey};
 pub use self::undo::Removals;
 pub use self::verify::Verification;
+use crate::backup_encryption::BackupEncryption;
 use crate::client::{Client, ClientParts, ClientTarget, Shared};
 use crate::cluster::tool_message::AdminRequest;
 use crate::cluster::{Invite, NetworkSource, Role};
@@ -65,6 +68,9 @@ use crate::network::Sockets;
 use crate::node::{LockedDirectory, StoppedNode};
 pub use crate::schema::ValueType;
 use crate::schema::{Catalog, Schema};
+use crate::sealing::Encryption;
+#[cfg(feature = "encryption")]
+use crate::sealing::EncryptionKey;
 use crate::tasks::{self, time::Instant};
 
 /// A cluster or a stopped node, as a tool uses it. Cheap to clone.
@@ -75,6 +81,7 @@ pub struct Inspector {
     /// Until then, a node without a connection may only be slow to connect.
     connect_by: Instant,
     allows_incomplete_backup: bool,
+    backup_encryption: Option<BackupEncryption>,
 }
 
 impl<S: Schema> Netabase<S> {
@@ -94,6 +101,7 @@ impl Inspector {
             backend,
             connect_by: tasks::time::now() + CONNECT_WAIT,
             allows_incomplete_backup: false,
+            backup_encryption: None,
         }
     }
 
@@ -131,10 +139,19 @@ impl Inspector {
     /// # Errors
     /// [`Error::DataDirectory`] if its node is running, if the `Store` is open, or if a file is damaged.
     pub async fn open(data_dir: impl AsRef<Path>) -> Result<Self> {
-        let path = data_dir.as_ref().to_owned();
-        let node = tasks::spawn_blocking(move || StoppedNode::open_records(LockedDirectory::open(&path)?)).await??;
-        let catalog = node.catalog.clone();
-        Ok(Inspector::new(Arc::new(node), catalog))
+        Inspector::open_stopped(data_dir.as_ref(), Encryption::OFF, None).await
+    }
+
+    /// Like [`open`](Self::open), for an encrypted directory or `Store`. It does not change a previous key. Needs the cargo feature `encryption`.
+    ///
+    /// # Cancel safety
+    /// As for that call.
+    ///
+    /// # Errors
+    /// Those of that call, and [`Error::EncryptionKey`] if the key does not fit.
+    #[cfg(feature = "encryption")]
+    pub async fn open_encrypted(data_dir: impl AsRef<Path>, key: impl Into<EncryptionKey>) -> Result<Self> {
+        Inspector::open_stopped(data_dir.as_ref(), key.into().into(), None).await
     }
 
     /// Like [`open`](Self::open), with the schema of the node's program. Reads and backups then include the writes that only the log
@@ -149,10 +166,35 @@ impl Inspector {
     /// # Errors
     /// Those of [`open`](Self::open), and [`Error::SchemaMismatch`] if the log cannot be applied with this schema.
     pub async fn open_as<S: Schema>(data_dir: impl AsRef<Path>) -> Result<Self> {
-        let program = Catalog::of::<S>()?;
-        let path = data_dir.as_ref().to_owned();
-        let node = tasks::spawn_blocking(move || StoppedNode::open_with(LockedDirectory::open(&path)?, Some(program)))
-            .await??;
+        Inspector::open_stopped(data_dir.as_ref(), Encryption::OFF, Some(Catalog::of::<S>()?)).await
+    }
+
+    /// Like [`open_as`](Self::open_as), for an encrypted directory. Needs the cargo feature `encryption`.
+    ///
+    /// # Cancel safety
+    /// As for that call.
+    ///
+    /// # Errors
+    /// Those of that call, and [`Error::EncryptionKey`] if the key does not fit.
+    #[cfg(feature = "encryption")]
+    pub async fn open_encrypted_as<S: Schema>(
+        data_dir: impl AsRef<Path>,
+        key: impl Into<EncryptionKey>,
+    ) -> Result<Self> {
+        Inspector::open_stopped(data_dir.as_ref(), key.into().into(), Some(Catalog::of::<S>()?)).await
+    }
+
+    async fn open_stopped(path: &Path, encryption: Encryption, program: Option<Catalog>) -> Result<Self> {
+        let path = path.to_owned();
+        let opened = tasks::spawn_blocking(move || {
+            let directory = LockedDirectory::open(&path, encryption)?;
+            if program.is_some() {
+                StoppedNode::open_with(directory, program)
+            } else {
+                StoppedNode::open_records(directory)
+            }
+        });
+        let node = opened.await??;
         let catalog = node.catalog.clone();
         Ok(Inspector::new(Arc::new(node), catalog))
     }

@@ -10,6 +10,7 @@ mod contention;
 mod damage;
 mod directories;
 mod dropped_calls;
+mod encryption;
 mod events;
 mod eventual;
 mod file_modes;

@@ -14,6 +14,7 @@ mod connection;
 mod console;
 mod copy;
 mod editors;
+mod encryption;
 mod lifecycle;
 #[path = "../../browser/src/memo.rs"]
 pub mod memo;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, Random, limit_batches, note, set_protocol_level};
 use netabase::{Result, ScopeState, StoreKind};
-use netabase_tests::{LEVEL, draw_level};
+use netabase_tests::{LEVEL, draw_encryption, draw_level};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -56,6 +56,7 @@ impl World {
         let rollout = if nodes > 0 && random.happens(500) { Rollout::ReplacesPrograms } else { Rollout::Never };
         // Earlier levels lack some of the queries.
         let first_level = draw_level(random, 4);
+        draw_encryption(random);
         let mut world =
             World { cluster: None, sites: Vec::new(), leader: 0, has_rules, batch_size, rollout, first_level };
         if nodes == 0 {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, Damage, Random, Simulation, Unsynced, note};
 use netabase::{Error, Netabase, NetabaseSchema, Result, Role, Tuning};
-use netabase_tests::{Note, wait_until};
+use netabase_tests::{Note, draw_encryption, wait_until};
 use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -97,6 +97,7 @@ async fn wait_until_all_vote(cluster: &Cluster<Records>) {
 #[test]
 fn damage_on_a_minority_loses_no_write() {
     Simulation::seeds(10).run(async |mut random| {
+        draw_encryption(&random);
         let voters = if random.happens(200) { 5 } else { 3 };
         let mut cluster = Cluster::<Records>::start(voters).tuning(tuning()).await?;
         let mut history = History::default();
@@ -139,6 +140,7 @@ fn damage_on_a_minority_loses_no_write() {
 #[test]
 fn a_single_node_has_every_write_or_reports_the_damage() {
     Simulation::seeds(60).run(async |mut random| {
+        draw_encryption(&random);
         let mut cluster = Cluster::<Records>::start(1).tuning(tuning()).await?;
         let mut history = History::default();
         for _ in 0..3 {
@@ -194,6 +196,7 @@ fn a_single_node_has_every_write_or_reports_the_damage() {
 #[test]
 fn random_damage_and_random_faults_lose_no_write() {
     Simulation::seeds(10).run(async |mut random| {
+        draw_encryption(&random);
         let mut cluster = Cluster::<Records>::start(3).tuning(tuning()).await?;
         let client = cluster.client().await?;
         let mut history = History::default();

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use netabase::testing::{Cluster, Random, Setup, Simulation, fault, set_protocol_level};
 use netabase::{Result, Role, StoreKind, Tuning};
-use netabase_tests::{LEVEL, draw_level};
+use netabase_tests::{LEVEL, draw_encryption, draw_level};
 use tokio::time::sleep;
 
 use self::load::{Load, NextSchema, SwarmSchema};
@@ -65,6 +65,7 @@ fn a_seed_has_the_same_trace_in_another_process() {
 
 async fn simulate(mut random: Random) -> Result<()> {
     draw_level(&random, 1);
+    draw_encryption(&random);
     run(Cluster::start([1, 3, 3, 3, 3, 5][random.index(6)]), random).await
 }
 

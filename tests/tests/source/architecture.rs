@@ -21,6 +21,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("level", &["simulated"]),
     ("memory", &[]),
     ("new_uuid", &["clock", "entropy"]),
+    ("sealing", &["entropy", "system"]),
     ("simulated", &[]),
     ("sync", &[]),
     ("system", &[]),
@@ -43,6 +44,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("storage", &["clock", "entropy", "schema", "system"]),
     ("machine", &["entropy", "schema", "command", "storage"]),
     ("network", &["clock", "entropy", "simulated", "system", "tasks"]),
+    ("backup_encryption", &["entropy", "storage"]),
     ("directory", &["storage", "system", "tasks"]),
     (
         "cluster",
@@ -134,6 +136,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "backup_encryption",
             "clock",
             "cluster",
             "entropy",
@@ -177,6 +180,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     (
         "handle",
         &[
+            "backup_encryption",
             "clock",
             "cluster",
             "entropy",
@@ -203,13 +207,14 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that all others may use.
-const USED_BY_ALL: &[&str] = &["batch_size", "collections", "error", "level", "memory", "sync", "timing"];
+const USED_BY_ALL: &[&str] = &["batch_size", "collections", "error", "level", "memory", "sealing", "sync", "timing"];
 
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[
     "lib",
     "deprecated",
     "docs",
+    "encryption",
     "prelude",
     "private",
     "store",

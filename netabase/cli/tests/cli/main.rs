@@ -4,6 +4,7 @@ mod addresses;
 mod backups;
 mod conditions;
 mod doctor;
+mod encryption;
 mod forms;
 mod from_sqlite;
 mod http;
@@ -144,6 +145,7 @@ impl Cli {
         let mut command = Command::new(env!("CARGO_BIN_EXE_netabase"));
         command
             .args(arguments.split(' '))
+            .env_remove("NETABASE_ENCRYPTION_KEY_FILE")
             .env_remove("NETABASE_INVITE")
             .env_remove("NETABASE_MEMBERS_FILE")
             .env_remove("NETABASE_PEERS")

@@ -1,6 +1,7 @@
 //! The public error type, with one variant for each case that a caller can handle differently.
 
 mod internal;
+mod key_problem;
 mod node_failure;
 mod repair;
 
@@ -8,6 +9,7 @@ use std::error::Error as StdError;
 use std::fmt;
 
 pub use self::internal::{ErrorInternal, is_disk_full};
+pub use self::key_problem::{KeyProblem, key_error};
 pub use self::node_failure::NodeFailure;
 pub use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
 
@@ -344,6 +346,16 @@ pub enum Error {
     #[error("the data directory cannot be used: {reason}")]
     DataDirectory {
         /// The fault, and how to correct it.
+        reason: String,
+    },
+
+    /// The encryption key is missing, or does not fit a file or a backup. That is no damage, and
+    /// no file was changed.
+    #[error("the encryption key does not fit: {reason}")]
+    EncryptionKey {
+        /// The cause, for a program that asks its user for a password.
+        problem: KeyProblem,
+        /// The file, the cause and the remedy.
         reason: String,
     },
 

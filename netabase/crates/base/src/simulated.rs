@@ -44,6 +44,8 @@ pub struct World {
     pub batch_size_max: Cell<usize>,
     /// The protocol level of the programs that start from now on, if the test has chosen one.
     pub level: Cell<Option<u8>>,
+    /// Whether the disks that are created from now on are encrypted.
+    pub encrypts_disks: Cell<bool>,
     /// A hash of everything that has happened.
     trace: RefCell<SipHasher13>,
     timeline: RefCell<Vec<(Duration, String)>>,
@@ -63,6 +65,7 @@ impl World {
                 random: RefCell::new(random),
                 batch_size_max: Cell::new(usize::MAX),
                 level: Cell::default(),
+                encrypts_disks: Cell::default(),
                 trace: RefCell::default(),
                 timeline: RefCell::default(),
             });

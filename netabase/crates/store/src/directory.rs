@@ -7,8 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::compaction_files::DirectoryCompactionFiles;
+pub use self::conversion::{CloseLog, convert_directory};
+pub use self::keys::check_key;
 use self::lock::lock;
 pub use self::lock::{LOCK, wait_until_unlocked};
+pub use self::own_files::is_part_of_directory;
 pub use self::reserve_file::ReserveFile;
 use self::space::FreeSpace;
 pub use self::space::{FULL_BYTES, LOW_WATER_BYTES, write_refusal};
@@ -17,9 +20,11 @@ pub use self::store_directories::stores_in;
 pub use self::watched_files::WatchedFiles;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::memory::Memory;
+use crate::sealing::Encryption;
+use crate::storage::journal::JournalFile;
 use crate::storage::{
-    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, OpenFileGuard, StoreError,
-    check_small_file, file_backend, prefer_newest_commit, read_file,
+    CompactLimits, CompactingEngine, CurrentEngine, DiskFullPolicy, Engine, JournaledEngine, OpenFileGuard,
+    ScratchFolder, StoreError, check_small_file, file_backend, is_empty_file, prefer_newest_commit, read_file,
 };
 use crate::system;
 use crate::system::access::create_private_directories;
@@ -28,8 +33,11 @@ use crate::tasks;
 use crate::tasks::time::Instant;
 
 mod compaction_files;
+mod conversion;
 mod files;
+mod keys;
 mod lock;
+mod own_files;
 mod reserve_file;
 mod space;
 
@@ -42,7 +50,7 @@ pub trait Disk: Debug + Send + Sync {
     /// Opens the file of the eventually consistent records, or creates it.
     fn open_eventual_store(&self) -> Result<Arc<dyn Engine>>;
     fn has_eventual_store(&self) -> bool;
-    /// Opens a file for reading. A missing file reads like an empty one. No database may have it open.
+    /// Opens a file for reading, as it is stored. A missing file reads like an empty one. No database may have it open.
     fn read_file(&self, name: &str) -> Result<Arc<dyn redb::StorageBackend>, StoreError>;
     /// Sets whether a flush waits for free space when the disk is full, or fails.
     fn set_waits_for_space(&self, waits: bool);
@@ -54,8 +62,9 @@ pub trait Disk: Debug + Send + Sync {
     fn reserve_file(&self) -> Option<ReserveFile>;
     /// Returns the budget of the node or the client, within which the files have their caches.
     fn memory(&self) -> &Memory;
+    fn encryption(&self) -> &Encryption;
     /// Returns the folder for temporary files. `None` for simulated disks.
-    fn scratch_folder(&self) -> Option<PathBuf> {
+    fn scratch_folder(&self) -> Option<ScratchFolder> {
         None
     }
     /// Returns the files that must stay in place. `None` for simulated disks.
@@ -71,6 +80,7 @@ pub struct Directory {
     /// Tells this directory from another one that later gets its path.
     id: Option<system::FileId>,
     memory: Memory,
+    encryption: Encryption,
     pub disk_full_policy: Arc<DiskFullPolicy>,
     compact_limits: CompactLimits,
     /// The replicated records. Their compaction must end before another store replaces them.
@@ -95,7 +105,23 @@ pub const FJALL: &str = "store.fjall";
 
 impl Directory {
     /// Opens the directory, and creates it if necessary.
-    pub fn open(path: &Path, memory: Memory) -> Result<Self> {
+    pub fn open(path: &Path, memory: Memory, encryption: Encryption) -> Result<Self> {
+        let directory = Directory::lock(path, memory, encryption)?;
+        check_key(path, &directory.encryption)?;
+
+        for name in [REDB, EVENTUAL, CHANGES, LOG] {
+            system::replace::recover(&path.join(name))
+                .map_err(|error| in_directory(path, Error::storage(format!("`{name}` cannot be renamed"), error)))?;
+        }
+        if directory.encryption.is_on() {
+            conversion::remove_copies(path).map_err(|error| in_directory(path, StoreError::Io(error).into_error()))?;
+            keys::change_keys(path, &directory.encryption)?;
+        }
+        Ok(directory)
+    }
+
+    /// Like [`open`](Self::open), but looks at no file. For a caller that only removes them.
+    pub fn lock(path: &Path, memory: Memory, encryption: Encryption) -> Result<Self> {
         create_private_directories(path).map_err(|source| Error::DataDirectory {
             reason: format!(
                 "`{}` cannot be created: {source}; choose another directory with `data_dir`",
@@ -105,10 +131,6 @@ impl Directory {
         // Another program may have created the directory without a sync.
         system::sync_entry(path).map_err(|error| unsynced(system::directory_of(path), &error))?;
         let lock = lock(path).map_err(|error| in_directory(path, error.into_error()))?;
-        for name in [REDB, EVENTUAL, CHANGES, LOG] {
-            system::replace::recover(&path.join(name))
-                .map_err(|error| in_directory(path, Error::storage(format!("`{name}` cannot be renamed"), error)))?;
-        }
 
         let disk_full_policy = Arc::new(DiskFullPolicy::default());
         disk_full_policy.set_directory_lock(lock);
@@ -120,6 +142,7 @@ impl Directory {
             path: path.to_owned(),
             id: system::file_id(path).map_err(|error| StoreError::Io(error).into_error())?,
             memory,
+            encryption,
             _open: disk_full_policy.count_open_file(),
             disk_full_policy,
             compact_limits: CompactLimits::default(),
@@ -151,13 +174,13 @@ impl Directory {
             return Ok(());
         }
         let file = std::fs::File::options().read(true).write(true).open(self.file(EVENTUAL))?;
-        if file.metadata()?.len() == 0 {
+        let file = Arc::new(file_backend(file)?);
+        if is_empty_file(&*file, &self.encryption)? {
             return Err(StoreError::Damaged("the file is empty".into()));
         }
 
-        let file = Arc::new(file_backend(file)?);
-        prefer_newest_commit(&*file)?;
-        check_small_file(file)
+        prefer_newest_commit(file.clone(), &self.encryption)?;
+        check_small_file(file, &self.encryption)
     }
 
     fn open_eventual_files(&self) -> Result<JournaledEngine, StoreError> {
@@ -166,7 +189,7 @@ impl Directory {
         let journal = self.open_or_create(EVENTUAL_JOURNAL)?;
         self.watched.watch(EVENTUAL_JOURNAL);
         system::sync_directory(&self.path)?;
-        JournaledEngine::open(engine, Arc::new(journal))
+        JournaledEngine::open(engine, JournalFile::open(Arc::new(journal), &self.encryption)?)
     }
 
     pub fn with_path(&self, error: Error) -> Error {
@@ -213,8 +236,12 @@ impl Disk for Directory {
         &self.memory
     }
 
-    fn scratch_folder(&self) -> Option<PathBuf> {
-        Some(self.path.clone())
+    fn encryption(&self) -> &Encryption {
+        &self.encryption
+    }
+
+    fn scratch_folder(&self) -> Option<ScratchFolder> {
+        Some(ScratchFolder { path: self.path.clone(), encryption: self.encryption.clone() })
     }
 
     fn watched_files(&self) -> Option<Arc<WatchedFiles>> {
@@ -224,7 +251,9 @@ impl Disk for Directory {
 
 /// Fails if `store.redb` has a damaged page. A large file is left to the check in the background.
 pub fn check_store(disk: &dyn Disk) -> Result<()> {
-    disk.read_file(REDB).and_then(check_small_file).map_err(StoreError::in_replicated_store)
+    disk.read_file(REDB)
+        .and_then(|file| check_small_file(file, disk.encryption()))
+        .map_err(StoreError::in_replicated_store)
 }
 
 /// Resolves when the files are closed, so that another node can open them.

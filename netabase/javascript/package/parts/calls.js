@@ -113,8 +113,8 @@ export class Calls {
     }
 
     #description() {
-        const { user, copy, scoped } = this.#settings;
-        return [user, { hasCopy: copy !== undefined, scoped, ...this.#candidate.release, token: this.#token }];
+        const { user, copy, scoped, keyHash } = this.#settings;
+        return [user, { hasCopy: copy !== undefined, scoped, keyHash, ...this.#candidate.release, token: this.#token }];
     }
 
     /**
@@ -389,7 +389,7 @@ export class Calls {
         this.#takesLists = takesLists;
         this.#unsent = [];
         // While this tab was frozen, one with another release of the app may have become the owner. It then refuses all later calls.
-        if (this.#settings.wasOpen) this.#compare().catch((error) => ["OtherTab", "Outdated"].includes(error.code) && this.close(error));
+        if (this.#settings.wasOpen) this.#compare().catch((error) => ["OtherTab", "Outdated", "WrongKey"].includes(error.code) && this.close(error));
         this.#unsent = this.#unsent.concat(unfinished);
         this.#send();
     }

@@ -51,7 +51,7 @@ export async function openStoredCopy(copy, opening) {
     const kept = keptInvite(copy);
     if (!kept) return openCalls(opening, offered ?? (await inviteOrNone(copy, opening.source)));
     return openCalls(opening, kept).catch(async (error) => {
-        if (!navigator.onLine || ["OutcomeUnknown", "OtherTab", "Outdated", "Closed"].includes(error.code)) throw error;
+        if (!navigator.onLine || ["OutcomeUnknown", "OtherTab", "Outdated", "Closed", "WrongKey", "NotEncrypted"].includes(error.code)) throw error;
         // The browser may have deleted the copy. Then a new invite is needed. The kept one stays until that has worked.
         return openCalls(opening, await newInvite(opening.source).catch(() => Promise.reject(error)));
     });

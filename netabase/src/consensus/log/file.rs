@@ -6,14 +6,14 @@ use std::{fmt, io};
 use redb::Database;
 
 use crate::error::{Error, Result};
-use crate::machine::RandomAccessFile;
 use crate::storage::StoreError;
+use crate::storage::journal::JournalFile;
 
 /// The open files of a log.
 #[derive(Debug)]
 pub(crate) struct LogFiles {
     pub(crate) database: Database,
-    pub(crate) journal: RandomAccessFile,
+    pub(crate) journal: JournalFile,
 }
 
 /// The log did not accept the request: it failed, is closed, or its queue is full. The vote must not be sent.
@@ -31,7 +31,7 @@ pub(crate) trait LogSite: Send + Sync {
 
 /// An empty file that can replace `log.redb`.
 pub(crate) trait NewLog: Send {
-    /// Replaces the file of `old` by these bytes, atomically and durably. After an error, neither file may be written.
+    /// Replaces the file of `old` by one with these contents, atomically and durably. After an error, neither file may be written.
     fn install(self: Box<Self>, old: Database, bytes: &[u8]) -> io::Result<LogInUse>;
 }
 
@@ -74,7 +74,7 @@ impl LogFile {
 
     /// Closes the file and reopens it. Returns `None` if that is not possible yet; the file then stays closed until the
     /// next call.
-    pub(super) fn reopen(&self) -> Result<Option<(Arc<Database>, RandomAccessFile)>> {
+    pub(super) fn reopen(&self) -> Result<Option<(Arc<Database>, JournalFile)>> {
         let Some(site) = self.0.site.get() else { return Ok(None) };
         let mut file = self.0.database.write().unwrap_or_else(PoisonError::into_inner);
         // If a read is in progress, the file is still locked: `reopen` fails, and the writer calls this again.

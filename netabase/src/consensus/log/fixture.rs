@@ -2,13 +2,15 @@
 
 use super::{Accepted, Log, LogFiles, Mirror, open};
 use crate::consensus::id::{Ballot, Round};
+use crate::sealing::Encryption;
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Unsynced};
 
 impl Log {
     /// Checks that everything in the mirror would survive a power cut now (D4). Returns the chosen rows, which have no gap.
     pub(crate) fn check_against(&self, disk: &ForgetfulDisk) -> Vec<Accepted> {
         let disk = disk.copy().power_cut(Unsynced::Lost);
-        let LogFiles { database, journal } = crate::testing::open_log(&disk).expect("the log opens after a power cut");
+        let LogFiles { database, journal } =
+            crate::testing::open_log(&disk, &Encryption::OFF).expect("the log opens after a power cut");
         let mirror = self.durable(Mirror::clone);
         let (stored, _) = open::recover(&database, journal, mirror.epoch).unwrap();
         assert!(stored.ballot >= mirror.ballot, "D4: the promise of {} is not on the disk", mirror.ballot);

@@ -10,8 +10,8 @@ use super::layout::{JournalRecord, META_JOURNAL};
 use super::open::{self, LogOwner, damaged};
 use super::tables;
 use crate::error::{Error, ErrorInternal as _, Result};
-use crate::machine::RandomAccessFile;
 use crate::schema::codec;
+use crate::storage::journal::JournalFile;
 use crate::storage::journal::Ring;
 
 const BLOCK_BYTES: usize = 4 << 10;
@@ -35,9 +35,9 @@ struct Group<'f> {
 }
 
 /// Takes over the journal and raises the format, in one commit.
-pub(super) fn upgrade(database: &Database, journal: &RandomAccessFile, owner: LogOwner) -> Result<()> {
+pub(super) fn upgrade(database: &Database, journal: &JournalFile, owner: LogOwner) -> Result<()> {
     let ring = open::read_journal(journal)?;
-    if Ring::new(&ring, owner.of_journal()).is_used() {
+    if Ring::new(journal, &ring, owner.of_journal()).is_used() {
         return Err(damaged("`log.redb` is older than `log.journal`"));
     }
 

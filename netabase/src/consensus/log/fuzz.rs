@@ -11,6 +11,7 @@ use super::{LogFiles, LogOwner, open};
 use crate::consensus::id::{Epoch, Incarnation};
 use crate::network::ClusterId;
 use crate::schema::codec;
+use crate::sealing::Encryption;
 use crate::testing::ForgetfulDisk;
 
 const OWNER: LogOwner = LogOwner { cluster: ClusterId([1; 16]), incarnation: Incarnation([2; 16]), generation_min: 0 };
@@ -42,7 +43,8 @@ pub(crate) fn row(bytes: &[u8]) {
 
 /// Opens a log with these rows and reads everything in it.
 pub(crate) fn file(rows: &[Row<'_>]) {
-    let LogFiles { database, journal } = crate::testing::open_log(&ForgetfulDisk::new()).expect("a new database");
+    let LogFiles { database, journal } =
+        crate::testing::open_log(&ForgetfulDisk::new(), &Encryption::OFF).expect("a new database");
     open::create_if_empty(&database, &journal, OWNER).expect("a new log");
     write(&database, rows).expect("an in-memory disk has room");
     let Ok((mirror, _)) = open::open_existing(&database, journal, OWNER) else { return };

@@ -8,6 +8,7 @@ use crate::consensus::id::{Epoch, Round};
 use crate::consensus::log::tests::until_held;
 use crate::consensus::log::{Accepted, Log, Mirror};
 use crate::error::Error;
+use crate::sealing::Encryption;
 use crate::storage::journal::{BLOCK_BYTES, RING_BYTES, SECTOR_BYTES};
 use crate::testing::waiting::until;
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
@@ -57,7 +58,7 @@ fn open_with_journal(disk: &ForgetfulDisk, journal: &[u8]) -> Result<Log, Error>
     let disk = disk.copy().power_cut(Unsynced::Lost);
     disk.journal().set_len(0).unwrap();
     disk.journal().write(0, journal).unwrap();
-    Log::open(crate::testing::open_log(&disk).unwrap(), OWNER)
+    Log::open(crate::testing::open_log(&disk, &Encryption::OFF).unwrap(), OWNER)
 }
 
 #[track_caller]
@@ -202,7 +203,7 @@ async fn a_promise_is_not_rolled_back_silently() {
     let mut database = contents(&disk);
     database[PRIMARY_SLOT_AT] ^= 1;
     disk.set_bytes(&database);
-    assert_damaged(Log::open(crate::testing::open_log(&disk).unwrap(), OWNER), "`log.redb` is older");
+    assert_damaged(Log::open(crate::testing::open_log(&disk, &Encryption::OFF).unwrap(), OWNER), "`log.redb` is older");
 }
 
 /// D9: the two files must be of the same time.

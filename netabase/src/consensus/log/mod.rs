@@ -53,6 +53,8 @@ use self::layout::META_JOURNAL;
 pub(crate) use self::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate};
 pub(crate) use self::mirror::Mirror;
 pub(crate) use self::open::LogOwner;
+#[cfg(feature = "encryption")]
+pub(crate) use self::open::close_log;
 use self::queue::Queue;
 use self::request::Op;
 use self::room::LogRoom;

@@ -16,11 +16,11 @@ use super::mirror::{ChosenRows, Mirror};
 use super::{format_2, tables};
 use crate::consensus::id::{Incarnation, Round};
 use crate::error::{Error, ErrorInternal as _, Result};
-use crate::machine::{ROUND_MAX, RandomAccessFile};
+use crate::machine::ROUND_MAX;
 use crate::network::ClusterId;
 use crate::schema::codec;
 use crate::storage::StoreError;
-use crate::storage::journal::{Journal, JournalOwner, read_ring};
+use crate::storage::journal::{Journal, JournalFile, JournalOwner};
 
 /// The cluster and the directory to which a log belongs. Checked whenever the log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,12 +38,12 @@ impl LogOwner {
     }
 }
 
-pub(super) fn read_journal(file: &RandomAccessFile) -> Result<Vec<u8>> {
-    read_ring(file).map_err(|source| Error::storage("cannot read the journal of the consensus log", source))
+pub(super) fn read_journal(file: &JournalFile) -> Result<Vec<u8>> {
+    file.read_ring().map_err(|source| Error::storage("cannot read the journal of the consensus log", source))
 }
 
 /// Creates a log, unless the database has one.
-pub(super) fn create_if_empty(database: &Database, journal: &RandomAccessFile, owner: LogOwner) -> Result<()> {
+pub(super) fn create_if_empty(database: &Database, journal: &JournalFile, owner: LogOwner) -> Result<()> {
     if meta::<u32>(database, META_FORMAT)?.is_some() {
         return Ok(());
     }
@@ -57,11 +57,7 @@ pub(super) fn create_if_empty(database: &Database, journal: &RandomAccessFile, o
 }
 
 /// Checks the log, raises its format if necessary, and loads the mirror.
-pub(super) fn open_existing(
-    database: &Database,
-    journal: RandomAccessFile,
-    owner: LogOwner,
-) -> Result<(Mirror, Journal)> {
+pub(super) fn open_existing(database: &Database, journal: JournalFile, owner: LogOwner) -> Result<(Mirror, Journal)> {
     let Some(format) = meta::<u32>(database, META_FORMAT)? else {
         return Err(foreign("its consensus log is missing: `log.redb` does not exist or is empty".into()));
     };
@@ -82,6 +78,17 @@ pub(super) fn open_existing(
     Ok((mirror, journal))
 }
 
+/// Commits the groups of the journal to the database, which then needs no journal.
+#[cfg(feature = "encryption")]
+pub(crate) fn close_log(database: &Database, journal: JournalFile) -> Result<()> {
+    let (mirror, mut journal) = open_existing(database, journal, stored_owner(database)?)?;
+    if !journal.mark().is_open {
+        return Ok(());
+    }
+    let closed = journal.restart(false, |mark| tables::commit(database, mirror, std::iter::empty(), mark));
+    closed.map(drop).map_err(|error| Error::storage("cannot write the consensus log", error))
+}
+
 pub(super) fn check_owner(database: &Database, owner: LogOwner) -> Result<()> {
     let stored = stored_owner(database)?;
     if stored.cluster != owner.cluster {
@@ -99,7 +106,7 @@ pub(super) fn check_owner(database: &Database, owner: LogOwner) -> Result<()> {
 }
 
 /// Loads the mirror of this epoch from both files.
-pub(super) fn recover(database: &Database, journal: RandomAccessFile, epoch: u64) -> Result<(Mirror, Journal)> {
+pub(super) fn recover(database: &Database, journal: JournalFile, epoch: u64) -> Result<(Mirror, Journal)> {
     let mut mirror = load(database, epoch)?;
     let owner = stored_owner(database)?.of_journal();
     let opened = Journal::open::<JournalGroup>(journal, owner, required_meta(database, META_JOURNAL)?);

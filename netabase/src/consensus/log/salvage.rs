@@ -17,7 +17,8 @@ use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 use crate::error::{Error, Result};
 use crate::machine::RandomAccessFile;
-use crate::storage::journal::Ring;
+use crate::sealing::Encryption;
+use crate::storage::journal::{JournalFile, Ring};
 use crate::storage::{ReadOnlyFile, StoreError, UncheckedDatabase, catch_panic, open_database};
 
 /// The valid parts of the two files of a log.
@@ -52,13 +53,19 @@ impl SalvagedLog {
     ///
     /// # Errors
     /// [`Error::Storage`] if the disk fails. Damage is no error.
-    pub(crate) fn read(database: &RandomAccessFile, journal: &RandomAccessFile, owner: LogOwner) -> Result<Self> {
+    pub(crate) fn read(
+        database: &RandomAccessFile,
+        journal: &RandomAccessFile,
+        owner: LogOwner,
+        encryption: &Encryption,
+    ) -> Result<Self> {
         let read_only = |file| ReadOnlyFile::new(Arc::clone(file)).map_err(StoreError::into_error);
+        let open_journal = |file| JournalFile::open(file, encryption).map_err(StoreError::into_error);
         let mut log = SalvagedLog::default();
-        let checked = match open_database(read_only(database)?) {
+        let checked = match open_database(read_only(database)?, encryption) {
             Ok(opened) => {
                 log.has_intact_pages = true;
-                open::open_existing(&opened, Arc::new(read_only(journal)?), owner)
+                open::open_existing(&opened, open_journal(Arc::new(read_only(journal)?))?, owner)
             }
             Err(StoreError::Damaged(what) | StoreError::Foreign(what)) => {
                 Err(damaged(format!("`log.redb` cannot be opened ({what})")))
@@ -71,15 +78,16 @@ impl SalvagedLog {
             Err(error) => return Err(error),
         }
 
-        log.database = UncheckedDatabase::open(Arc::clone(database)).ok();
+        log.database = UncheckedDatabase::open(Arc::clone(database), encryption).ok();
         // On a damaged page, a wrong owner is more likely damage than the file of another directory.
         if log.has_intact_pages && log.query(|database| open::check_owner(database, owner).ok()).is_none() {
             log.database = None;
         }
 
-        let ring = open::read_journal(journal)?;
+        let journal = open_journal(Arc::clone(journal))?;
+        let ring = open::read_journal(&journal)?;
         let of_format_2 = log.query(|database| group_of_format_2(database, &ring));
-        for group in of_format_2.into_iter().chain(Ring::new(&ring, owner.of_journal()).salvage()) {
+        for group in of_format_2.into_iter().chain(Ring::new(&journal, &ring, owner.of_journal()).salvage()) {
             log.add(group);
         }
         Ok(log)

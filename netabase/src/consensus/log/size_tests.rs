@@ -6,6 +6,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::consensus::fixture::{OWNER, entry_of};
+use crate::sealing::Encryption;
 use crate::storage::{file_backend, open_database};
 use crate::testing::ForgetfulDisk;
 
@@ -19,8 +20,10 @@ async fn the_file_of_a_pruned_log_stays_small() {
         let directory = TempDir::new().expect("a directory");
         let path = directory.path().join("log.redb");
         let file = std::fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path).expect("a new file");
-        let database = open_database(file_backend(file).unwrap()).unwrap();
-        let log = Log::open_or_create(LogFiles { database, journal: Arc::new(ForgetfulDisk::new()) }, OWNER).unwrap();
+        let database = open_database(file_backend(file).unwrap(), &Encryption::OFF).unwrap();
+        let journal =
+            crate::storage::journal::JournalFile::open(Arc::new(ForgetfulDisk::new()), &Encryption::OFF).unwrap();
+        let log = Log::open_or_create(LogFiles { database, journal }, OWNER).unwrap();
         let rounds = 3 * BOUND / entry_bytes;
         let (mut pruned, mut most) = (0, 0);
         for round in 1..=rounds {

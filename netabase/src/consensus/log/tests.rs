@@ -9,6 +9,7 @@ use crate::consensus::fixture::{OWNER, accepted, entry, entry_of, open_log};
 use crate::consensus::id::Incarnation;
 use crate::network::ClusterId;
 use crate::schema::codec;
+use crate::sealing::Encryption;
 use crate::storage::{StoreError, open_database};
 use crate::testing::waiting::until;
 use crate::testing::{ForgetfulDisk, Unsynced};
@@ -25,7 +26,7 @@ fn accepted_rows(log: &Log) -> Vec<Accepted> {
 }
 
 fn refusal(disk: &ForgetfulDisk, owner: LogOwner) -> String {
-    match Log::open(crate::testing::open_log(disk).unwrap(), owner) {
+    match Log::open(crate::testing::open_log(disk, &Encryption::OFF).unwrap(), owner) {
         Err(Error::DataDirectory { reason }) => reason,
         other => panic!("not refused: {other:?}"),
     }
@@ -315,7 +316,7 @@ async fn a_changed_bit_is_detected_after_a_clean_stop() {
     for (at, _) in bytes.windows(body.len()).enumerate().filter(|(_, window)| window == body) {
         disk.write(at as u64, &[body[0] ^ 1]).unwrap();
     }
-    let opened = open_database(disk);
+    let opened = open_database(disk, &Encryption::OFF);
     assert!(matches!(opened, Err(StoreError::Damaged(_))), "{opened:?}");
 }
 
@@ -325,7 +326,7 @@ async fn a_round_out_of_range_is_damage() {
     let disk = ForgetfulDisk::new();
     drop(open_log(&disk));
     let disk = disk.power_cut(Unsynced::Kept);
-    let database = open_database(disk.clone()).unwrap();
+    let database = open_database(disk.clone(), &Encryption::OFF).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(CHOSEN).unwrap().insert(0, u64::MAX).unwrap();
     transaction.commit().unwrap();
@@ -339,7 +340,7 @@ fn overwrite<'k, K: redb::Key + 'static>(
     key: K::SelfType<'k>,
     value: &[u8],
 ) {
-    let database = open_database(disk.clone()).unwrap();
+    let database = open_database(disk.clone(), &Encryption::OFF).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(table).unwrap().insert(&key, value).unwrap();
     transaction.commit().unwrap();

@@ -7,6 +7,7 @@ use crate::Error;
 use crate::cluster::Event;
 use crate::node::Tuning;
 use crate::schema::{Record, RecordId};
+use crate::sealing::Encryption;
 use crate::storage::{Engine, RedbEngine, layout};
 use crate::testing::Cluster;
 use crate::testing::fixture::Item;
@@ -28,7 +29,8 @@ async fn cluster(voters: usize) -> Cluster<Item> {
 async fn damage(cluster: &mut Cluster<Item>, node: usize) {
     cluster.converged().await.unwrap();
     cluster.stop(node).await.unwrap();
-    let engine: Arc<dyn Engine> = Arc::new(RedbEngine::open_backend(cluster.store_disk(node)).unwrap());
+    let engine: Arc<dyn Engine> =
+        Arc::new(RedbEngine::open_backend(cluster.store_disk(node), &Encryption::OFF).unwrap());
     let other = Item { name: "changed by the disk".into(), ..item(1) };
     let key = layout::record_key(RecordId::named(Item::NAME), &key_bytes(1));
     assert!(engine.snapshot().unwrap().get(&key).unwrap().is_some(), "the record is stored under this key");

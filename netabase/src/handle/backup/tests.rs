@@ -8,6 +8,7 @@ use crate::directory::Directory;
 use crate::level::Level;
 use crate::machine::{Machine, Roster, founding_versions};
 use crate::node::{StoredMetadata, Volume};
+use crate::sealing::Encryption;
 use crate::storage::archive::ArchiveReader;
 use crate::storage::{Engine, MemoryEngine, Store, StoreKind, file_backend};
 use crate::testing::Cluster;
@@ -157,8 +158,12 @@ async fn a_backup_under_full_load_restores_to_the_state_of_its_round() {
     let expected = expected(&cluster.replica(0).log(), backup.round);
 
     Netabase::<Item>::restore(&path, &new).await.expect("the backup is valid");
-    let store = crate::storage::RedbEngine::open_file(&new.join("store.redb"), &crate::memory::Memory::default())
-        .expect("the store opens");
+    let store = crate::storage::RedbEngine::open_file(
+        &new.join("store.redb"),
+        &crate::memory::Memory::default(),
+        &Encryption::OFF,
+    )
+    .expect("the store opens");
     let restored = machine(Arc::new(store));
     assert_eq!((restored.applied(), restored.state_hash().expect("the read succeeds")), (backup.round, expected));
     drop(restored);
@@ -184,7 +189,8 @@ async fn half_a_restored_directory_is_refused_until_it_is_restored() {
     // Some file systems create this directory. It must not prevent a restore.
     std::fs::create_dir_all(new.join("lost+found")).expect("the directory can be created");
     {
-        let volume = Directory::open(&new, crate::memory::Memory::default()).expect("a temporary directory");
+        let volume =
+            Directory::open(&new, crate::memory::Memory::default(), Encryption::OFF).expect("a temporary directory");
         volume
             .write_metadata(&StoredMetadata::Restoring.encode().expect("the metadata can be encoded"))
             .expect("the disk works");
@@ -232,7 +238,7 @@ async fn a_restore_leaves_the_files_of_a_running_one_alone() {
     let db = Netabase::<Item>::start().data_dir(directory.path().join("old")).await.expect("the node starts");
     db.backup(&path).await.expect("the file is written");
     db.shutdown().await.expect("the node stops");
-    let running = Directory::open(&new, crate::memory::Memory::default()).expect("a new directory");
+    let running = Directory::open(&new, crate::memory::Memory::default(), Encryption::OFF).expect("a new directory");
     running.write_metadata(&StoredMetadata::Restoring.encode().expect("it can be encoded")).expect("a new file");
     let refused = Netabase::<Item>::restore(&path, &new).await;
     assert!(matches!(refused, Err(Error::DataDirectory { .. })), "{refused:?}");

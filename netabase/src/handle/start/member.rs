@@ -240,7 +240,7 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
     let in_directory = |error| in_directory(&options.data_dir, error);
     let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
-    let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, memory)?);
+    let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, memory, options.encryption.clone())?);
     if options.cluster.recover_alone.is_some() {
         read_used_metadata(&*volume).map_err(in_directory)?;
     }

@@ -92,7 +92,7 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
     let backups = options.backup_plan()?;
     let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
-    let disk = Directory::open(&options.data_dir, memory)?;
+    let disk = Directory::open(&options.data_dir, memory, options.encryption.clone())?;
     #[cfg(feature = "paxos")]
     crate::node::check_restored(&disk)?;
     crate::node::check_private_node(&disk, &catalog)?;

@@ -21,8 +21,6 @@ use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::storage::layout;
 
 const MAGIC: &[u8; 8] = b"netaback";
-/// The beginning of a file that the program `age` has encrypted.
-const AGE_MAGIC: &[u8; 19] = b"age-encryption.org/";
 /// Must be raised with every change of the format above.
 const FORMAT: u32 = 1;
 const HEADER_BYTES: u64 = 8 + 4 + 8 + 8;
@@ -92,9 +90,6 @@ impl BackupParts<FilePart> {
         if read(&file, 0)? == *archive::MAGIC {
             // Before backups contained eventually consistent records, they had the format of a snapshot file.
             return Ok(BackupParts { replicated: part(0..bytes), eventual: None });
-        }
-        if read(&file, 0)? == *AGE_MAGIC {
-            return Err(ArchiveError::Foreign("it is encrypted: pass it through `age --decrypt` first".into()));
         }
         let is_stream = read(&file, 0)? == *STREAM_HEAD;
         let (header, end) = if is_stream { (bytes - HEADER_BYTES, bytes - HEADER_BYTES) } else { (0, bytes) };

@@ -7,21 +7,61 @@ use std::sync::Mutex;
 use redb::StorageBackend;
 
 use super::parts::STREAM_HEAD;
-use crate::error::{Error, ErrorInternal as _, Result};
+use crate::backup_encryption::{AgeWriter, BackupEncryption};
+use crate::error::{Error, ErrorInternal as _};
 use crate::sync::lock;
 
-/// A file that takes the archives in order, and then the header. It has the writer until the end, and the number of written bytes.
-pub(crate) struct BackupStream<W>(Mutex<Option<(W, u64)>>);
+/// A file that takes the archives in order, and then the header.
+pub(crate) struct BackupStream<W>(Mutex<State<W>>);
+
+enum State<W> {
+    /// The first write begins the stream, since it runs on a thread that may block.
+    New(W, BackupEncryption),
+    /// With the number of plain bytes so far.
+    Begun(Output<W>, u64),
+    Ended,
+}
+
+enum Output<W> {
+    Plain(W),
+    Encrypted(AgeWriter<W>),
+}
+
+impl<W: Write> Output<W> {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Output::Plain(writer) => writer.write_all(bytes),
+            Output::Encrypted(writer) => writer.write_all(bytes),
+        }
+    }
+}
+
+impl<W: Write> State<W> {
+    /// Returns the output, and how many plain bytes it has got.
+    fn take_output(&mut self) -> io::Result<(Output<W>, u64)> {
+        let mut output = match std::mem::replace(self, State::Ended) {
+            State::New(writer, BackupEncryption(None)) => Output::Plain(writer),
+            State::New(writer, BackupEncryption(Some(recipients))) => Output::Encrypted(recipients.encrypt(writer)?),
+            State::Begun(output, written) => return Ok((output, written)),
+            State::Ended => return Err(ErrorKind::BrokenPipe.into()),
+        };
+        output.write_all(STREAM_HEAD)?;
+        Ok((output, STREAM_HEAD.len() as u64))
+    }
+}
 
 impl<W: Write> BackupStream<W> {
-    pub(crate) fn new(writer: W) -> Self {
-        BackupStream(Mutex::new(Some((writer, 0))))
+    pub(crate) fn new(writer: W, encryption: BackupEncryption) -> Self {
+        BackupStream(Mutex::new(State::New(writer, encryption)))
     }
 
     /// Flushes the writer, and returns it with the length of the stream.
-    pub(crate) fn finish(&self) -> Result<(W, u64)> {
-        let (mut writer, bytes) = lock(&self.0).take().ok_or(Error::ShutDown)?;
-        writer.flush().map_err(stream_failed)?;
+    pub(crate) fn finish(&self) -> io::Result<(W, u64)> {
+        let (mut writer, bytes) = match lock(&self.0).take_output()? {
+            (Output::Plain(writer), bytes) => (writer, bytes),
+            (Output::Encrypted(writer), _) => writer.finish()?,
+        };
+        writer.flush()?;
         Ok((writer, bytes))
     }
 }
@@ -54,16 +94,13 @@ impl<W: Write + Send + 'static> StorageBackend for BackupStream<W> {
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut stream = lock(&self.0);
-        let (writer, written) = stream.as_mut().ok_or(ErrorKind::BrokenPipe)?;
-        if *written == 0 {
-            writer.write_all(STREAM_HEAD)?;
-            *written = STREAM_HEAD.len() as u64;
-        }
-        if at != *written && at != 0 {
+        let mut state = lock(&self.0);
+        let (mut output, written) = state.take_output()?;
+        if at != written && at != 0 {
             return Err(io::Error::other("its parts are not in order"));
         }
-        *written += bytes.len() as u64;
-        writer.write_all(bytes)
+        output.write_all(bytes)?;
+        *state = State::Begun(output, written + bytes.len() as u64);
+        Ok(())
     }
 }

@@ -22,7 +22,9 @@ pub(in crate::node) struct OldLogs {
 impl OldLogs {
     pub(super) fn read(volume: &dyn Volume, metadata: &NodeMetadata) -> Result<Self> {
         let file = |name| volume.read_file(name).map_err(StoreError::into_error);
-        let read = |database, journal| SalvagedLog::read(&file(database)?, &file(journal)?, metadata.log_owner());
+        let read = |database, journal| {
+            SalvagedLog::read(&file(database)?, &file(journal)?, metadata.log_owner(), volume.encryption())
+        };
         Ok(OldLogs { current: read(LOG, JOURNAL)?, set_aside: read(LOG_DAMAGED, JOURNAL_DAMAGED)? })
     }
 

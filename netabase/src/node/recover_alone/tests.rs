@@ -16,6 +16,7 @@ use crate::machine::Roster;
 use crate::network::Identity;
 use crate::node::Node;
 use crate::schema::{Record, RecordId};
+use crate::sealing::Encryption;
 use crate::storage::{Rows, layout};
 use crate::testing::fixture::Item;
 use crate::testing::{Disks, Fabric, Fuse, Unsynced};
@@ -137,7 +138,7 @@ impl Survivors {
         assert_eq!(log.durable(|log| log.accepted_from(0).count()), 0);
         close(log).await;
         let left = disks.left_log(&self.metadata.cluster().to_string()).expect("the old log is kept");
-        let left = Log::open(crate::testing::open_log(&left).expect("a database"), self.owner())
+        let left = Log::open(crate::testing::open_log(&left, &Encryption::OFF).expect("a database"), self.owner())
             .expect("the owner of the old log");
         assert_eq!(left.durable(|log| log.chosen()), CHOSEN);
         close(left).await;
@@ -254,8 +255,9 @@ async fn a_start_completes_an_interrupted_recovery() {
 async fn in_a_directory(kind: StoreKind) {
     let survivor = Survivors::of(3, kind);
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let volume: Arc<dyn Volume> =
-        Arc::new(Directory::open(directory.path(), crate::memory::Memory::default()).expect("a directory"));
+    let volume: Arc<dyn Volume> = Arc::new(
+        Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF).expect("a directory"),
+    );
     survivor.fill(&*volume, &voted()).await;
     recover(&volume, &survivor.identity, catalog(), kind).await.expect("the disk works");
     let metadata = read_used_metadata(&*volume).expect("node metadata");

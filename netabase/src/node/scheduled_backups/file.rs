@@ -9,7 +9,7 @@ use redb::StorageBackend;
 use super::folder::Folder;
 use crate::directory::{FULL_BYTES, LOW_WATER_BYTES};
 use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
-use crate::node::backup::{BackupParts, BackupSource, PartialBackup, failed};
+use crate::node::backup::{BackupOutput, BackupParts, BackupSource, PartialBackup, failed};
 use crate::storage::archive::{self, ArchiveError, RandomAccessFile};
 use crate::storage::backup_file::BackupFile;
 use crate::system::space::free_bytes;
@@ -37,16 +37,17 @@ pub(super) fn write_verified(
     };
 
     let unfinished = PartialBackup::create(path)?;
-    let file: RandomAccessFile = Arc::new(SparingFile { file: unfinished.open(path)?, folder });
-    parts
-        .write(&file, should_continue)
-        .map_err(|error| unusable(error, "cannot be written", "run `netabase verify`"))?;
+    let encryption = folder.plan.encryption.clone();
+    let output = BackupOutput::new(Arc::new(SparingFile { file: unfinished.open(path)?, folder }), &encryption);
+    let written = parts.write(&output.file(), should_continue).and_then(|_| Ok(output.finish()?));
+    written.map_err(|error| unusable(error, "cannot be written", "run `netabase verify`"))?;
     // The stores can reuse their space from here on.
     drop(parts);
 
     #[cfg(target_os = "linux")]
     drop_cached_pages(path);
-    verify(file, should_continue).map_err(|error| unusable(error, "has failed its verification", "check its disk"))?;
+    verify(output.read_again(path)?, should_continue)
+        .map_err(|error| unusable(error, "has failed its verification", "check its disk"))?;
     unfinished.finish(path)
 }
 

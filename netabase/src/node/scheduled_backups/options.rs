@@ -3,6 +3,7 @@
 use std::path::{self, Component, Path, PathBuf};
 use std::time::Duration;
 
+use crate::backup_encryption::{BackupEncryption, MUST_CHOOSE};
 use crate::error::{Error, Result};
 
 /// The names of the files have whole seconds.
@@ -22,11 +23,13 @@ pub(crate) struct BackupPlan {
     pub(super) data_dir: PathBuf,
     pub(super) interval: Duration,
     pub(super) keep: usize,
+    pub(super) encryption: BackupEncryption,
 }
 
 impl BackupOptions {
     /// Checks the values. Does not access the folder: a network share that is down must not prevent a start.
-    pub(crate) fn plan(&self, data_dir: &Path) -> Result<BackupPlan> {
+    pub(crate) fn plan(&self, data_dir: &Path, encryption: Option<BackupEncryption>) -> Result<BackupPlan> {
+        let encryption = encryption.ok_or_else(|| invalid(MUST_CHOOSE.to_owned()))?;
         let BackupOptions { interval, keep, .. } = *self;
         if interval < INTERVAL_MIN {
             return Err(invalid(format!("the interval is {interval:?}: set it to a second or more")));
@@ -48,7 +51,7 @@ impl BackupOptions {
                 folder.display()
             )));
         }
-        Ok(BackupPlan { folder, data_dir, interval, keep })
+        Ok(BackupPlan { folder, data_dir, interval, keep, encryption })
     }
 }
 

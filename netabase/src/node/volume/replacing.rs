@@ -1,7 +1,7 @@
 //! Replaces the log by its rewrite, and the store by one that was built from a snapshot.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,26 +9,33 @@ use redb::Database;
 
 use super::{REDB_NEW, REDB_REPLACED, ReplacedStore};
 use crate::consensus::{LogInUse, NewLog};
-use crate::directory::{Directory, LOG, REDB, WatchedFiles};
-use crate::storage::{StoreError, file_backend, open_database};
+use crate::directory::{Directory, Disk as _, LOG, REDB, WatchedFiles};
+use crate::sealing::Encryption;
+use crate::storage::archive::{self, RandomAccessFile};
+use crate::storage::{Contents, SharedFile, StoreError, file_backend, open_database};
 use crate::system::replace::{OldFile, Replacement, Target, beside, follow_links};
 use crate::system::{DirectoryEntry, sync_entry};
 
 pub(super) struct NewLogFile {
     replacement: Replacement,
     watched: Arc<WatchedFiles>,
+    encryption: Encryption,
 }
 
 impl NewLogFile {
     pub(super) fn create(directory: &Directory) -> io::Result<Self> {
         let replacement = directory.target(LOG, "log.new")?.begin()?;
-        Ok(NewLogFile { replacement, watched: Arc::clone(&directory.watched) })
+        Ok(NewLogFile {
+            replacement,
+            watched: Arc::clone(&directory.watched),
+            encryption: directory.encryption().clone(),
+        })
     }
 
     fn open_and_rename(self, bytes: &[u8]) -> Result<(Database, DirectoryEntry), StoreError> {
-        let mut file = self.replacement.file().try_clone()?;
-        file.write_all(bytes)?;
-        let database = open_database(file_backend(file)?)?;
+        let file: RandomAccessFile = Arc::new(file_backend(self.replacement.file().try_clone()?)?);
+        archive::write(&*Contents::open(Arc::clone(&file), &self.encryption)?.file, 0, bytes)?;
+        let database = open_database(SharedFile(file), &self.encryption)?;
         self.replacement.file().sync_all()?;
 
         let installed = self.watched.replace(LOG, || self.replacement.install(), |installed| installed.id)?;

@@ -14,6 +14,7 @@ use crate::node::{BootstrapOptions, Node, NodeParts};
 use crate::schema::Catalog;
 #[cfg(any(feature = "fjall", feature = "sled"))]
 use crate::schema::Record as _;
+use crate::sealing::Encryption;
 use crate::storage::{CompactLimits, Urgency};
 use crate::testing::fixture::Item;
 use crate::testing::{Disks, Fabric, Unsynced};
@@ -81,7 +82,8 @@ async fn start_on(volume: impl Volume + 'static, identity: Identity) -> Result<N
 /// Opens a directory whose files are compacted as soon as enough was changed.
 fn open_compacting(directory: &TempDir) -> Result<Directory> {
     let limits = CompactLimits { busy_saving_min: 0, quiet_saving_min: 0, chunk_bytes: 1 << 20, sync_bytes: 8 << 20 };
-    Ok(Directory::open(directory.path(), crate::memory::Memory::default())?.with_compact_limits(limits))
+    Ok(Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF)?
+        .with_compact_limits(limits))
 }
 
 async fn start_compacting(directory: &TempDir) -> Result<Netabase<Item>> {
@@ -250,7 +252,7 @@ fn an_installed_store_replaces_the_directory_in_use() -> Result<()> {
         |engine: &dyn Engine| engine.snapshot().and_then(|rows| rows.get(b"key")).map_err(StoreError::into_error);
     for (kind, store) in kinds {
         let directory = TempDir::new().expect("a temporary directory");
-        let volume = Directory::open(directory.path(), crate::memory::Memory::default())?;
+        let volume = Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF)?;
         let mut in_use = volume.open_store(kind)?;
         in_use.write(&mut std::iter::once(row("0")), true).map_err(StoreError::into_error)?;
         for (round, value) in [(9, "9"), (10, "10")] {

@@ -11,6 +11,7 @@ use crate::handle::Netabase;
 use crate::memory::Memory;
 use crate::network::Identity;
 use crate::schema::{Catalog, Schema};
+use crate::sealing::Encryption;
 
 impl<S: Schema> Cluster<S> {
     /// Returns the handle of a new client that may read and write. A client holds no data and sends its requests to one
@@ -62,7 +63,7 @@ impl<S: Schema> Cluster<S> {
     /// # Errors
     /// As [`Connect::data_dir`](crate::Connect::data_dir).
     pub async fn client_with_copy(&self, data_dir: &Path) -> Result<Netabase<S>> {
-        let files = CopyFiles::open(data_dir, &Memory::default()).await?;
+        let files = CopyFiles::open(data_dir, &Memory::default(), &Encryption::OFF).await?;
         let identity = files.identity.clone();
         self.connect_as(identity, Role::Client, "", Some(files)).await
     }

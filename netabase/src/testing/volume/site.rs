@@ -8,8 +8,10 @@ use redb::Database;
 use super::{Disks, MountedDisks};
 use crate::consensus::{LogInUse, NewLog};
 use crate::directory::CHANGES;
-use crate::storage::{CompactionFiles, Engine, RedbEngine, SpillFile, StoreError, check_small_file, open_database};
-use crate::testing::ForgetfulDiskInternal as _;
+use crate::storage::{
+    CompactionFiles, Contents, Engine, RedbEngine, SpillFile, StoreError, archive, check_small_file, open_database,
+};
+use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _};
 
 /// The disk of a file and the disk of its copy.
 #[derive(Debug)]
@@ -44,7 +46,7 @@ impl CompactionFiles for DiskSite {
             files.change(|names| drop(names.insert(self.copy, named)))?;
             disk
         };
-        Ok(Arc::new(RedbEngine::open_backend(disk)?))
+        Ok(Arc::new(RedbEngine::open_backend(disk, &self.mounted().encryption)?))
     }
 
     fn install_copy(&self) -> Result<(), StoreError> {
@@ -78,9 +80,10 @@ pub(super) struct SpillSite {
 
 impl SpillFile for SpillSite {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        let disk = self.disks.mount_after(self.cuts).open_or_create(CHANGES)?;
-        check_small_file(Arc::new(disk.clone()))?;
-        Ok(Arc::new(RedbEngine::open_backend(disk)?))
+        let mounted = self.disks.mount_after(self.cuts);
+        let disk = mounted.open_or_create(CHANGES)?;
+        check_small_file(Arc::new(disk.clone()), &mounted.encryption)?;
+        Ok(Arc::new(RedbEngine::open_backend(disk, &mounted.encryption)?))
     }
 
     fn remove(&self) -> Result<(), StoreError> {
@@ -106,13 +109,13 @@ impl NewLog for NewLogSite {
 
         // Tests hold handles of this disk, so the new file takes the place of the old one. Closing that one still writes to it.
         drop(old);
+        let new = ForgetfulDisk::new();
+        let contents = Contents::open(Arc::new(new.clone()), &self.0.encryption).map_err(StoreError::into_io)?;
+        archive::write(&*contents.file, 0, bytes)?;
         let powered = self.0.powered().map_err(io::Error::other)?;
-        disk.set_bytes(bytes);
+        disk.set_bytes(&new.bytes());
         drop(powered);
 
-        open_database(disk).map(LogInUse::New).map_err(|error| match error {
-            StoreError::Io(error) => error,
-            other => io::Error::other(other),
-        })
+        open_database(disk, &self.0.encryption).map(LogInUse::New).map_err(StoreError::into_io)
     }
 }

@@ -9,12 +9,11 @@ use crate::schema::{Catalog, Descriptor, RecordId};
 use crate::storage::Store;
 
 /// Returns the types of the last program that has opened the store. Fails if the restore needs the Rust types.
-pub(super) fn catalog_of(path: &Path) -> Result<Catalog> {
+pub(super) fn catalog_of(file: &StoreFile, path: &Path) -> Result<Catalog> {
     let needs_program = |cause: &str| Error::InvalidCall {
         call: "restore",
         reason: format!("`{}` {cause}: call `Netabase::restore` in a program with its record types", path.display()),
     };
-    let file = StoreFile::open(path)?;
     let store = Store::open_for_reading(file.engine())?;
 
     let last_program = stored_consistencies(&store)?;

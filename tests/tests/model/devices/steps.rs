@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netabase::ScopeAccess;
 use netabase::testing::{Random, set_protocol_level};
-use netabase_tests::{LEVEL, draw_level};
+use netabase_tests::{LEVEL, draw_encryption, draw_level};
 
 use super::programs::{READ_ONLY, Write};
 use super::world::{Author, BUSY, DEVICES, Shape, Step, World};
@@ -17,6 +17,7 @@ pub(super) async fn run(mut random: Random) -> Checked {
     let random = &mut random;
     // Below level 3, a device sees no record with a field that it lacks.
     draw_level(random, 3);
+    draw_encryption(random);
     let shape = Shape {
         members: pick(random, &[1, 1, 3]),
         scopes: pick(random, &[BUSY, BUSY, 40]),

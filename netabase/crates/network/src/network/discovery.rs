@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use self::dht::{DhtOptions, RunningDht};
 use super::dialer::{FoundPeers, merge_found};
 use super::sockets::Sockets;
+use crate::sealing::Encryption;
 use crate::{error::Result, system::lower_priority, tasks::spawn_thread};
 
 #[cfg(feature = "dht")]
@@ -146,21 +147,21 @@ pub trait DiscoveryInternal: Sized {
     /// # Errors
     /// `Error::Configuration` if an address is invalid, `Error::DataDirectory` if the key of the DHT node cannot be read,
     /// and `Error::Storage` if a thread cannot be started.
-    fn sockets(&self, me: PeerId, data_dir: Option<&Path>) -> Result<Sockets>;
+    fn sockets(&self, me: PeerId, data_dir: Option<&Path>, encryption: &Encryption) -> Result<Sockets>;
 }
 
 impl DiscoveryInternal for Discovery {
     #[cfg(feature = "dht")]
     fn start_dht(&self) -> Result<Option<RunningDiscovery>> {
         let only_dht = Discovery { is_local: false, dht: self.dht.clone() };
-        match only_dht.sockets(PeerId::random(), None)? {
+        match only_dht.sockets(PeerId::random(), None, &Encryption::OFF)? {
             Sockets::Discovering(discovery) => Ok(Some(discovery)),
             _ => Ok(None),
         }
     }
 
     #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT has files"))]
-    fn sockets(&self, me: PeerId, data_dir: Option<&Path>) -> Result<Sockets> {
+    fn sockets(&self, me: PeerId, data_dir: Option<&Path>, encryption: &Encryption) -> Result<Sockets> {
         if *self == Discovery::off() {
             return Ok(Sockets::System);
         }
@@ -176,7 +177,7 @@ impl DiscoveryInternal for Discovery {
         let dht = match &self.dht {
             None => None,
             Some(options) => {
-                let dht = dht::start(options.check(data_dir)?, me, own_addresses)?;
+                let dht = dht::start(options.check(data_dir, encryption)?, me, own_addresses)?;
                 found.push(dht.found());
                 Some(dht)
             }

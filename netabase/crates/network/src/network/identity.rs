@@ -3,7 +3,7 @@
 //! Invariants:
 //! - The file appears completely or not at all, and survives a power cut once `load_or_create` has returned.
 //! - On Unix, only the owner can read a new file, and a file that others can read or write is refused; see `system::access`.
-//! - An existing file is never replaced.
+//! - An existing file is replaced only to change its encryption key.
 //! - `Debug` never shows the secret key.
 
 use std::{
@@ -19,8 +19,14 @@ use libp2p::{
 };
 
 use crate::Error;
+use crate::error::{KeyProblem, key_error};
+#[cfg(feature = "encryption")]
+use crate::sealing::EncryptionKey;
+use crate::sealing::{Encryption, SmallFile};
 use crate::system::access::{create_private_directories, create_private_file, exposed_mode};
 use crate::system::{directory_of, sync_entry};
+
+const LOG_TARGET: &str = "netabase::network::identity";
 
 const TEMPORARY_SUFFIX: &str = ".new";
 /// Layout of an incarnation: random bytes up to here, then the mark of the key, then a tag that authenticates both.
@@ -77,26 +83,26 @@ impl Identity {
     /// # Errors
     /// [`Error::DataDirectory`] if the file is damaged, can be read by others, or cannot be written.
     pub fn load_or_create_file(path: impl AsRef<Path>) -> Result<Self, Error> {
-        let path = path.as_ref();
-        match File::open(path) {
-            Ok(file) => load(path, file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && path.is_symlink() => {
-                Err(unusable(path, "is a link to a missing file: mount or restore that file".into()))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let identity = Identity::generate();
-                identity.create(path).map_err(|error| {
-                    unusable(path, format!("cannot be created ({error}): check the directory's permissions and space"))
-                })?;
-                // Otherwise only the next start would refuse the key, after this one has taken writes.
-                if let Some(mode) = path.metadata().ok().and_then(|file| exposed_mode(path, &file)) {
-                    let _ = fs::remove_file(path);
-                    return Err(unusable(path, format!("would be open to others (mode {mode:03o}). {WITHOUT_MODES}")));
-                }
-                Ok(identity)
-            }
-            Err(error) => Err(unusable(path, format!("cannot be opened ({error}): check its permissions"))),
-        }
+        Identity::load_or_create_with(path.as_ref(), &Encryption::OFF)
+    }
+
+    /// Like [`load_or_create`](Self::load_or_create), for a directory with this encryption key. Needs the cargo feature `encryption`.
+    ///
+    /// # Errors
+    /// As for [`load_or_create_encrypted_file`](Self::load_or_create_encrypted_file).
+    #[cfg(feature = "encryption")]
+    pub fn load_or_create_encrypted(directory: impl AsRef<Path>, key: impl Into<EncryptionKey>) -> Result<Self, Error> {
+        Identity::load_or_create_encrypted_file(directory.as_ref().join(Identity::FILE), key)
+    }
+
+    /// Like [`load_or_create_file`](Self::load_or_create_file), for an encrypted file. `netabase encrypt` converts a plain one. Needs the
+    /// cargo feature `encryption`.
+    ///
+    /// # Errors
+    /// Those of that call, and [`Error::EncryptionKey`] if the key does not fit.
+    #[cfg(feature = "encryption")]
+    pub fn load_or_create_encrypted_file(path: impl AsRef<Path>, key: impl Into<EncryptionKey>) -> Result<Self, Error> {
+        Identity::load_or_create_with(path.as_ref(), &key.into().into())
     }
 
     /// Returns the peer id, by which peers recognise this identity.
@@ -111,8 +117,8 @@ impl Identity {
         &self.keypair
     }
 
-    fn create(&self, path: &Path) -> io::Result<()> {
-        let encoded = self.keypair.to_protobuf_encoding().map_err(io::Error::other)?;
+    fn create(&self, path: &Path, encryption: &Encryption) -> io::Result<()> {
+        let encoded = SmallFile::encode(&self.keypair.to_protobuf_encoding().map_err(io::Error::other)?, encryption)?;
         let directory = directory_of(path);
         create_private_directories(directory)?;
         let mut temporary = path.as_os_str().to_owned();
@@ -138,6 +144,8 @@ pub trait IdentityInternal: Sized {
     /// The name of the key in a data directory.
     const FILE: &str = "identity.key";
 
+    fn load_or_create_with(path: &Path, encryption: &Encryption) -> Result<Self, Error>;
+
     /// Whether `directory` contains an identity.
     fn is_in(directory: &Path) -> bool;
 
@@ -162,6 +170,28 @@ pub trait IdentityInternal: Sized {
 }
 
 impl IdentityInternal for Identity {
+    fn load_or_create_with(path: &Path, encryption: &Encryption) -> Result<Self, Error> {
+        match File::open(path) {
+            Ok(file) => load(path, file, encryption),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && path.is_symlink() => {
+                Err(unusable(path, "is a link to a missing file: mount or restore that file".into()))
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let identity = Identity::generate();
+                identity.create(path, encryption).map_err(|error| {
+                    unusable(path, format!("cannot be created ({error}): check the directory's permissions and space"))
+                })?;
+                // Otherwise only the next start would refuse the key, after this one has taken writes.
+                if let Some(mode) = path.metadata().ok().and_then(|file| exposed_mode(path, &file)) {
+                    let _ = fs::remove_file(path);
+                    return Err(unusable(path, format!("would be open to others (mode {mode:03o}). {WITHOUT_MODES}")));
+                }
+                Ok(identity)
+            }
+            Err(error) => Err(unusable(path, format!("cannot be opened ({error}): check its permissions"))),
+        }
+    }
+
     fn is_in(directory: &Path) -> bool {
         directory.join(Identity::FILE).exists()
     }
@@ -217,7 +247,7 @@ impl fmt::Debug for Identity {
 const WITHOUT_MODES: &str = "On a file system without modes, such as exFAT, mount it with `umask=077`, or keep the key \
                              elsewhere and pass it with `identity(..)`";
 
-fn load(path: &Path, file: File) -> Result<Identity, Error> {
+fn load(path: &Path, file: File, encryption: &Encryption) -> Result<Identity, Error> {
     let metadata =
         file.metadata().map_err(|error| unusable(path, format!("cannot be read ({error}): check the disk")))?;
     if !metadata.is_file() {
@@ -236,14 +266,29 @@ fn load(path: &Path, file: File) -> Result<Identity, Error> {
     file.take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut encoded)
         .map_err(|error| unusable(path, format!("cannot be read ({error}): check the disk")))?;
-    match Keypair::from_protobuf_encoding(&encoded) {
+
+    let file_bytes = encoded.len();
+    let file = SmallFile::decode(encoded, encryption).map_err(|problem| match key_error(path, problem) {
+        Error::EncryptionKey { problem: problem @ KeyProblem::Missing, reason } => Error::EncryptionKey {
+            problem,
+            reason: format!(
+                "{reason}. A program that loads this file itself needs `Identity::load_or_create_encrypted`"
+            ),
+        },
+        error => error,
+    })?;
+    // A secret of Kubernetes is read-only.
+    if let Err(error) = file.change_key(path, encryption) {
+        tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "an identity keeps its previous key: change that with `netabase encrypt`");
+    }
+
+    match Keypair::from_protobuf_encoding(&file.into_contents()) {
         Ok(keypair) if keypair.key_type() == KeyType::Ed25519 => Ok(Identity { keypair }),
         _ => Err(unusable(
             path,
             format!(
-                "is damaged (its {} bytes are not an ed25519 key): restore it from a copy. Without one, a \
-                 member must join its cluster again, with an empty directory and a new invite",
-                encoded.len()
+                "is damaged (its {file_bytes} bytes are not an ed25519 key): restore it from a copy. Without one, a \
+                 member must join its cluster again, with an empty directory and a new invite"
             ),
         )),
     }

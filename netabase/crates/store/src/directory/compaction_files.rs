@@ -8,6 +8,7 @@ use redb::backends::FileBackend;
 use super::space::room_for_copy;
 use super::{CHANGES, Directory, WatchedFiles};
 use crate::memory::{Memory, SMALL_CACHE_BYTES};
+use crate::sealing::Encryption;
 use crate::storage::{
     CompactLimits, CompactingEngine, CompactionFiles, DiskFullPolicy, Engine, OverflowFile, RedbEngine, StoreError,
     file_backend, open_or_make,
@@ -25,6 +26,7 @@ pub(super) struct DirectoryCompactionFiles {
     watched: Arc<WatchedFiles>,
     disk_full_policy: Arc<DiskFullPolicy>,
     memory: Memory,
+    pub(super) encryption: Encryption,
     cache_bytes: usize,
     limits: CompactLimits,
 }
@@ -45,6 +47,7 @@ impl DirectoryCompactionFiles {
             watched: Arc::clone(&directory.watched),
             disk_full_policy: Arc::clone(&directory.disk_full_policy),
             memory: directory.memory.clone(),
+            encryption: directory.encryption.clone(),
             // Spilled changes are mostly read once, when they are pruned.
             cache_bytes: if file == CHANGES { SMALL_CACHE_BYTES } else { directory.memory.budget().cache_bytes() },
             limits: directory.compact_limits,
@@ -52,8 +55,11 @@ impl DirectoryCompactionFiles {
     }
 
     pub(super) fn open(self) -> Result<Arc<CompactingEngine>, StoreError> {
-        let engine =
-            self.engine_in(open_or_make(&self.target.path)?, Arc::new(AtomicBool::new(true)), self.cache_bytes)?;
+        let engine = self.engine_in(
+            open_or_make(&self.target.path, &self.encryption)?,
+            Arc::new(AtomicBool::new(true)),
+            self.cache_bytes,
+        )?;
         // A start does not need the spilled changes.
         if self.name != CHANGES {
             self.watched.watch(&self.name);
@@ -73,7 +79,7 @@ impl DirectoryCompactionFiles {
     ) -> Result<Arc<dyn Engine>, StoreError> {
         let file = OverflowFile::with_in_use_flag(file, Arc::clone(&self.disk_full_policy), in_use);
         let file = if self.name == CHANGES { file.paced() } else { file };
-        Ok(Arc::new(RedbEngine::open_cached(file, cache_bytes, &self.memory)?))
+        Ok(Arc::new(RedbEngine::open_cached(file, cache_bytes, &self.memory, &self.encryption)?))
     }
 }
 

@@ -6,16 +6,21 @@ use std::io::{self, ErrorKind};
 use redb::backends::FileBackend;
 
 use super::{Directory, unsynced};
-use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
+use crate::error::{Error, ErrorInternal as _, Result, is_disk_full, key_error};
+use crate::sealing::{Encryption, SmallFile};
 use crate::storage::{StoreError, file_backend};
 use crate::system::access::private_file;
 use crate::system::file_id;
 use crate::system::replace::Target;
 
 impl Directory {
+    /// Returns the contents of a small file.
     pub fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
         match fs::read(self.file(name)) {
-            Ok(bytes) => Ok(Some(bytes)),
+            Ok(bytes) => match SmallFile::decode(bytes, &self.encryption) {
+                Ok(file) => Ok(Some(file.into_contents())),
+                Err(problem) => Err(key_error(&self.file(name), problem)),
+            },
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Error::storage(format!("{} cannot be read", self.file(name).display()), error)),
         }
@@ -53,7 +58,9 @@ impl Directory {
 
     /// Replaces a small file, atomically and durably.
     pub fn replace(&self, name: &str, new: &str, bytes: &[u8]) -> Result<()> {
-        let installed = self.target(name, new).and_then(|target| target.write(bytes)).map_err(|error| {
+        let encryption = if bytes.is_empty() { &Encryption::OFF } else { &self.encryption };
+        let write = |target: Target| target.write(&SmallFile::encode(bytes, encryption)?);
+        let installed = self.target(name, new).and_then(write).map_err(|error| {
             let remedy = if is_disk_full(&error) {
                 "the disk is full, so free some space".to_owned()
             } else {

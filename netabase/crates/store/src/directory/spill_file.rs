@@ -24,7 +24,7 @@ impl Directory {
 
 impl SpillFile for ChangesFile {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        check_small_file(read_file(&self.files.target.path)?)?;
+        check_small_file(read_file(&self.files.target.path)?, &self.files.encryption)?;
         let engine = self.files.clone().open()?;
         self.store.add(&engine);
         Ok(engine)

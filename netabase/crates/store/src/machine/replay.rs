@@ -193,7 +193,7 @@ proptest! {
         let rows = Replica::new(move || Arc::clone(&engine)).run(&in_memory, &log, &expected);
         let directory = TempDir::new().expect("a temporary directory");
         let path = directory.path().join("store.redb");
-        let redb = Replica::new(move || Arc::new(RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("the file opens")));
+        let redb = Replica::new(move || Arc::new(RedbEngine::open_file(&path, &crate::memory::Memory::default(), &crate::sealing::Encryption::OFF).expect("the file opens")));
         prop_assert_eq!(&rows, &redb.run(&on_redb, &log, &expected));
         #[cfg(feature = "sled")]
         {

@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
+use super::MemoryEngine;
 use super::cursor::{BoxedCursor, RowCursor, rows_of};
 use super::engine::{Engine, NewRow, Rows as EngineRows, Snapshot, StoreError};
 use super::scan::Scan;
 use super::view::{Rows, View};
-use super::{MemoryEngine, scratch};
 use crate::Error;
 use crate::batch_size::batch_size;
 use crate::memory::{Part, STEP_BYTES};
@@ -67,7 +67,7 @@ impl BranchEngine {
         let memory = &self.below.memory;
         let Some(folder) = &memory.scratch_folder else { return Ok(()) };
         let cache_bytes = memory.memory.budget().bytes_of(Part::Queries) / 2;
-        let file = scratch::create_engine(folder, cache_bytes, &memory.memory)?;
+        let file = folder.create_engine(cache_bytes, &memory.memory)?;
 
         let snapshot = own.engine.snapshot()?;
         let rows: Vec<_> = snapshot.scan(Bound::Unbounded, Bound::Unbounded, false)?.collect::<Result<_, _>>()?;
@@ -274,7 +274,13 @@ mod tests {
             let folder = tempfile::tempdir().unwrap();
             let mut random = Random::new(seed);
             let mut origin = Store::open(Arc::new(MemoryEngine::default())).unwrap();
-            origin.set_memory(&Memory::default(), Some(folder.path().to_owned()));
+            origin.set_memory(
+                &Memory::default(),
+                Some(crate::storage::ScratchFolder {
+                    path: folder.path().to_owned(),
+                    encryption: crate::sealing::Encryption::OFF,
+                }),
+            );
             let mut in_origin = Expected::new();
             (0..40).for_each(|_| write_some(&mut origin, &mut in_origin, &mut random));
 

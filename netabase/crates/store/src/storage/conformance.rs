@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use super::layout::{self, META_FORMAT};
 use super::{Engine, Flush, MemoryEngine, RedbEngine, Rows, Store, WriteSet};
 use crate::Error;
+use crate::sealing::Encryption;
 
 pub(super) mod fixture;
 mod snapshots;
@@ -183,7 +184,10 @@ macro_rules! conformance {
 }
 
 conformance!(in_memory, MemoryEngine::default());
-conformance!(on_redb, RedbEngine::open_backend(InMemoryBackend::new()).expect("an empty backend opens"));
+conformance!(
+    on_redb,
+    RedbEngine::open_backend(InMemoryBackend::new(), &Encryption::OFF).expect("an empty backend opens")
+);
 
 #[cfg(feature = "sled")]
 conformance!(on_sled, super::super::sled::tests::scratch());
@@ -322,7 +326,7 @@ proptest! {
         let directory = TempDir::new().expect("a temporary directory");
         let path = directory.path().join("store.redb");
         let mut redb = Subject::new(move || {
-            let engine = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("the file opens");
+            let engine = RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF).expect("the file opens");
             Store::open(Arc::new(engine)).expect("it opens")
         });
         #[cfg(feature = "sled")]

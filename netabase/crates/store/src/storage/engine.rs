@@ -14,7 +14,8 @@ use bytes::Bytes;
 use super::cursor::{BoxedCursor, cursor_of};
 use super::disk_full::FailedSync;
 use super::layout::SPACE_SESSION;
-use crate::error::{Error, ErrorInternal as _, REPAIR_EVENTUAL, damaged_directory, store_advice};
+use super::sealed::WrongTag;
+use crate::error::{Error, ErrorInternal as _, KeyProblem, REPAIR_EVENTUAL, damaged_directory, store_advice};
 use crate::memory::STEP_BYTES;
 
 /// One ordered map of rows, on disk or in memory.
@@ -166,6 +167,8 @@ pub enum StoreError {
     #[error("this version of Netabase did not write the database: {0}")]
     Foreign(String),
     #[error("{0}")]
+    Key(#[from] KeyProblem),
+    #[error("{0}")]
     Io(#[source] io::Error),
     #[error("the database is closed")]
     Closed,
@@ -175,11 +178,18 @@ pub enum StoreError {
 
 impl From<io::Error> for StoreError {
     fn from(error: io::Error) -> Self {
-        StoreError::Io(error)
+        if WrongTag::is_cause_of(&error) { StoreError::Damaged(error.to_string()) } else { StoreError::Io(error) }
     }
 }
 
 impl StoreError {
+    pub fn into_io(self) -> io::Error {
+        match self {
+            StoreError::Io(error) => error,
+            other => io::Error::other(other),
+        }
+    }
+
     /// Only a node writes the files of its directory, so one that redb does not recognise is damaged.
     pub(crate) fn of_own_file(self) -> Self {
         match self {
@@ -247,6 +257,7 @@ impl StoreError {
                 Error::storage(format!("{advice} ({error})"), error)
             }
             StoreError::Explained(reason) => Error::DataDirectory { reason },
+            StoreError::Key(problem) => Error::EncryptionKey { problem, reason: problem.to_string() },
             StoreError::Closed => Error::ShutDown,
             StoreError::Failed(reason) => Error::Storage {
                 reason: format!("{reason}: start this node again, and check the disk if it fails again"),

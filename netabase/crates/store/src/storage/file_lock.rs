@@ -3,10 +3,15 @@
 use std::fs::{File, TryLockError};
 use std::ops::Deref;
 use std::path::Path;
+use std::time::Duration;
 
 use super::engine::StoreError;
 use crate::system::access::private_file;
 use crate::system::lock::{try_lock, unlock};
+
+/// Together 5 seconds, which a node also waits for its directory.
+const LOCK_RETRIES: u32 = 250;
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A file that is unlocked when it is dropped.
 ///
@@ -26,6 +31,18 @@ pub(super) fn lock_until_closed(file: &File) -> Result<(), StoreError> {
         TryLockError::WouldBlock => StoreError::Locked,
         TryLockError::Error(error) => error.into(),
     })
+}
+
+/// Repeats the call while its file is locked, since a process that is ending needs a moment.
+#[expect(clippy::disallowed_methods, reason = "polls a file lock, which has no wait with a timeout")]
+pub fn retry_while_locked<T>(mut open: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    for _ in 0..LOCK_RETRIES {
+        match open() {
+            Err(StoreError::Locked) => std::thread::sleep(LOCK_RETRY_INTERVAL),
+            opened => return opened,
+        }
+    }
+    open()
 }
 
 impl Deref for FileLock {

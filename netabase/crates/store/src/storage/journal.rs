@@ -17,6 +17,7 @@
 //!   shows whether the other one has lost a commit.
 //! - A journal that was just opened takes no group before the next generation. So no group mixes with the remains of a torn one.
 
+mod file;
 mod ring;
 mod sector;
 
@@ -25,11 +26,11 @@ use std::io;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use self::file::JournalFile;
 pub use self::ring::Ring;
 pub use self::sector::{BLOCK_BYTES, SECTOR_BYTES};
-use self::sector::{Head, SectorCodec};
+use self::sector::{Head, Label, SectorCodec};
 use super::StoreError;
-use super::archive::RandomAccessFile;
 use crate::entropy;
 use crate::error::is_disk_full;
 
@@ -71,7 +72,7 @@ impl JournalMark {
 
 #[derive(Debug)]
 pub struct Journal {
-    file: RandomAccessFile,
+    file: JournalFile,
     codec: SectorCodec,
     /// The mark that redb has.
     mark: JournalMark,
@@ -87,7 +88,7 @@ pub struct Journal {
 
 impl Journal {
     /// Replaces the contents of a file that redb does not name. The next generation needs no further space to begin.
-    pub(super) fn create(file: RandomAccessFile, owner: JournalOwner) -> io::Result<Self> {
+    pub(super) fn create(file: JournalFile, owner: JournalOwner) -> io::Result<Self> {
         file.set_len(0)?;
         let mut journal = Journal::new(file, owner, JournalMark::random(), 0);
         journal.grow(2 * BLOCK_BYTES)?;
@@ -100,12 +101,12 @@ impl Journal {
     /// # Errors
     /// [`StoreError::Damaged`] if something that was synced may be missing, here or in redb.
     pub fn open<G: DeserializeOwned>(
-        file: RandomAccessFile,
+        file: JournalFile,
         owner: JournalOwner,
         mark: JournalMark,
     ) -> Result<(Self, Vec<G>), StoreError> {
-        let bytes = read_ring(&file)?;
-        let contents = Ring::new(&bytes, owner).read(mark)?;
+        let bytes = file.read_ring()?;
+        let contents = Ring::new(&file, &bytes, owner).read(mark)?;
         if contents.has_torn_tail {
             let name = owner.journal;
             tracing::warn!(
@@ -122,7 +123,7 @@ impl Journal {
         Ok((journal, contents.groups))
     }
 
-    fn new(file: RandomAccessFile, owner: JournalOwner, mark: JournalMark, confirmed: u64) -> Self {
+    fn new(file: JournalFile, owner: JournalOwner, mark: JournalMark, confirmed: u64) -> Self {
         Journal {
             file,
             codec: SectorCodec::new(owner.salt),
@@ -149,6 +150,8 @@ impl Journal {
             return Ok(true);
         }
 
+        let label = Label { id: self.mark.id, generation: self.mark.generation, start, payload_bytes: 0 };
+        let payload = self.file.seal(label, payload)?;
         let end = start + sector::group_bytes(payload.len());
         if end + BLOCK_BYTES > RING_BYTES {
             return Ok(false);
@@ -159,7 +162,7 @@ impl Journal {
             grown => grown?,
         }
 
-        let sectors = self.codec.encode_group(self.mark, start, payload, std::mem::take(&mut self.sectors));
+        let sectors = self.codec.encode_group(self.mark, start, &payload, std::mem::take(&mut self.sectors));
         self.write(start, &sectors)?;
         if sectors.capacity() <= REUSED_BYTES_MAX {
             self.sectors = sectors;
@@ -223,11 +226,4 @@ impl Journal {
         // `ErrorKind::Other` keeps a failed sync from counting as a full disk: it is unknown what was lost.
         self.file.sync_data().map_err(|error| io::Error::other(format!("fsync failed: {error}")))
     }
-}
-
-pub fn read_ring(file: &RandomAccessFile) -> io::Result<Vec<u8>> {
-    let file_bytes = file.len()?.min(RING_BYTES as u64);
-    let mut bytes = vec![0; file_bytes as usize];
-    file.read(0, &mut bytes)?;
-    Ok(bytes)
 }

@@ -20,11 +20,10 @@ use std::{fmt, io};
 use bytes::Bytes;
 
 use self::recent::RecentRows;
-use super::archive::RandomAccessFile;
 use super::catch_panic::catch_panic;
 use super::changes::Floor;
 use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency, Usage};
-use super::journal::{Journal, JournalMark, JournalOwner, Ring, read_ring};
+use super::journal::{Journal, JournalFile, JournalMark, JournalOwner, Ring};
 use super::layout;
 use crate::error::is_disk_full;
 use crate::schema::codec;
@@ -44,7 +43,7 @@ const PRUNED_BYTES_MAX: u64 = 1 << 20;
 pub struct JournaledEngine {
     /// Must be dropped before the engine, whose end shows that all files are closed.
     state: Mutex<State>,
-    file: RandomAccessFile,
+    file: JournalFile,
     engine: Arc<dyn Engine>,
 }
 
@@ -69,20 +68,20 @@ impl JournaledEngine {
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if the engine names a journal that may lack writes. Both files are then unchanged.
-    pub fn open(engine: Arc<dyn Engine>, file: RandomAccessFile) -> Result<Self, StoreError> {
+    pub fn open(engine: Arc<dyn Engine>, file: JournalFile) -> Result<Self, StoreError> {
         let opened = JournaledEngine { state: Mutex::new(State::Direct(0)), file, engine };
         if let Some((mark, format)) = stored_mark(&*opened.engine)? {
-            let (_, groups) = Journal::open::<Vec<NewRow>>(Arc::clone(&opened.file), OWNER, mark)?;
+            let (_, groups) = Journal::open::<Vec<NewRow>>(opened.file.clone(), OWNER, mark)?;
             opened.end_journal([(format_key(), format)].into_iter().chain(groups.into_iter().flatten()))?;
         }
         Ok(opened)
     }
 
     /// Takes over a journal as far as it is intact, so that a tool can read the rows. Returns the damage, if writes may be missing.
-    pub fn salvage(engine: &dyn Engine, file: &RandomAccessFile) -> Result<Option<String>, StoreError> {
+    pub fn salvage(engine: &dyn Engine, file: &JournalFile) -> Result<Option<String>, StoreError> {
         let Some((mark, format)) = stored_mark(engine)? else { return Ok(None) };
-        let bytes = read_ring(file)?;
-        let ring = Ring::new(&bytes, OWNER);
+        let bytes = file.read_ring()?;
+        let ring = Ring::new(file, &bytes, OWNER);
         let rows = ring.leading_groups::<Vec<NewRow>>(mark).into_iter().flatten();
         engine.write(&mut [(format_key(), format)].into_iter().chain(rows), true)?;
         Ok(ring.damage::<Vec<NewRow>>(mark))
@@ -128,7 +127,7 @@ impl JournaledEngine {
 
     /// Returns `None` if the disk is full. The engine may still have free pages, or wait for space.
     fn create_journal(&self) -> io::Result<Option<Journal>> {
-        match Journal::create(Arc::clone(&self.file), OWNER) {
+        match Journal::create(self.file.clone(), OWNER) {
             Err(error) if is_disk_full(&error) => Ok(None),
             created => created.map(Some),
         }

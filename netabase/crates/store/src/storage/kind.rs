@@ -1,5 +1,8 @@
 //! The choice of the engine that holds the rows.
 
+use crate::error::{Error, Result};
+use crate::sealing::Encryption;
+
 /// The engine that stores the records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -35,4 +38,23 @@ pub enum StoreKind {
     /// latter from its consensus log, and a store without a node loses such writes.
     #[cfg(feature = "fjall")]
     Fjall,
+}
+
+/// The methods of [`StoreKind`] for the other crates of Netabase. Users cannot name this trait.
+#[doc(hidden)]
+pub trait StoreKindInternal {
+    /// Fails for an engine that writes its files by itself.
+    fn check_encryption(self, encryption: &Encryption) -> Result<()>;
+}
+
+impl StoreKindInternal for StoreKind {
+    fn check_encryption(self, encryption: &Encryption) -> Result<()> {
+        if !encryption.is_on() || matches!(self, StoreKind::Redb | StoreKind::Memory) {
+            return Ok(());
+        }
+        let reason = format!(
+            "the files of `StoreKind::{self:?}` cannot be encrypted: use `StoreKind::Redb`, or an encrypted disk"
+        );
+        Err(Error::Configuration { option: "encryption_key", reason })
+    }
 }

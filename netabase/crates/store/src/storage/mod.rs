@@ -60,6 +60,7 @@ mod redb;
 mod scan;
 mod scratch;
 mod scrub;
+mod sealed;
 mod select;
 #[cfg(feature = "sled")]
 mod sled;
@@ -87,14 +88,14 @@ pub use self::compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits
 pub use self::disk_full::{DiskFullPolicy, OverflowFile};
 pub use self::draft::{Draft, Unflushed, WriteSet};
 pub use self::engine::{Engine, Rows as EngineRows, Snapshot, StoreError, Urgency, Usage};
-pub use self::file_lock::FileLock;
+pub use self::file_lock::{FileLock, retry_while_locked};
 #[cfg(feature = "fjall")]
 pub use self::fjall::FjallEngine;
 pub use self::flush::{Flush, FlushDone, RetiredRows, Spill, SpillDone};
 pub use self::inline_key::InlineKey;
 #[cfg(feature = "native")]
 pub use self::journaled::JournaledEngine;
-pub use self::kind::StoreKind;
+pub use self::kind::{StoreKind, StoreKindInternal};
 pub use self::layout::ROUND_MAX;
 pub use self::marks::{Mark, PendingRemoval, RemovalPhase, Ticket};
 pub use self::memory::MemoryEngine;
@@ -109,8 +110,9 @@ pub use self::read_only::ReadOnlyFile;
 pub use self::read_only::{check_small_file, read_file};
 pub use self::redb::{RedbEngine, SharedFile, UncheckedDatabase, file_backend, open_database, prefer_newest_commit};
 pub use self::scan::Scan;
-pub use self::scratch::free_bytes_in;
+pub use self::scratch::{ScratchFolder, free_bytes_in};
 pub use self::scrub::{Scrubbed, ScrubbedEngine};
+pub use self::sealed::{Contents, Conversion, Converted, change_key, changed_part, is_empty_file, read_start};
 pub use self::select::{
     Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, Select, count, groups,
     groups_of_values, not_in_index, not_ready, records_to_total, totals, totals_of_values,

@@ -53,7 +53,9 @@ impl NamedFile {
 
     /// Names the file in an error about it, and replaces the advice for a damaged node by that for this file.
     pub fn add_path(&self, mut error: Error) -> Error {
-        if let Error::DataDirectory { reason } | Error::Storage { reason, .. } = &mut error {
+        if let Error::DataDirectory { reason } | Error::Storage { reason, .. } | Error::EncryptionKey { reason, .. } =
+            &mut error
+        {
             *reason = format!("`{}`: {}", self.path.display(), reason.replace(&repair_advice(), &self.advice));
         }
         error

@@ -12,6 +12,7 @@
 mod engine;
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_timer::Delay;
@@ -26,9 +27,11 @@ use web_sys::{
 };
 
 pub use self::engine::BrowserEngine;
-use super::{RedbEngine, StoreError};
-use crate::error::{Error, Result};
+use super::archive::RandomAccessFile;
+use super::{Contents, RedbEngine, SharedFile, StoreError, read_start};
+use crate::error::{Error, Result, key_error};
 use crate::memory::Memory;
+use crate::sealing::{Encryption, Head};
 
 /// How often a locked file is tried again. The browser may close the files of a killed worker a moment after its end.
 const UNLOCK_CHECKS_MAX: u32 = 50;
@@ -37,23 +40,39 @@ const UNLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const MAGIC: [u8; 4] = *b"redb";
 
 /// Opens the file with this name, or creates it.
-pub async fn open(name: &str, memory: &Memory) -> Result<BrowserEngine> {
+pub async fn open(name: &str, memory: &Memory, encryption: &Encryption) -> Result<BrowserEngine> {
     let directory = private_directory().await?;
-    let file = lock(&directory, name).await?;
+    let file: RandomAccessFile = Arc::new(lock(&directory, name).await?);
     let marker = format!("{name}.unfinished");
     let is_marked = exists(&marker).await?;
+    let unusable_file = |error| match error {
+        StoreError::Key(problem) => key_error(name.as_ref(), problem),
+        error => error.into_error(),
+    };
+
     let is_empty = file.len().map_err(failed)? == 0;
-    let is_unfinished = is_empty || is_marked && !file.has_magic().map_err(failed)?;
+    let is_unfinished = is_empty || is_marked && !has_magic(&file, encryption).map_err(unusable_file)?;
     if is_unfinished {
         file_handle(&directory, &marker, true).await.map_err(|error| unusable(&error))?;
         file.set_len(0).map_err(failed)?;
     }
-    let engine =
-        RedbEngine::open_cached(file, memory.budget().cache_bytes(), memory).map_err(StoreError::into_error)?;
+    let engine = RedbEngine::open_cached(SharedFile(file), memory.budget().cache_bytes(), memory, encryption);
+    let engine = engine.map_err(unusable_file)?;
     if is_unfinished || is_marked {
         remove(&marker).await?;
     }
     Ok(BrowserEngine::new(engine))
+}
+
+fn has_magic(stored: &RandomAccessFile, encryption: &Encryption) -> Result<bool, StoreError> {
+    // Without its key, an encrypted file must not count as unfinished.
+    Head::read(&read_start(&**stored)?, encryption)?;
+
+    let mut first = [0; MAGIC.len()];
+    match Contents::open(Arc::clone(stored), encryption)?.file.read(0, &mut first) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+        result => Ok(result.map(|()| first == MAGIC)?),
+    }
 }
 
 pub async fn exists(name: &str) -> Result<bool> {
@@ -138,13 +157,10 @@ fn offers(object: &JsValue, function: &str) -> bool {
 #[derive(Debug)]
 struct OpfsFile(SendWrapper<FileSystemSyncAccessHandle>);
 
-impl OpfsFile {
-    fn has_magic(&self) -> io::Result<bool> {
-        let mut first = [0; MAGIC.len()];
-        match self.read(0, &mut first) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
-            result => result.map(|()| first == MAGIC),
-        }
+/// A wrong key fails before redb gets the file. The next attempt in this worker must find it unlocked.
+impl Drop for OpfsFile {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 

@@ -15,6 +15,8 @@ use redb::backends::InMemoryBackend;
 
 use super::engine::StoreError;
 use super::redb::{file_backend, open_database};
+use super::sealed::is_empty_file;
+use crate::sealing::Encryption;
 use crate::sync::lock;
 
 const BLOCK_BYTES: usize = 4_096;
@@ -30,11 +32,11 @@ pub fn read_file(path: &Path) -> Result<Arc<dyn StorageBackend>, StoreError> {
 }
 
 /// Checks the pages of a node's redb file before it is opened, unless that would take long.
-pub fn check_small_file(file: Arc<dyn StorageBackend>) -> Result<(), StoreError> {
+pub fn check_small_file(file: Arc<dyn StorageBackend>, encryption: &Encryption) -> Result<(), StoreError> {
     if !(1..=CHECKED_BYTES_MAX).contains(&file.len()?) {
         return Ok(());
     }
-    ReadOnlyFile::new(file)?.check_pages().map_err(StoreError::of_own_file)
+    ReadOnlyFile::new(file)?.check_pages(encryption).map_err(StoreError::of_own_file)
 }
 
 /// A file that is only read, with the written blocks on top.
@@ -57,18 +59,21 @@ impl ReadOnlyFile {
         Ok(ReadOnlyFile(Mutex::new(State { file, file_bytes: bytes, bytes, blocks: BTreeMap::new() })))
     }
 
-    pub fn open(path: &Path) -> Result<Self, StoreError> {
-        let file = read_file(path)?;
-        if file.len()? == 0 {
-            // redb would create a database in it.
+    pub fn open(path: &Path, encryption: &Encryption) -> Result<Self, StoreError> {
+        ReadOnlyFile::not_empty(read_file(path)?, encryption)
+    }
+
+    /// Refuses an empty file, in which redb would create a database.
+    pub fn not_empty(file: Arc<dyn StorageBackend>, encryption: &Encryption) -> Result<Self, StoreError> {
+        if is_empty_file(&*file, encryption)? {
             return Err(StoreError::Damaged("the file is empty".into()));
         }
         ReadOnlyFile::new(file)
     }
 
     /// Compares every page that is in use with its checksum.
-    pub fn check_pages(self) -> Result<(), StoreError> {
-        open_database(self).map(drop)
+    pub fn check_pages(self, encryption: &Encryption) -> Result<(), StoreError> {
+        open_database(self, encryption).map(drop)
     }
 }
 
@@ -118,11 +123,15 @@ impl StorageBackend for ReadOnlyFile {
         Ok(())
     }
 
-    /// redb only sets lengths of whole pages.
     fn set_len(&self, bytes: u64) -> io::Result<()> {
         let mut state = lock(&self.0);
         (state.bytes, state.file_bytes) = (bytes, state.file_bytes.min(bytes));
         state.blocks.split_off(&bytes);
+        // An encrypted file can end within a block.
+        let within = (bytes % BLOCK_BYTES as u64) as usize;
+        if let Some(last) = state.blocks.get_mut(&(bytes - within as u64)) {
+            last[within..].fill(0);
+        }
         Ok(())
     }
 

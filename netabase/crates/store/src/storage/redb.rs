@@ -30,7 +30,9 @@ use super::catch_panic::{catch_page_panic, catch_panic};
 use super::disk_full::OverflowFile;
 use super::engine::{Engine, NewRow, Snapshot, StoreError, Usage};
 use super::file_lock::{lock_file, lock_until_closed};
+use super::sealed::{Contents, change_key, read_start};
 use crate::memory::{LOG_CACHE_BYTES, Memory, SMALL_CACHE_BYTES};
+use crate::sealing::{Encryption, Head};
 use crate::sync::lock;
 use crate::system::lock::STD_HAS_LOCKS;
 use crate::system::replace::follow_links;
@@ -57,7 +59,9 @@ pub(super) enum Commit {
 #[derive(Debug)]
 pub struct RedbEngine {
     database: Database,
+    /// As it is stored.
     file: Arc<dyn StorageBackend>,
+    encryption: Encryption,
     /// How many rows were written since pages were last freed.
     written: AtomicUsize,
     /// As of the last commit.
@@ -73,35 +77,72 @@ pub fn file_backend(file: File) -> Result<FileBackend, StoreError> {
 
 /// Opens a database that does not hold rows, and compares every page that is in use with its checksum. By itself, redb
 /// does that only after a crash. Panics on damaged files become errors here, too.
-pub fn open_database(backend: impl StorageBackend) -> Result<Database, StoreError> {
+pub fn open_database(backend: impl StorageBackend, encryption: &Encryption) -> Result<Database, StoreError> {
     // With the default policy, writes to a full disk fail. The wrapper only tells them from failed syncs.
-    let file = OverflowFile::new(backend, Arc::default()).paced();
+    let file: Arc<dyn StorageBackend> = Arc::new(OverflowFile::new(backend, Arc::default()).paced());
     catch_page_panic(|| {
-        let mut builder = Builder::new();
-        builder.set_cache_size(LOG_CACHE_BYTES).set_check_integrity_on_open(true);
-        builder.create_with_backend(file).map_err(from_database)
+        open_contents(&file, encryption, |contents| {
+            let mut builder = Builder::new();
+            builder.set_cache_size(LOG_CACHE_BYTES).set_check_integrity_on_open(true);
+            builder.create_with_backend(contents)
+        })
     })
+}
+
+/// Passes the contents of a file to redb. Once that has repaired them, a changed byte of an encrypted file is an error.
+fn open_contents(
+    file: &Arc<dyn StorageBackend>,
+    encryption: &Encryption,
+    open: impl FnOnce(SharedFile) -> Result<Database, DatabaseError>,
+) -> Result<Database, StoreError> {
+    let contents = Contents::open_intact(Arc::clone(file), encryption)?;
+    // redb would take an encrypted file for a foreign one. It reports an unreadable or a locked one itself.
+    if !encryption.is_on()
+        && let Ok(start) = read_start(&**file)
+    {
+        Head::read(&start, encryption)?;
+    }
+
+    let database = open(SharedFile(Arc::clone(&contents.file))).map_err(|error| match from_database(error) {
+        StoreError::Foreign(what) if encryption.is_on() => StoreError::Damaged(what),
+        other => other,
+    })?;
+    contents.make_strict();
+    if encryption.is_on() {
+        // Only now, since redb has locked the file.
+        change_key(&**file, encryption)?;
+    }
+    Ok(database)
 }
 
 impl RedbEngine {
     /// Opens the database at `path`, or creates it, to fill it or to read a few rows.
-    pub fn open_file(path: &Path, memory: &Memory) -> Result<Self, StoreError> {
-        Self::open_cached(open_or_make(path)?, SMALL_CACHE_BYTES, memory)
+    pub fn open_file(path: &Path, memory: &Memory, encryption: &Encryption) -> Result<Self, StoreError> {
+        Self::open_cached(open_or_make(path, encryption)?, SMALL_CACHE_BYTES, memory, encryption)
     }
 
     /// Opens the database in `backend`, or creates it if the backend is empty. It has a budget of its own.
-    pub fn open_backend(backend: impl StorageBackend) -> Result<Self, StoreError> {
+    pub fn open_backend(backend: impl StorageBackend, encryption: &Encryption) -> Result<Self, StoreError> {
         let memory = Memory::default();
-        Self::open_cached(backend, memory.budget().cache_bytes(), &memory)
+        Self::open_cached(backend, memory.budget().cache_bytes(), &memory, encryption)
     }
 
     /// Like `open_backend`, with a cache of this size within a budget.
-    pub fn open_cached(backend: impl StorageBackend, cache_bytes: usize, memory: &Memory) -> Result<Self, StoreError> {
+    pub fn open_cached(
+        backend: impl StorageBackend,
+        cache_bytes: usize,
+        memory: &Memory,
+        encryption: &Encryption,
+    ) -> Result<Self, StoreError> {
         catch_page_panic(|| {
             let file: Arc<dyn StorageBackend> = Arc::new(backend);
-            let shared = MeteredFile::new(SharedFile(Arc::clone(&file)), cache_bytes, memory);
-            let database =
-                Builder::new().set_cache_size(cache_bytes).create_with_backend(shared).map_err(from_database)?;
+            let database = open_contents(&file, encryption, |contents| {
+                Builder::new().set_cache_size(cache_bytes).create_with_backend(MeteredFile::new(
+                    contents,
+                    cache_bytes,
+                    memory,
+                ))
+            })?;
             let usage = tables::read_usage(&database.begin_read().map_err(from_redb)?)?;
             if usage.is_none() {
                 let mut writing = database.begin_write().map_err(from_redb)?;
@@ -112,6 +153,7 @@ impl RedbEngine {
             Ok(RedbEngine {
                 database,
                 file,
+                encryption: encryption.clone(),
                 written: AtomicUsize::new(0),
                 usage: Mutex::new(usage.unwrap_or_default()),
                 packer: Mutex::default(),
@@ -134,7 +176,10 @@ impl Engine for RedbEngine {
     }
 
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
-        Ok(Arc::new(RedbSnapshot::owning(UncheckedDatabase::open(Arc::clone(&self.file))?, self.is_plain())?))
+        Ok(Arc::new(RedbSnapshot::owning(
+            UncheckedDatabase::open(Arc::clone(&self.file), &self.encryption)?,
+            self.is_plain(),
+        )?))
     }
 
     fn usage(&self) -> Option<Usage> {
@@ -174,12 +219,12 @@ impl RedbEngine {
     }
 }
 
-pub(crate) fn open_or_make(path: &Path) -> Result<FileBackend, StoreError> {
+pub(crate) fn open_or_make(path: &Path, encryption: &Encryption) -> Result<FileBackend, StoreError> {
     if path.is_dir() {
         return Err(StoreError::Foreign("a directory exists in place of the redb file".to_owned()));
     }
     if !path.try_exists()? {
-        create_file(&follow_links(path)?)?;
+        create_file(&follow_links(path)?, encryption)?;
     }
     exclusive_backend(OpenOptions::new().read(true).write(true).open(path)?)
 }
@@ -198,7 +243,7 @@ pub(super) fn exclusive_backend(file: File) -> Result<FileBackend, StoreError> {
 /// redb writes its magic number last, and refuses a file that has content but no magic number. Two processes may start
 /// in one directory at the same time. The lock on the unfinished file, and the second check of `path` after it is
 /// locked, prevent them from replacing each other's database.
-fn create_file(path: &Path) -> Result<(), StoreError> {
+fn create_file(path: &Path, encryption: &Encryption) -> Result<(), StoreError> {
     let unfinished = unfinished_path(path);
     let file = lock_file(&unfinished)?;
     if path.try_exists()? {
@@ -206,7 +251,7 @@ fn create_file(path: &Path) -> Result<(), StoreError> {
     }
     file.set_len(0)?;
     let backend = FileBackend::new(file.try_clone()?).map_err(from_database)?;
-    drop(RedbEngine::open_backend(AlreadyLocked(backend))?);
+    drop(RedbEngine::open_backend(AlreadyLocked(backend), encryption)?);
     file.sync_all()?;
     fs::rename(&unfinished, path)?;
     Ok(sync_entry(path)?)
@@ -264,11 +309,11 @@ fn from_redb(error: impl Into<redb::Error>) -> StoreError {
         redb::Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             StoreError::Damaged("the file is shorter than its header says".to_owned())
         }
-        redb::Error::Io(error) => StoreError::Io(error),
+        redb::Error::Io(error) => error.into(),
         // A view has outlived its store.
         redb::Error::DatabaseClosed => StoreError::Closed,
         redb::Error::PreviousIo => {
-            StoreError::Failed("an earlier write to the store failed: it accepts no more".to_owned())
+            StoreError::Failed("an earlier read or write of the store failed: it accepts no more".to_owned())
         }
         error @ (redb::Error::TableTypeMismatch { .. }
         | redb::Error::TableIsMultimap(_)

@@ -8,7 +8,7 @@
 use std::fs;
 use std::io;
 use std::ops::Bound;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,13 +16,15 @@ use imbl::OrdMap;
 use redb::StorageBackend;
 use redb::backends::FileBackend;
 
+use super::archive::RandomAccessFile;
 use super::draft::ROW_OVERHEAD_BYTES;
 use super::engine::{Engine, Snapshot, StoreError, is_empty_range};
 use super::store_memory::StoreMemory;
-use super::{MemoryEngine, RedbEngine, file_backend};
+use super::{MemoryEngine, RedbEngine, SharedFile, file_backend};
 use crate::batch_size::batch_size;
 use crate::entropy;
 use crate::memory::{Memory, Part, SMALL_CACHE_BYTES, Share};
+use crate::sealing::Encryption;
 use crate::system::access::create_private_file;
 
 const LOG_TARGET: &str = "netabase::storage::scratch";
@@ -111,11 +113,11 @@ impl ScratchMap {
 
     fn move_rows(&mut self, memory: &StoreMemory) -> Result<(), StoreError> {
         if let Some(folder) = &memory.scratch_folder {
-            check_room(folder)?;
+            check_room(&folder.path)?;
         }
         let engine: Arc<dyn Engine> = match (&self.moved, &memory.scratch_folder) {
             (Some(moved), _) => Arc::clone(&moved.engine),
-            (None, Some(folder)) => create_engine(folder, SMALL_CACHE_BYTES, &memory.memory)?,
+            (None, Some(folder)) => folder.create_engine(SMALL_CACHE_BYTES, &memory.memory)?,
             (None, None) => Arc::new(MemoryEngine::default()),
         };
 
@@ -144,12 +146,25 @@ fn check_room(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns an engine in a file without a name.
-pub(super) fn create_engine(folder: &Path, cache_bytes: usize, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
-    let path = folder.join(format!("scratch-{:016x}", u64::from_be_bytes(entropy::bytes())));
-    let file = create_private_file(&path)?;
-    fs::remove_file(&path)?;
-    Ok(Arc::new(RedbEngine::open_cached(UnsyncedFile(file_backend(file)?), cache_bytes, memory)?))
+/// The place for the temporary files of a store.
+#[derive(Clone, Debug)]
+pub struct ScratchFolder {
+    pub path: PathBuf,
+    pub encryption: Encryption,
+}
+
+impl ScratchFolder {
+    /// Returns a file without a name, as it is stored.
+    pub fn create_file(&self) -> Result<RandomAccessFile, StoreError> {
+        let path = self.path.join(format!("scratch-{:016x}", u64::from_be_bytes(entropy::bytes())));
+        let file = create_private_file(&path)?;
+        fs::remove_file(&path)?;
+        Ok(Arc::new(UnsyncedFile(file_backend(file)?)))
+    }
+
+    pub(super) fn create_engine(&self, cache_bytes: usize, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
+        Ok(Arc::new(RedbEngine::open_cached(SharedFile(self.create_file()?), cache_bytes, memory, &self.encryption)?))
+    }
 }
 
 /// A sync of this file would only delay those of the log.
@@ -189,7 +204,10 @@ mod tests {
     fn each_clone_stays_an_ordered_map_while_rows_move_to_the_file() {
         for seed in 0..4 {
             let folder = tempfile::tempdir().unwrap();
-            let memory = StoreMemory::new(&Memory::default(), Some(folder.path().to_owned()));
+            let memory = StoreMemory::new(
+                &Memory::default(),
+                Some(ScratchFolder { path: folder.path().to_owned(), encryption: Encryption::OFF }),
+            );
             let mut random = Random::new(seed);
             let mut map = ScratchMap::default();
             let mut expected = BTreeMap::new();

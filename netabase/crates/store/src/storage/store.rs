@@ -5,7 +5,6 @@
 
 use std::fmt;
 use std::ops::Bound;
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -23,6 +22,7 @@ use super::inline_key::InlineKey;
 use super::layout::{ROUND_MAX, applied_row};
 use super::overlay::Overlay;
 use super::pruning::{PruningRule, SharedRoom};
+use super::scratch::ScratchFolder;
 use super::scrub::ScrubbedEngine;
 use super::store_memory::StoreMemory;
 use super::sum::Sum;
@@ -200,7 +200,7 @@ impl Store {
     }
 
     /// Moves the store into a budget, before it is used. Queries may put temporary files into the folder.
-    pub fn set_memory(&mut self, memory: &Memory, scratch_folder: Option<PathBuf>) {
+    pub fn set_memory(&mut self, memory: &Memory, scratch_folder: Option<ScratchFolder>) {
         self.views.write().memory = Arc::new(StoreMemory::new(memory, scratch_folder));
     }
 
@@ -442,7 +442,10 @@ mod tests {
     use crate::testing::ForgetfulDisk;
 
     fn open(disk: &ForgetfulDisk) -> Store {
-        Store::open(Arc::new(RedbEngine::open_backend(disk.clone()).expect("a database"))).expect("a store")
+        Store::open(Arc::new(
+            RedbEngine::open_backend(disk.clone(), &crate::sealing::Encryption::OFF).expect("a database"),
+        ))
+        .expect("a store")
     }
 
     /// A store that was reopened, so that no page of it is in memory.

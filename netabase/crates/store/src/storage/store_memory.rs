@@ -1,8 +1,8 @@
 //! What a store and all its views use of the memory budget.
 
-use std::path::PathBuf;
 use std::sync::{Condvar, Mutex, PoisonError};
 
+use super::scratch::ScratchFolder;
 use super::select::Readings;
 use crate::memory::{Memory, Part, Share};
 use crate::sync::lock;
@@ -13,7 +13,7 @@ const LARGE_SORT_BYTES: usize = 16 << 20;
 pub(super) struct StoreMemory {
     pub(super) memory: Memory,
     /// Takes the rows that exceed their share. Without it, they stay in memory.
-    pub(super) scratch_folder: Option<PathBuf>,
+    pub(super) scratch_folder: Option<ScratchFolder>,
     pub(super) unflushed: Share,
     pub(super) flushing: Share,
     pub(super) readings: Readings,
@@ -22,7 +22,7 @@ pub(super) struct StoreMemory {
 }
 
 impl StoreMemory {
-    pub(super) fn new(memory: &Memory, scratch_folder: Option<PathBuf>) -> Self {
+    pub(super) fn new(memory: &Memory, scratch_folder: Option<ScratchFolder>) -> Self {
         StoreMemory {
             memory: memory.clone(),
             scratch_folder,

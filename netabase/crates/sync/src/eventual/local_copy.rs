@@ -45,7 +45,6 @@ mod versions;
 mod writes;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,7 +98,9 @@ use crate::machine::{RoundSource, Versions, bind_schema};
 use crate::memory::Memory;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
-use crate::storage::{Engine, Flush, FlushDone, PatchedEngine, Store, StoreError, View, Views, layout as store_layout};
+use crate::storage::{
+    Engine, Flush, FlushDone, PatchedEngine, ScratchFolder, Store, StoreError, View, Views, layout as store_layout,
+};
 use crate::{clock, entropy};
 
 /// The maximum number of batches in a flush.
@@ -266,7 +267,7 @@ impl LocalCopy {
     }
 
     /// Moves the copy into the budget of its node or client.
-    pub(super) fn with_memory(mut self, memory: &Memory, scratch_folder: Option<PathBuf>) -> Self {
+    pub(super) fn with_memory(mut self, memory: &Memory, scratch_folder: Option<ScratchFolder>) -> Self {
         self.store.set_memory(memory, scratch_folder);
         self.flush_bytes_max = memory.budget().batch_bytes();
         self.merges.set_memory(memory);

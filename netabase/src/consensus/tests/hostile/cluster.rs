@@ -15,6 +15,7 @@ use crate::consensus::tests::founders::Founders;
 use crate::directory::Directory;
 use crate::network::{self, Channel, NetworkConfig, NetworkLimits, NetworkLimitsInternal as _, Sockets};
 use crate::node::{BootstrapOptions, Node, NodeParts, Tuning, Volume};
+use crate::sealing::Encryption;
 use crate::testing::fixture::Item;
 use crate::testing::isolated::{panics, resident_bytes};
 use crate::testing::waiting::{DEADLINE, Pending, until_some};
@@ -57,7 +58,8 @@ impl AttackedCluster {
     pub(super) async fn over_sockets() -> AttackedCluster {
         let directories = [(); 2].map(|()| TempDir::new().unwrap());
         let open = |directory: &TempDir| {
-            Arc::new(Directory::open(directory.path(), crate::memory::Memory::default()).unwrap()) as Arc<dyn Volume>
+            Arc::new(Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF).unwrap())
+                as Arc<dyn Volume>
         };
         let founders = Founders::new(3, |position| directories.get(position).map(open));
         let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/tcp/0/ws", "/ip4/127.0.0.1/udp/0/quic-v1"]

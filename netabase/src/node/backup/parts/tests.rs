@@ -55,7 +55,11 @@ fn a_backup_has_the_parts_that_were_written() {
 #[test]
 fn every_cut_and_every_flipped_bit_is_an_error() {
     let parts = BackupParts { replicated: Some(source(3)), eventual: Some(source(5)) };
-    let (file, (stream, length)) = (written(&parts), crate::node::backup::write_to(&parts, Vec::new(), &ON).unwrap());
+    let (file, (stream, length)) = (
+        written(&parts),
+        crate::node::backup::write_to(&parts, Vec::new(), crate::backup_encryption::BackupEncryption::none(), &ON)
+            .unwrap(),
+    );
     // Streams that were stored must stay readable.
     assert_eq!(stream, [&b"netabase backup, header last"[..], &file[28..], &file[..28]].concat());
     assert_eq!((check(&stream).unwrap(), length), ([Some(3), Some(5)], stream.len() as u64));

@@ -2,11 +2,13 @@
 
 use super::*;
 use crate::node::{LockedDirectory, StoppedNode};
+use crate::sealing::Encryption;
 
 /// Returns the round of a backup with the record types, and the reason if it is refused.
 async fn backup_of(survivor: &Survivors, accepted: &[(u64, Entry)], is_set_aside: bool) -> (u64, Option<String>) {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let volume = Directory::open(directory.path(), crate::memory::Memory::default()).expect("a directory");
+    let volume =
+        Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF).expect("a directory");
     survivor.fill(&volume, accepted).await;
     if is_set_aside {
         volume.rename_unusable_log().expect("the disk works");
@@ -15,7 +17,7 @@ async fn backup_of(survivor: &Survivors, accepted: &[(u64, Entry)], is_set_aside
     drop(volume);
 
     let open = |program| {
-        let locked = LockedDirectory::open(directory.path()).expect("no node runs");
+        let locked = LockedDirectory::open(directory.path(), Encryption::OFF).expect("no node runs");
         StoppedNode::open_with(locked, program).expect("it is readable")
     };
     assert!(open(None).check_backup_is_complete().is_err_and(|error| error.to_string().contains("open_as")));

@@ -4,6 +4,7 @@ use std::ops::Bound;
 use proptest::prelude::*;
 
 use super::*;
+use crate::sealing::Encryption;
 use crate::storage::{MemoryEngine, RedbEngine, Store};
 use crate::testing::ForgetfulDisk;
 
@@ -161,7 +162,7 @@ fn equal_rows_give_equal_bytes_and_every_chunk_has_its_hash() {
         assert_eq!(blake3::hash(piece).as_bytes(), hash);
     }
     // Load the file into another engine, and write it again.
-    let engine = RedbEngine::open_backend(ForgetfulDisk::new()).expect("a new database");
+    let engine = RedbEngine::open_backend(ForgetfulDisk::new(), &Encryption::OFF).expect("a new database");
     ArchiveReader::begin(&file).expect("a header").into_engine(&engine, b"node", &ON).expect("the file is valid");
     let store = Store::open(Arc::new(engine)).expect("a valid store");
     assert_eq!((store.applied(), store.durable_round()), (9, 9));

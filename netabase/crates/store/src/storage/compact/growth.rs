@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::directory::Directory;
+use crate::sealing::Encryption;
 use crate::storage::{Store, WriteSet};
 use crate::testing::Random;
 
@@ -33,7 +34,7 @@ struct Bench {
 impl Bench {
     fn new(limits: Limits) -> Self {
         let directory = TempDir::new().expect("a directory");
-        let volume = Directory::open(directory.path(), crate::memory::Memory::default())
+        let volume = Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF)
             .expect("a directory")
             .with_compact_limits(limits);
         let engine = volume.open_redb().expect("a store");

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use super::{CompactingEngine, CompactionFiles, Limits};
 use crate::memory::{Memory, SMALL_CACHE_BYTES};
+use crate::sealing::Encryption;
 use crate::storage::redb::{exclusive_backend, open_or_make};
 use crate::storage::{Engine, RedbEngine, StoreError};
 use crate::sync::lock;
@@ -18,14 +19,20 @@ struct OwnFile {
     path: PathBuf,
     file: Mutex<FileInUse>,
     memory: Memory,
+    encryption: Encryption,
 }
 
 /// Opens or creates a redb file that can be compacted.
-pub fn open_own_file(path: &Path, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
+pub fn open_own_file(path: &Path, memory: &Memory, encryption: &Encryption) -> Result<Arc<dyn Engine>, StoreError> {
     recover(path)?;
     let inode = || file_id(path).ok().flatten();
     let before = inode();
-    let engine = Arc::new(RedbEngine::open_cached(open_or_make(path)?, memory.budget().cache_bytes(), memory)?);
+    let engine = Arc::new(RedbEngine::open_cached(
+        open_or_make(path, encryption)?,
+        memory.budget().cache_bytes(),
+        memory,
+        encryption,
+    )?);
     let opened = inode();
     // Another process may have replaced the file just before this one got the lock.
     if before.is_some() && before != opened {
@@ -37,8 +44,13 @@ pub fn open_own_file(path: &Path, memory: &Memory) -> Result<Arc<dyn Engine>, St
     copy.push(".netabase-copy");
     let target =
         Target { path: path.clone(), temporary: copy.into(), old: OldFile::Open(opened), manager: Manager::User };
+    if encryption.is_on() {
+        // What a crash has left may be a plain copy, or have an earlier key.
+        target.remove_temporary()?;
+    }
     let file = Mutex::new(FileInUse::new(target));
-    Ok(CompactingEngine::new(engine, Box::new(OwnFile { path, file, memory: memory.clone() }), Limits::default()))
+    let files = OwnFile { path, file, memory: memory.clone(), encryption: encryption.clone() };
+    Ok(CompactingEngine::new(engine, Box::new(files), Limits::default()))
 }
 
 impl CompactionFiles for OwnFile {
@@ -63,13 +75,18 @@ impl CompactionFiles for OwnFile {
 
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError> {
         let file = lock(&self.file).create_copy()?;
-        Ok(Arc::new(RedbEngine::open_cached(exclusive_backend(file)?, SMALL_CACHE_BYTES, &self.memory)?))
+        Ok(Arc::new(RedbEngine::open_cached(
+            exclusive_backend(file)?,
+            SMALL_CACHE_BYTES,
+            &self.memory,
+            &self.encryption,
+        )?))
     }
 
     fn reopen_copy(&self, copy: Arc<dyn Engine>) -> Result<Arc<dyn Engine>, StoreError> {
         drop(copy);
         let file = exclusive_backend(lock(&self.file).open_copy()?)?;
-        Ok(Arc::new(RedbEngine::open_cached(file, self.memory.budget().cache_bytes(), &self.memory)?))
+        Ok(Arc::new(RedbEngine::open_cached(file, self.memory.budget().cache_bytes(), &self.memory, &self.encryption)?))
     }
 
     fn install_copy(&self) -> Result<(), StoreError> {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use self::disks::Disks;
 use super::*;
 use crate::directory::Directory;
+use crate::sealing::Encryption;
 use crate::storage::view::{Rows as _, View};
 use crate::storage::{RedbEngine, Store, WriteSet};
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
@@ -259,7 +260,7 @@ fn an_installed_store_is_not_replaced_by_a_copy_of_the_old_one() {
     current.add(&bench.engine);
 
     let disk = ForgetfulDisk::new();
-    let engine = RedbEngine::open_backend(disk.clone()).expect("a store");
+    let engine = RedbEngine::open_backend(disk.clone(), &Encryption::OFF).expect("a store");
     let key = Bytes::from_static(&[1, 9]);
     engine.write(&mut std::iter::once((key.clone(), Some(key.clone()))), true).expect("a sound disk");
     drop(engine);
@@ -303,7 +304,7 @@ fn closing_the_store_ends_the_compaction() {
     let directory = tempfile::TempDir::new().expect("a temporary directory");
     for _ in 0..5 {
         let limits = BY_HAND;
-        let volume = Directory::open(directory.path(), crate::memory::Memory::default())
+        let volume = Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF)
             .expect("a directory")
             .with_compact_limits(limits);
         let engine = volume.open_redb().expect("a store");

@@ -5,6 +5,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::*;
+use crate::sealing::Encryption;
 use crate::storage::{Engine, RedbEngine};
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Unsynced};
 
@@ -15,7 +16,8 @@ fn rows(fill: u8) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
 fn disk_full(waits: bool) -> (ForgetfulDisk, Arc<DiskFullPolicy>, Arc<RedbEngine>) {
     let (disk, disk_full_policy) = (ForgetfulDisk::new(), Arc::new(DiskFullPolicy::default()));
     let engine =
-        RedbEngine::open_backend(OverflowFile::new(disk.clone(), Arc::clone(&disk_full_policy))).expect("a database");
+        RedbEngine::open_backend(OverflowFile::new(disk.clone(), Arc::clone(&disk_full_policy)), &Encryption::OFF)
+            .expect("a database");
     engine.write(&mut rows(1), true).expect("there is room");
     disk_full_policy.set_waits_for_space(waits);
     (disk, disk_full_policy, Arc::new(engine))
@@ -50,7 +52,7 @@ fn buffered_writes_reach_the_disk_once_it_has_space() {
         check(&*engine, 2);
         engine.write(&mut rows(3), true).expect("the store accepts writes again");
         let disk = disk.power_cut(Unsynced::Lost);
-        check(&RedbEngine::open_backend(disk).expect("a database"), 3);
+        check(&RedbEngine::open_backend(disk, &Encryption::OFF).expect("a database"), 3);
     }
 }
 
@@ -69,7 +71,7 @@ fn a_sync_that_must_not_wait_reports_a_full_disk() {
     drop(engine);
     // The durable rows are there, and none of the others.
     disk.limit_bytes(None);
-    check(&RedbEngine::open_backend(disk.power_cut(Unsynced::Kept)).expect("a database"), 1);
+    check(&RedbEngine::open_backend(disk.power_cut(Unsynced::Kept), &Encryption::OFF).expect("a database"), 1);
 
     let (disk, _, engine) = disk_full(false);
     disk.limit_bytes(Some(disk.bytes_used()));

@@ -15,7 +15,7 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 
 use super::sector::{BLOCK_BYTES, Head, Label, PAYLOAD_BYTES, SECTOR_BYTES, Sector, SectorCodec, group_bytes};
-use super::{JournalMark, JournalOwner};
+use super::{JournalFile, JournalMark, JournalOwner};
 use crate::schema::codec;
 use crate::storage::StoreError;
 
@@ -23,6 +23,7 @@ use crate::storage::StoreError;
 pub struct Ring<'f> {
     /// Invalid ones are `None`.
     sectors: Vec<Option<Sector<'f>>>,
+    file: &'f JournalFile,
     owner: JournalOwner,
 }
 
@@ -37,10 +38,15 @@ pub(super) struct Contents<G> {
 }
 
 impl<'f> Ring<'f> {
-    pub fn new(file: &'f [u8], owner: JournalOwner) -> Self {
+    /// `bytes` are those of [`JournalFile::read_ring`].
+    pub fn new(file: &'f JournalFile, bytes: &'f [u8], owner: JournalOwner) -> Self {
         let codec = SectorCodec::new(owner.salt);
-        let sectors = file.chunks_exact(SECTOR_BYTES).enumerate();
-        Ring { sectors: sectors.map(|(index, sector)| codec.decode(index * SECTOR_BYTES, sector)).collect(), owner }
+        let sectors = bytes.chunks_exact(SECTOR_BYTES).enumerate();
+        Ring {
+            sectors: sectors.map(|(index, sector)| codec.decode(index * SECTOR_BYTES, sector)).collect(),
+            file,
+            owner,
+        }
     }
 
     /// Returns whether a journal of the current format has written to this file.
@@ -134,8 +140,8 @@ impl<'f> Ring<'f> {
     /// Returns `None` unless every sector with a part of the payload is valid.
     fn group<G: DeserializeOwned>(&self, label: Label) -> Option<G> {
         let sectors = self.sectors(payload_place(label)).filter(|sector| sector.label == label);
-        let payload = sectors.map(|sector| sector.payload).collect::<Vec<_>>().concat();
-        codec::decode(payload.get(..label.payload_bytes)?).ok()
+        let mut stored = sectors.map(|sector| sector.payload).collect::<Vec<_>>().concat();
+        codec::decode(self.file.unseal(label, stored.get_mut(..label.payload_bytes)?)?).ok()
     }
 
     /// Returns the valid sectors in this part of the file.

@@ -6,13 +6,21 @@ use std::ops::Bound;
 use redb::StorageBackend as _;
 
 use super::*;
+use crate::sealing::Encryption;
 use crate::storage::{RedbEngine, Store};
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
 
 type Oracle = BTreeMap<Bytes, Bytes>;
 
+fn journal_on(disk: ForgetfulDisk) -> JournalFile {
+    JournalFile::open(Arc::new(disk), &Encryption::OFF).expect("a plain file needs no key")
+}
+
 fn open(disk: &ForgetfulDisk) -> Result<JournaledEngine, StoreError> {
-    JournaledEngine::open(Arc::new(RedbEngine::open_backend(disk.clone())?), Arc::new(disk.journal()))
+    JournaledEngine::open(
+        Arc::new(RedbEngine::open_backend(disk.clone(), &Encryption::OFF)?),
+        journal_on(disk.journal()),
+    )
 }
 
 fn key(number: u64) -> Bytes {
@@ -132,14 +140,15 @@ fn a_power_cut_at_any_moment_keeps_each_acknowledged_write() {
 fn a_file_opens_without_its_journal_only_if_it_was_closed() {
     let disk = ForgetfulDisk::new();
     let engine = with_journal(&disk);
-    let alone = |disk: &ForgetfulDisk| Arc::new(RedbEngine::open_backend(disk.copy()).expect("a database"));
+    let alone =
+        |disk: &ForgetfulDisk| Arc::new(RedbEngine::open_backend(disk.copy(), &Encryption::OFF).expect("a database"));
     assert!(Store::open(alone(&disk)).is_err(), "an earlier release would miss the last writes");
 
     let killed = disk.copy();
     killed.journal().set_len(0).expect("the disk works");
     assert!(matches!(open(&killed), Err(StoreError::Damaged(what)) if what.contains("`eventual.journal` is missing")));
     let salvaged = alone(&killed);
-    let journal: RandomAccessFile = Arc::new(killed.journal());
+    let journal = journal_on(killed.journal());
     assert!(JournaledEngine::salvage(&*salvaged, &journal).expect("the disk works").is_some());
     assert!(all_rows(&*salvaged).contains_key(&key(0)) && Store::open(salvaged).is_ok());
 
@@ -158,7 +167,7 @@ fn a_stored_mark_and_its_group_stay_readable() {
     let journal = ForgetfulDisk::new();
     journal.set_bytes(include_bytes!("version_1.journal"));
 
-    let opened = JournaledEngine::open(engine, Arc::new(journal)).expect("it opens");
+    let opened = JournaledEngine::open(engine, journal_on(journal)).expect("it opens");
     let format = (format_key(), Bytes::copy_from_slice(&layout::FORMAT.to_be_bytes()));
     assert_eq!(all_rows(&opened), (1..=3).map(|number| (key(number), key(number))).chain([format]).collect());
 }

@@ -8,6 +8,7 @@ use redb::backends::InMemoryBackend;
 
 use super::RedbEngine;
 use super::block::{Packer, Reader, find};
+use crate::sealing::Encryption;
 use crate::storage::Engine;
 use crate::testing::Random;
 
@@ -26,7 +27,7 @@ fn random_bound(random: &mut Random) -> Bound<Bytes> {
 fn blocks_are_an_ordered_map() {
     for seed in 0..12 {
         let mut random = Random::new(seed);
-        let engine = RedbEngine::open_backend(InMemoryBackend::new()).unwrap();
+        let engine = RedbEngine::open_backend(InMemoryBackend::new(), &Encryption::OFF).unwrap();
         let mut expected = BTreeMap::new();
         for write in 0..20 {
             let mut rows = Vec::from_iter((0..random.index(600)).map(|_| {
@@ -66,7 +67,7 @@ fn blocks_are_an_ordered_map() {
 #[test]
 fn removing_large_rows_leaves_the_neighbours_of_a_small_one() {
     let key = |number: u8| Bytes::from(vec![5, number]);
-    let engine = RedbEngine::open_backend(InMemoryBackend::new()).unwrap();
+    let engine = RedbEngine::open_backend(InMemoryBackend::new(), &Encryption::OFF).unwrap();
     let row = |(number, bytes)| (key(number), Some(Bytes::from(vec![number; bytes])));
     engine.write(&mut (0..).zip([9_000, 9_000, 9_000, 10, 10]).map(row), false).unwrap();
 
@@ -86,7 +87,7 @@ fn gets_that_are_nearly_in_order_find_their_rows() {
     let value =
         |number: u32| (number < 40_000 && number.is_multiple_of(2)).then(|| Bytes::from(format!("{number:40}")));
 
-    let engine = RedbEngine::open_backend(InMemoryBackend::new()).unwrap();
+    let engine = RedbEngine::open_backend(InMemoryBackend::new(), &Encryption::OFF).unwrap();
     let rows = |family| (0..40_000).step_by(2).map(move |number| (key(family, number), value(number)));
     engine.write(&mut rows(1).chain(rows(2)), false).unwrap();
     let snapshot = engine.snapshot().unwrap();

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::Error;
+use crate::sealing::Encryption;
 
 fn scratch() -> (TempDir, PathBuf) {
     let directory = TempDir::new().expect("a temporary directory");
@@ -25,8 +26,9 @@ fn fill(engine: &RedbEngine) {
 #[test]
 fn a_store_that_is_open_elsewhere_is_reported_as_locked() {
     let (_directory, path) = scratch();
-    let _open = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("a new file");
-    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect_err("the file is locked");
+    let _open = RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF).expect("a new file");
+    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF)
+        .expect_err("the file is locked");
     assert!(matches!(error, StoreError::Locked), "{error:?}");
     let Error::DataDirectory { reason } = error.into_error() else { panic!("not about the directory") };
     assert!(reason.contains("another process") && reason.contains("has this directory open"), "{reason}");
@@ -38,9 +40,10 @@ fn a_store_that_is_open_elsewhere_is_reported_as_locked() {
 fn an_unfinished_database_is_created_again() {
     let (_directory, path) = scratch();
     fs::write(unfinished_path(&path), vec![0; 10_000]).expect("a file");
-    fill(&RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("a new file"));
+    fill(&RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF).expect("a new file"));
     assert!(!unfinished_path(&path).exists());
-    let engine = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("the same file");
+    let engine =
+        RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF).expect("the same file");
     let row = engine.snapshot().expect("a snapshot").get(&7_u32.to_be_bytes()).expect("a get");
     assert_eq!(row, Some(Bytes::from(vec![7; 64])));
 }
@@ -51,14 +54,18 @@ fn a_store_being_created_elsewhere_is_locked() {
     let (_directory, path) = scratch();
     let making = File::create(unfinished_path(&path)).expect("a file");
     making.lock().expect("no other process has the file open");
-    assert!(matches!(RedbEngine::open_file(&path, &crate::memory::Memory::default()), Err(StoreError::Locked)));
+    assert!(matches!(
+        RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF),
+        Err(StoreError::Locked)
+    ));
 }
 
 #[test]
 fn a_foreign_file_is_refused_and_not_changed() {
     let (_directory, path) = scratch();
     fs::write(&path, "not a database, but longer than a magic number").expect("a file");
-    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect_err("the file is foreign");
+    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF)
+        .expect_err("the file is foreign");
     assert!(matches!(error, StoreError::Foreign(_)), "{error:?}");
     assert!(matches!(error.into_error(), Error::DataDirectory { .. }));
     assert_eq!(fs::read(&path).expect("still there").len(), 46, "a foreign file must not be touched");
@@ -72,7 +79,8 @@ fn a_redb_file_of_another_program_is_refused() {
     writing.open_table(redb::TableDefinition::<u64, u64>::new("theirs")).expect("a table");
     writing.commit().expect("a commit");
     drop(database);
-    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect_err("the file is foreign");
+    let error = RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF)
+        .expect_err("the file is foreign");
     assert!(matches!(error, StoreError::Foreign(_)), "{error:?}");
 }
 
@@ -81,7 +89,7 @@ fn a_redb_file_of_another_program_is_refused() {
 #[test]
 fn a_damaged_file_never_panics() {
     let (_directory, path) = scratch();
-    fill(&RedbEngine::open_file(&path, &crate::memory::Memory::default()).expect("a new file"));
+    fill(&RedbEngine::open_file(&path, &crate::memory::Memory::default(), &Encryption::OFF).expect("a new file"));
     let whole = fs::read(&path).expect("the file");
     let flips = (0..512).chain((512..whole.len()).step_by(1_543));
     let cuts = (0..whole.len()).step_by(whole.len() / 40);
@@ -104,7 +112,7 @@ fn a_damaged_file_never_panics() {
 }
 
 fn read_all(backend: InMemoryBackend) -> Result<usize, StoreError> {
-    let engine = RedbEngine::open_backend(backend)?;
+    let engine = RedbEngine::open_backend(backend, &Encryption::OFF)?;
     let snapshot = engine.snapshot()?;
     let mut rows = 0;
     for row in snapshot.scan(Bound::Unbounded, Bound::Unbounded, false)? {
@@ -144,7 +152,7 @@ impl StorageBackend for FullDisk {
 #[test]
 fn a_full_disk_is_reported_and_earlier_rows_stay_readable() {
     let disk = FullDisk { file: InMemoryBackend::new(), writes_left: AtomicU64::new(500) };
-    let engine = RedbEngine::open_backend(disk).expect("room enough");
+    let engine = RedbEngine::open_backend(disk, &Encryption::OFF).expect("room enough");
     let write = |key: u32| {
         let row = (Bytes::copy_from_slice(&key.to_be_bytes()), Some(Bytes::from(vec![1; 500])));
         engine.write(&mut std::iter::once(row), true)

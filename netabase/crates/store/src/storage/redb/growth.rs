@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tempfile::TempDir;
 
+use crate::sealing::Encryption;
 use crate::storage::archive::ArchiveReader;
 use crate::storage::{RedbEngine, Store, WriteSet};
 use crate::testing::ForgetfulDisk;
@@ -45,7 +46,9 @@ fn taken(path: &Path) -> u64 {
 fn steady_overwriting_keeps_the_file_below_twice_its_live_rows() {
     let directory = TempDir::new().expect("a directory");
     let filled = directory.path().join("filled.redb");
-    let engine = Arc::new(RedbEngine::open_file(&filled, &crate::memory::Memory::default()).expect("a new file"));
+    let engine = Arc::new(
+        RedbEngine::open_file(&filled, &crate::memory::Memory::default(), &Encryption::OFF).expect("a new file"),
+    );
     let mut store = Store::open_with(engine, 0).expect("a new store");
     let mut state = 7_u64;
     let mut random = move || {
@@ -59,7 +62,8 @@ fn steady_overwriting_keeps_the_file_below_twice_its_live_rows() {
     // As a snapshot file brings it to another node: in key order, from start to end.
     let (file, copied) = (ForgetfulDisk::new(), directory.path().join("copied.redb"));
     store.durable_state().pack([0; 16], &file, &|| true).expect("the disk has space");
-    let engine = RedbEngine::open_file(&copied, &crate::memory::Memory::default()).expect("a new file");
+    let engine =
+        RedbEngine::open_file(&copied, &crate::memory::Memory::default(), &Encryption::OFF).expect("a new file");
     ArchiveReader::begin(&file).expect("a header").into_engine(&engine, b"node", &|| true).expect("the file is valid");
     let after_copy = taken(&copied);
     let mut store = Store::open_with(Arc::new(engine), 0).expect("a new store");

@@ -5,19 +5,22 @@ use std::sync::Arc;
 
 use redb::{Builder, Database, StorageBackend};
 
-use super::from_database;
+use super::{SharedFile, from_database};
 use crate::memory::SMALL_CACHE_BYTES;
+use crate::sealing::Encryption;
 use crate::storage::catch_panic::{catch_page_panic, catch_panic};
 use crate::storage::engine::StoreError;
 use crate::storage::read_only::ReadOnlyFile;
+use crate::storage::sealed::Contents;
 
 /// Reads can panic, so they need `catch_panic`.
 #[derive(Debug)]
 pub struct UncheckedDatabase(Option<Database>);
 
 impl UncheckedDatabase {
-    pub fn open(file: Arc<dyn StorageBackend>) -> Result<Self, StoreError> {
-        let file = ReadOnlyFile::new(file)?;
+    pub fn open(file: Arc<dyn StorageBackend>, encryption: &Encryption) -> Result<Self, StoreError> {
+        // After an error at a damaged page, redb would read no other one. So such a page reads as zeros.
+        let file = SharedFile(Contents::open_intact(Arc::new(ReadOnlyFile::new(file)?), encryption)?.file);
         let open = || Builder::new().set_cache_size(SMALL_CACHE_BYTES).create_with_backend(file).map_err(from_database);
         Ok(UncheckedDatabase(Some(catch_page_panic(open)?)))
     }

@@ -3,6 +3,7 @@
 use redb::StorageBackend;
 
 use super::*;
+use crate::sealing::Encryption;
 use crate::storage::{RedbEngine, Rows, Store, WriteSet, layout};
 use crate::testing::{ForgetfulDisk, Random};
 
@@ -22,7 +23,7 @@ fn write(store: &mut Store, key: u8, value: Option<Vec<u8>>) {
 }
 
 fn filled(disk: &ForgetfulDisk) -> Store {
-    let mut store = Store::open(Arc::new(RedbEngine::open_backend(disk.clone()).unwrap())).unwrap();
+    let mut store = Store::open(Arc::new(RedbEngine::open_backend(disk.clone(), &Encryption::OFF).unwrap())).unwrap();
     for key in 0..30 {
         write(&mut store, key, Some(vec![key; 100]));
     }

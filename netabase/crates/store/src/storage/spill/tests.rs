@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{SpillFile, SpillingEngine};
 use crate::schema::RecordId;
+use crate::sealing::Encryption;
 use crate::storage::{
     Change, ChangePosition, Changes, Engine, MemoryEngine, RedbEngine, Rows, Store, StoreError, View, WriteSet, layout,
 };
@@ -21,7 +22,7 @@ struct File(Arc<Mutex<ForgetfulDisk>>);
 
 impl SpillFile for File {
     fn open(&self) -> Result<Arc<dyn Engine>, StoreError> {
-        Ok(Arc::new(RedbEngine::open_backend(self.0.lock().unwrap().clone())?))
+        Ok(Arc::new(RedbEngine::open_backend(self.0.lock().unwrap().clone(), &Encryption::OFF)?))
     }
 
     fn remove(&self) -> Result<(), StoreError> {
@@ -38,7 +39,7 @@ struct Disks {
 
 impl Disks {
     fn open(&self) -> Store {
-        let engine = Arc::new(RedbEngine::open_backend(self.store.clone()).unwrap());
+        let engine = Arc::new(RedbEngine::open_backend(self.store.clone(), &Encryption::OFF).unwrap());
         Store::open_with(SpillingEngine::open(engine, Box::new(self.file.clone())).unwrap(), TABLE_BYTES).unwrap()
     }
 

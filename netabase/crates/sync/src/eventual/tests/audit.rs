@@ -20,6 +20,7 @@ use crate::eventual::row::{Row, Vector};
 use crate::eventual::{EventualParts, EventualStore, Peers};
 use crate::network::{Channel, ClusterId, RequestError};
 use crate::schema::{Key, Record as _, codec};
+use crate::sealing::Encryption;
 use crate::storage::{MemoryEngine, View, layout as store_layout};
 use crate::tasks::time::Instant;
 use crate::testing::{Fabric, Random};
@@ -271,7 +272,7 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
         history: crate::storage::PruningRule::HISTORY,
         history_room: crate::storage::SharedRoom::default(),
         memory: crate::memory::Memory::default(),
-        disk: Arc::new(Directory::open(directory.path(), crate::memory::Memory::default())?),
+        disk: Arc::new(Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF)?),
         network: network.clone(),
         peers: Peers::all(),
         event_bus: EventBus::<crate::eventual::SyncEvent>::new(),

@@ -13,6 +13,7 @@ use crate::eventual::row::{Content, Row, Vector, WriterId};
 use crate::eventual::{layout, stuck_records};
 use crate::machine::verify;
 use crate::schema::{Catalog, Key, QueryInternal as _, Record};
+use crate::sealing::Encryption;
 use crate::storage::{Engine, RedbEngine, RowsExt, Store, StoreError, layout as store_layout};
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
 
@@ -374,7 +375,7 @@ fn interrupt_conversions(to: Program) -> Result<()> {
         let disk = ForgetfulDisk::new();
         let open = |disk: &ForgetfulDisk, program: Program| {
             let engine: Arc<dyn Engine> =
-                Arc::new(RedbEngine::open_backend(disk.clone()).map_err(StoreError::into_error)?);
+                Arc::new(RedbEngine::open_backend(disk.clone(), &Encryption::OFF).map_err(StoreError::into_error)?);
             let copy = LocalCopy::open(Arc::clone(&engine), &program.catalog()?, RECORD_BYTES_MAX)?;
             Ok::<_, Error>(Node { disk: engine, copy, skew_s: 0 })
         };

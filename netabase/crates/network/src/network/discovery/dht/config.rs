@@ -9,6 +9,8 @@ use libp2p::{Multiaddr, PeerId, identity::Keypair, multiaddr::Protocol};
 
 use super::limits::HANDSHAKE_TIMEOUT;
 use super::saved_nodes::SavedNodes;
+use crate::network::IdentityInternal as _;
+use crate::sealing::Encryption;
 use crate::{
     Error,
     error::Result,
@@ -53,13 +55,17 @@ impl DhtOptions {
 
     /// Checks the addresses and loads the files. A client, which has no data directory, gets a new identity and does not
     /// listen.
-    pub(in crate::network::discovery) fn check(&self, data_dir: Option<&Path>) -> Result<DhtConfig> {
+    pub(in crate::network::discovery) fn check(
+        &self,
+        data_dir: Option<&Path>,
+        encryption: &Encryption,
+    ) -> Result<DhtConfig> {
         let listen: Vec<Multiaddr> = match &self.listen[..] {
             [] => vec![parse_listen(ANY_PORT)?],
             chosen => chosen.iter().map(|text| parse_listen(text)).collect::<Result<_>>()?,
         };
         let identity = match data_dir {
-            Some(data_dir) => Identity::load_or_create_file(data_dir.join(KEY_FILE))?,
+            Some(data_dir) => Identity::load_or_create_with(&data_dir.join(KEY_FILE), encryption)?,
             None => Identity::generate(),
         };
         Ok(DhtConfig {

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::sealing::Encryption;
 use crate::storage::{CompactLimits, CompactingEngine, CompactionFiles, Engine, OverflowFile, RedbEngine, StoreError};
 use crate::testing::{Folder, ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Names, Unsynced};
 
@@ -30,7 +31,8 @@ impl Disks {
     }
 
     pub(super) fn open(&self) -> Arc<CompactingEngine> {
-        let engine = RedbEngine::open_backend(OverflowFile::new(self.store(), Arc::default())).expect("a database");
+        let engine = RedbEngine::open_backend(OverflowFile::new(self.store(), Arc::default()), &Encryption::OFF)
+            .expect("a database");
         let limits = self.files().limits;
         CompactingEngine::new(Arc::new(engine), Box::new(self.clone()), limits)
     }
@@ -101,7 +103,7 @@ impl CompactionFiles for Disks {
         let disk = ForgetfulDisk::new();
         disk.set_fuse(Some(self.files().fuse.clone()));
         self.change(|names| drop(names.insert(COPY, disk.clone())))?;
-        Ok(Arc::new(RedbEngine::open_backend(disk)?))
+        Ok(Arc::new(RedbEngine::open_backend(disk, &Encryption::OFF)?))
     }
 
     fn install_copy(&self) -> Result<(), StoreError> {

@@ -1,0 +1,105 @@
+//! The commands and the options that need a key. A key always comes from a file, since other users can read the arguments of a process.
+
+use std::path::Path;
+
+use netabase::encryption::{self, BackupEncryption, BackupIdentity, Converted, EncryptionKey};
+use netabase::{Error, Identity, Restore, tools};
+use serde_json::json;
+
+use crate::arguments::{Options, Restoring, is_standard_stream};
+use crate::failure::{Failure, Result};
+use crate::output;
+
+impl Options {
+    pub(crate) fn encryption_key(&self) -> Result<Option<EncryptionKey>> {
+        let Some(path) = &self.encryption_key_file else { return Ok(None) };
+        let key = EncryptionKey::read_file(path)?;
+        Ok(Some(match &self.previous_key_file {
+            Some(path) => key.previous_key(EncryptionKey::read_file(path)?),
+            None => key,
+        }))
+    }
+
+    fn required_key(&self) -> Result<EncryptionKey> {
+        let missing = "name the key with `--encryption-key-file FILE`. `openssl rand -hex 32` prints a new one";
+        self.encryption_key()?.ok_or_else(|| Failure::Usage(missing.into()))
+    }
+}
+
+/// Returns `None` if the user has not chosen.
+pub(crate) fn backup_encryption(recipients: &[String], is_plain: bool) -> Result<Option<BackupEncryption>> {
+    if recipients.is_empty() {
+        return Ok(is_plain.then(BackupEncryption::none));
+    }
+    Ok(Some(BackupEncryption::recipients(recipients)?))
+}
+
+pub(crate) fn encrypt(path: &Path, options: &Options) -> Result {
+    let key = options.required_key()?;
+    let progress = output::progress("encrypting");
+    let is_converted = is_converted_now(encryption::encrypt(path, key)?, path)?;
+    drop(progress);
+
+    let text = if is_converted {
+        "Encrypted. Start your program with `encryption_key`. A recovery tool may still find the plain files on this disk."
+    } else {
+        "It was encrypted already, and has this key."
+    };
+    options.print(&json!({"converted": is_converted}), || text.into())
+}
+
+pub(crate) fn decrypt(path: &Path, options: &Options) -> Result {
+    let key = options.required_key()?;
+    let progress = output::progress("decrypting");
+    let is_converted = is_converted_now(encryption::decrypt(path, key)?, path)?;
+    drop(progress);
+
+    let text =
+        if is_converted { "Decrypted. Start your program without `encryption_key`." } else { "It was not encrypted." };
+    options.print(&json!({"converted": is_converted}), || text.into())
+}
+
+fn is_converted_now(converted: Converted, path: &Path) -> Result<bool> {
+    if converted == Converted::NoFiles {
+        return Err(Failure::Usage(format!("`{}` has no files of Netabase: correct the path", path.display())));
+    }
+    Ok(converted == Converted::Now)
+}
+
+pub(crate) async fn restore(arguments: Restoring, options: &Options) -> Result {
+    let Restoring { backup, new_dir, key, backup_identity_file } = arguments;
+    let encryption_key = options.encryption_key()?;
+
+    let mut restore =
+        if is_standard_stream(&backup) { Restore::reader(std::io::stdin()) } else { Restore::file(backup) };
+    if let Some(path) = &key {
+        restore = restore.identity(read_identity(path, encryption_key.as_ref())?);
+    }
+    if let Some(path) = &backup_identity_file {
+        restore = restore.backup_identity(BackupIdentity::read_file(path)?);
+    }
+    let with_key = if encryption_key.is_some() { " and `encryption_key`" } else { "" };
+    if let Some(key) = encryption_key {
+        restore = restore.encryption_key(key);
+    }
+
+    let progress = output::progress("restoring");
+    tools::restore_with(restore, &new_dir).await?;
+    drop(progress);
+    let dir = new_dir.display().to_string();
+    options.print(&json!({"dir": dir}), || format!("Restored. Start your program with `data_dir({dir:?})`{with_key}."))
+}
+
+/// Creates no key, since a mistyped name would then give the directory to a node that does not exist.
+fn read_identity(path: &Path, encryption_key: Option<&EncryptionKey>) -> Result<Identity> {
+    if matches!(path.try_exists(), Ok(false)) {
+        return Err(Failure::Usage(format!(
+            "the key `{}` does not exist: name a file that `netabase keys` has created",
+            path.display()
+        )));
+    }
+    Ok(match (Identity::load_or_create_file(path), encryption_key) {
+        (Err(Error::EncryptionKey { .. }), Some(key)) => Identity::load_or_create_encrypted_file(path, key)?,
+        (loaded, _) => loaded?,
+    })
+}
