@@ -10,6 +10,8 @@ mod cards;
 mod clusters;
 #[path = "../../fixtures/bin/edited.rs"]
 mod edited;
+#[path = "../../fixtures/bin/encrypted.rs"]
+mod encrypted;
 mod eventual;
 mod formats;
 #[path = "../../fixtures/bin/json.rs"]
@@ -21,6 +23,7 @@ mod people;
 mod records;
 #[path = "../../fixtures/bin/scoped.rs"]
 mod scoped;
+mod sealed;
 mod single;
 #[path = "../../fixtures/bin/staff.rs"]
 mod staff;

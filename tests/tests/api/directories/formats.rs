@@ -20,6 +20,7 @@ const FORMATS: &[(&str, &str)] = &[
     ("snapshot", "storage/archive.rs"),
     ("backup", "node/backup/parts.rs"),
     ("eventual records", "eventual/layout.rs"),
+    ("encrypted files", "sealing/head.rs"),
     ("folds", "eventual/local_copy/merged/folds.rs"),
     ("published values", "network/discovery/dht/signed_value.rs"),
 ];
@@ -31,6 +32,7 @@ const OPENED: &[&str] = &[
     "converting.tar.gz",
     "copy.tar.gz",
     "edited.tar.gz",
+    "encrypted.tar.gz",
     "engines.tar.gz",
     "failed-step.tar.gz",
     "folded.tar.gz",
@@ -77,6 +79,8 @@ fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
 
     // The number is a key of the checksum, and no byte of the file.
     numbers.extend(unpack(release, "folded").map(|_| ("folds", 1)));
+    let encrypted = unpack(release, "encrypted");
+    numbers.extend(encrypted.map(|files| ("encrypted files", number_at(&read(files.path().join("store")), 8))));
     // A commit that has only added an encoding of values has only the fixture for that.
     let Some(cluster) = unpack(release, "founded") else { return numbers };
     // bincode encodes a number below 251 as one byte.

@@ -13,7 +13,6 @@ use super::*;
 const CHILD_TEST: &str = "encryption::markers::only_plain_files_show_records_and_keys";
 /// `on` or `off`. Makes that test the child.
 const CHILD_ENCRYPTION: &str = "NETABASE_CHILD_ENCRYPTION";
-const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Gives each handle a key, or none.
 #[derive(Clone, Copy)]
@@ -40,7 +39,7 @@ impl Options {
 
 /// Returns the handles, which must still run when the process ends.
 async fn use_cluster(options: Options) -> Result<Vec<Netabase<Records>>> {
-    let db = options.start::<Records>("node")?.backups("scheduled", HOUR, 1).await?;
+    let db = options.start::<Records>("node")?.backups("scheduled", Duration::from_secs(1), 1).await?;
     write(&db).await?;
     // This compacts both stores and rewrites the log. A new node then needs a snapshot.
     db.remove_record::<Note>(0).await?;
@@ -57,7 +56,12 @@ async fn use_cluster(options: Options) -> Result<Vec<Netabase<Records>>> {
         write(handle).await?;
     }
 
-    wait_until(async || db.status().await.is_ok_and(|status| status.backups.is_some_and(|it| it.last.is_some()))).await;
+    // The next backup may have begun before the writes, but not the one after it.
+    let last_backup = async || db.status().await.ok().and_then(|status| status.backups?.last);
+    for _ in 0..2 {
+        let earlier = last_backup().await;
+        wait_until(async || last_backup().await != earlier).await;
+    }
     db.backup("node.backup").await?;
     Ok(handles)
 }
@@ -153,5 +157,6 @@ async fn only_plain_files_show_records_and_keys() -> Result {
     for name in lasting.split_whitespace() {
         assert!(plain.readable.contains(name) && encrypted.files.contains(name), "{name}");
     }
+    assert!(plain.readable.iter().any(|name| name.starts_with("scheduled/")));
     Ok(())
 }
