@@ -18,7 +18,8 @@ use crate::error::{Error, KeyProblem, Result};
 use crate::storage::archive::{CHUNK_BYTES, RandomAccessFile};
 use crate::storage::{StoreError, read_start};
 
-const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+pub(crate) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+const ARMOR_MAGIC: &[u8] = b"-----BEGIN AGE";
 const SYNC_BYTES: u64 = 16 << 20;
 
 /// Whether backups are encrypted, and for whom. Pass it to `backup_encryption` of a start, a `Store` or an `Inspector`.
@@ -69,9 +70,15 @@ pub(crate) fn decrypted(
     name: &Path,
     identity: Option<&BackupIdentity>,
 ) -> Result<RandomAccessFile> {
-    if !read_start(&*file).map_err(|error| StoreError::Io(error).into_error())?.starts_with(AGE_MAGIC) {
+    let start = read_start(&*file).map_err(|error| StoreError::Io(error).into_error())?;
+    if start.starts_with(ARMOR_MAGIC) {
+        let reason = format!("`{}` has the text form of age: pass it through `age --decrypt` first", name.display());
+        return Err(Error::InvalidCall { call: "backup", reason });
+    }
+    if !start.starts_with(AGE_MAGIC) {
         return Ok(file);
     }
+
     let missing = || {
         let remedy = "pass its identity with `backup_identity`, which needs the cargo feature `age`, or to a command with \
                       `--backup-identity-file`. `age --decrypt` also works";

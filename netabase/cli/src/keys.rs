@@ -41,7 +41,10 @@ pub(crate) fn encrypt(path: &Path, options: &Options) -> Result {
     drop(progress);
 
     let text = if is_converted {
-        "Encrypted. Start your program with `encryption_key`. A recovery tool may still find the plain files on this disk."
+        "Encrypted. Start your program with `encryption_key`. Earlier backups and other copies stay plain, and a recovery \
+         tool may still find the plain files on this disk."
+    } else if options.previous_key_file.is_some() {
+        "All files have the new key."
     } else {
         "It was encrypted already, and has this key."
     };
@@ -78,7 +81,11 @@ pub(crate) async fn restore(arguments: Restoring, options: &Options) -> Result {
     if let Some(path) = &backup_identity_file {
         restore = restore.backup_identity(BackupIdentity::read_file(path)?);
     }
-    let with_key = if encryption_key.is_some() { " and `encryption_key`" } else { "" };
+    let with_key = match (&encryption_key, &backup_identity_file) {
+        (Some(_), _) => " and `encryption_key`",
+        (None, Some(_)) => ". The directory is not encrypted: `--encryption-key-file` does that",
+        (None, None) => "",
+    };
     if let Some(key) = encryption_key {
         restore = restore.encryption_key(key);
     }

@@ -200,7 +200,14 @@ impl Schedule {
 
     async fn back_up_if_due(&self) -> Result<()> {
         let newest = self.list().await?;
-        if !self.state.borrow().time_until_due().is_zero() {
+        let plain = self.in_folder(|folder| folder.plain_leftovers()).await?;
+        if let Some(last) = plain.last() {
+            let last = last.path.display();
+            tracing::warn!(count = plain.len(), %last, "earlier backups are not encrypted: delete them once a later one restores");
+        }
+
+        let is_newest_plain = newest.is_some() && newest.as_ref() == plain.last();
+        if !is_newest_plain && !self.state.borrow().time_until_due().is_zero() {
             return Ok(());
         }
         self.in_folder(|folder| folder.delete_unfinished()).await?;

@@ -10,11 +10,12 @@
 //! - The number orders the backups. The time does not, since a clock can jump.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::options::BackupPlan;
+use crate::backup_encryption::AGE_MAGIC;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::system::access::create_private_directories;
 use crate::system::file_id;
@@ -45,6 +46,19 @@ impl Folder {
     pub(super) fn open(&self) -> Result<Option<Entry>> {
         create_private_directories(&self.plan.folder).map_err(|error| self.unusable(error))?;
         Ok(self.list("")?.pop())
+    }
+
+    /// Returns the backups from before the series got recipients.
+    pub(super) fn plain_leftovers(&self) -> Result<Vec<Entry>> {
+        if self.plan.encryption.0.is_none() {
+            return Ok(Vec::new());
+        }
+        let mut entries = self.list("")?;
+        entries.retain(|entry| {
+            let mut start = [0; AGE_MAGIC.len()];
+            fs::File::open(&entry.path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start != AGE_MAGIC
+        });
+        Ok(entries)
     }
 
     pub(super) fn is_on_data_disk(&self) -> bool {

@@ -61,6 +61,25 @@ async fn each_kind_of_backup_is_encrypted_and_restores() -> Result {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_that_gets_recipients_does_not_wait_for_its_interval() -> Result {
+    let root = tempfile::tempdir()?;
+    let [dir, folder] = ["node", "scheduled"].map(|name| root.path().join(name));
+    let has_only = |magic: &[u8]| {
+        let is_complete = |name: &PathBuf| name.extension().is_some_and(|it| it == "backup");
+        files(&folder).is_ok_and(|files| {
+            files.len() == 1 && files.iter().all(|(name, bytes)| is_complete(name) && bytes.starts_with(magic))
+        })
+    };
+
+    for (encryption, magic) in [(BackupEncryption::none(), &b"netaback"[..]), (recipients()?, b"age-encryption")] {
+        let db = start(&dir).backups(&folder, HOUR, 1).backup_encryption(encryption).await?;
+        wait_until(async || has_only(magic)).await;
+        db.shutdown().await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "needs the program `age`: `.ci/run` runs it"]
 async fn the_program_age_decrypts_a_backup_and_encrypts_one() -> Result {

@@ -16,7 +16,8 @@ pub enum KeyProblem {
     Missing,
     /// The file is encrypted with another key.
     #[error(
-        "it is encrypted with another key: check the key. To change it, pass the old one as the previous key of the new one"
+        "it is encrypted with another key: check the key. To change it, pass the old one as the previous key of the new one. \
+         If it is lost, replace the node, restore a backup, or erase the copy"
     )]
     Wrong,
     /// The program has passed a key, and the file is not encrypted.

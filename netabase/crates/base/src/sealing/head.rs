@@ -67,12 +67,11 @@ impl Head {
         }
 
         let key = encryption.key().ok_or(KeyProblem::Missing)?;
-        for (candidate, is_current) in [(Some(&key.current), true), (key.previous.as_ref(), false)] {
-            if let Some(candidate) = candidate
-                && blake3::Hash::from(candidate.hash(wrapped)) == *key_hash
+        for (index, candidate) in std::iter::once(&key.current).chain(&key.previous).enumerate() {
+            if blake3::Hash::from(candidate.hash(wrapped)) == *key_hash
                 && let Some(cipher) = candidate.unwrap(label, wrapped)
             {
-                return Ok(Some(Head { cipher, user_key: key.current.clone(), is_current }));
+                return Ok(Some(Head { cipher, user_key: key.current.clone(), is_current: index == 0 }));
             }
         }
         Err(KeyProblem::Wrong)

@@ -20,17 +20,22 @@ use super::Cipher;
 #[derive(Clone)]
 pub struct EncryptionKey {
     pub(super) current: Cipher,
-    pub(super) previous: Option<Cipher>,
+    pub(super) previous: Vec<Cipher>,
 }
 
 impl EncryptionKey {
     /// Also accepts files with this earlier key, and gives them the new one when a node, a client or a `Store` opens them. That rewrites
     /// no records. If the process ends meanwhile, open them with both keys again. Afterwards, the earlier key is no longer needed.
     ///
+    /// Call it once for each key that a file may still have, such as on a device that has missed a change.
+    ///
     /// Each file keeps its inner key. So whoever has both the earlier key and an earlier copy of a file can still read that file.
     #[must_use]
-    pub fn previous_key(self, key: impl Into<EncryptionKey>) -> Self {
-        EncryptionKey { previous: Some(key.into().current), ..self }
+    pub fn previous_key(mut self, key: impl Into<EncryptionKey>) -> Self {
+        let EncryptionKey { current, previous } = key.into();
+        self.previous.push(current);
+        self.previous.extend(previous);
+        self
     }
 }
 

@@ -76,6 +76,8 @@ fn a_small_file_tells_damage_from_a_wrong_key() {
     let decrypted = |is_current| Ok(SmallFile::Decrypted { contents: b"contents".to_vec(), is_current });
     assert_eq!(decode(key(1).into()), decrypted(true));
     assert_eq!(decode(key(2).previous_key(key(1)).into()), decrypted(false));
+    assert_eq!(decode(key(3).previous_key(key(1)).previous_key(key(2)).into()), decrypted(false));
+    assert_eq!(decode(key(3).previous_key(key(2).previous_key(key(1))).into()), decrypted(false));
     assert_eq!(decode(key(2).into()), Err(KeyProblem::Wrong));
     assert_eq!(decode(Encryption::OFF), Err(KeyProblem::Missing));
 

@@ -65,7 +65,7 @@ fn parse(contents: &[u8]) -> Option<[u8; 32]> {
 impl From<[u8; 32]> for EncryptionKey {
     /// The bytes must be random, or come from a function for passwords such as Argon2.
     fn from(bytes: [u8; 32]) -> Self {
-        EncryptionKey { current: Cipher::new(bytes), previous: None }
+        EncryptionKey { current: Cipher::new(bytes), previous: Vec::new() }
     }
 }
 
