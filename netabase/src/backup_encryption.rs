@@ -1,5 +1,7 @@
 //! Encrypts backups for recipients of [age](https://age-encryption.org), which need not be able to read the files of any node.
 
+#![cfg_attr(not(feature = "encryption"), allow(unreachable_pub, reason = "only that feature exports the type"))]
+
 #[cfg(feature = "age")]
 mod age_format;
 #[cfg(not(feature = "age"))]
