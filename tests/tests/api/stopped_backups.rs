@@ -46,7 +46,10 @@ async fn write(db: &Netabase<Records>) -> Result {
 
 /// Returns the directory of a node whose process has ended right after its last write.
 fn killed(kind: StoreKind) -> Result<TempDir> {
-    let dir = TempDir::new()?;
+    killed_in(TempDir::new()?, kind)
+}
+
+fn killed_in(dir: TempDir, kind: StoreKind) -> Result<TempDir> {
     let mut child = Command::new(env::current_exe()?);
     child.args(["--exact", CHILD_TEST]).env(CHILD_KIND, format!("{kind:?}")).current_dir(&dir);
     let output = child.output()?;
@@ -157,7 +160,13 @@ async fn another_schema_cannot_apply_the_log() -> Result {
 
 #[tokio::test]
 async fn damaged_journals_are_named_and_their_valid_writes_are_saved() -> Result {
-    let dir = killed(StoreKind::Redb)?;
+    let dir = TempDir::new()?;
+    start(&dir).await?.shutdown().await?;
+    let store = fs::read(dir.path().join("store.redb"))?;
+    let dir = killed_in(dir, StoreKind::Redb)?;
+    // On a slow machine, the node has flushed between its writes. They must be in the log alone.
+    fs::write(dir.path().join("store.redb"), store)?;
+
     change_text(&dir.path().join("log.journal"), "<note 20>")?;
     change_text(&dir.path().join("eventual.journal"), "<memo 25>")?;
     assert_refused(&Inspector::open(&dir).await?, &[USE_TYPES]).await?;
