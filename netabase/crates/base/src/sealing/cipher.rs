@@ -4,12 +4,20 @@
 //! sealed = nonce 24 | ciphertext | tag 16
 //! ```
 
+#[cfg(not(target_family = "wasm"))]
+mod native;
+#[cfg(any(target_family = "wasm", test))]
+mod portable;
+
 use std::sync::Arc;
 use std::{fmt, io};
 
-use chacha20poly1305::{AeadInPlace, KeyInit, XChaCha20Poly1305};
 use zeroize::Zeroizing;
 
+#[cfg(not(target_family = "wasm"))]
+use self::native::{decrypt, encrypt};
+#[cfg(target_family = "wasm")]
+use self::portable::{decrypt, encrypt};
 use super::SEAL_BYTES;
 use crate::entropy;
 
@@ -17,12 +25,16 @@ const KEY_BYTES: usize = 32;
 const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = SEAL_BYTES - NONCE_BYTES;
 
+type Key = [u8; KEY_BYTES];
+type Nonce = [u8; NONCE_BYTES];
+type Tag = [u8; TAG_BYTES];
+
 /// A secret key. Its clones share it, and the last one overwrites it.
 #[derive(Clone)]
-pub struct Cipher(Arc<Zeroizing<[u8; KEY_BYTES]>>);
+pub struct Cipher(Arc<Zeroizing<Key>>);
 
 impl Cipher {
-    pub(super) fn new(key: [u8; KEY_BYTES]) -> Self {
+    pub(super) fn new(key: Key) -> Self {
         Cipher(Arc::new(Zeroizing::new(key)))
     }
 
@@ -39,8 +51,8 @@ impl Cipher {
         let start = out.len();
         out.extend_from_slice(text);
 
-        let tag = self.aead().encrypt_in_place_detached(&nonce.into(), associated, &mut out[start..]);
-        out.extend_from_slice(&tag.map_err(|_| io::Error::other("the text is too long to be encrypted"))?);
+        let tag = encrypt(&self.0, &nonce, associated, &mut out[start..]);
+        out.extend_from_slice(&tag.ok_or_else(|| io::Error::other("the text is too long to be encrypted"))?);
         Ok(())
     }
 
@@ -48,8 +60,7 @@ impl Cipher {
     pub fn open<'s>(&self, associated: &[u8], sealed: &'s mut [u8]) -> Option<&'s [u8]> {
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
         let (text, tag) = rest.split_last_chunk_mut::<TAG_BYTES>()?;
-        self.aead().decrypt_in_place_detached(&(*nonce).into(), associated, text, &(*tag).into()).ok()?;
-        Some(text)
+        decrypt(&self.0, nonce, associated, text, tag)
     }
 
     /// Appends another key, sealed.
@@ -70,10 +81,6 @@ impl Cipher {
 
     fn for_wrapping(&self) -> Cipher {
         Cipher::new(blake3::derive_key("netabase wrapping of file keys v1", &self.0[..]))
-    }
-
-    fn aead(&self) -> XChaCha20Poly1305 {
-        XChaCha20Poly1305::new((&**self.0).into())
     }
 }
 
