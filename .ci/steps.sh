@@ -73,10 +73,25 @@ require_root_and_tools() {
         echo "the next tests mount file systems and create network namespaces: run $0 as root" >&2
         exit 1
     fi
-    if ! hash ip nft age rclone mkfs.ext4 nginx 2>/dev/null; then
+    if ! hash ip nft age mkfs.ext4 nginx 2>/dev/null; then
         apt-get update --quiet --quiet
-        apt-get install --quiet --quiet --yes --no-install-recommends iproute2 nftables age rclone e2fsprogs nginx
+        apt-get install --quiet --quiet --yes --no-install-recommends iproute2 nftables age e2fsprogs nginx
     fi
+    require_s3_server
+}
+
+# `rclone serve s3` needs rclone 1.65, and Debian 12 has an earlier one.
+require_s3_server() {
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/netabase/rclone
+    [[ $(rclone serve s3 --help 2>&1) != *--auth-key* ]] || return 0
+    if ! [ -x "$prefix/bin/rclone" ]; then
+        if ! command -v micromamba >/dev/null; then
+            echo 'the tests of buckets need a server: install rclone 1.65 or later, or micromamba' >&2
+            exit 1
+        fi
+        micromamba create --quiet --yes --root-prefix "$prefix-conda" --prefix "$prefix" --override-channels --channel conda-forge rclone
+    fi
+    PATH=$prefix/bin:$PATH
 }
 
 # Warnings are allowed here: code that only one feature uses is dead without it.

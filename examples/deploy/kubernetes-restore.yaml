@@ -1,12 +1,12 @@
 # Restores a backup to the volume of the first pod of kubernetes.yaml, after all nodes were lost. Name your image below. The
-# secret, the config map and the StatefulSet must exist. The second command deletes all records that the cluster still has.
+# secrets, the config map and the StatefulSet must exist. The second command deletes all records that the cluster still has.
 #
 #   kubectl scale statefulset netabase --replicas=0
 #   kubectl delete pvc --selector app=netabase
 #   kubectl apply -f kubernetes-restore.yaml
 #   kubectl wait pod/netabase-restore --for=condition=Ready --timeout=5m
-#   rclone cat store:bucket/netabase/FILE.backup.age | age --decrypt --identity backup.key |
-#       kubectl exec -i netabase-restore -- netabase restore - /var/lib/netabase/data --key /etc/netabase/node.key
+#   kubectl exec -i netabase-restore -- sh -c \
+#       'netabase restore "$NODE_BACKUPS" /var/lib/netabase/data --key /etc/netabase/node.key --backup-identity-file /dev/stdin' < backup.key
 #   kubectl delete pod netabase-restore    # only the pod: the claim has the records
 #   kubectl scale statefulset netabase --replicas=3
 apiVersion: v1
@@ -30,6 +30,8 @@ spec:
     - name: restore
       image: registry.example/netabase-service:1
       command: [sleep, infinity]
+      envFrom:
+        - secretRef: { name: netabase-backups }
       volumeMounts:
         - { name: data, mountPath: /var/lib/netabase }
         - { name: keys, mountPath: /etc/netabase/node.key, subPath: netabase-0.key, readOnly: true }

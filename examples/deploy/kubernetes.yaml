@@ -10,7 +10,7 @@
 #   kubectl apply -f kubernetes.yaml
 #   kubectl exec netabase-0 -- netabase status
 #
-# README.md says how to add nodes and restore a backup.
+# README.md says how to add nodes, and to write and restore backups.
 apiVersion: v1
 kind: Service
 metadata:
@@ -50,8 +50,8 @@ spec:
     metadata:
       labels: { app: netabase }
     spec:
-      # A node hands over its leadership, and writes what is in memory.
-      terminationGracePeriodSeconds: 30
+      # A node hands over its leadership, writes what is in memory, and uploads its last writes.
+      terminationGracePeriodSeconds: 60
       # Each pod needs its own machine, so that the loss of one leaves a majority. Remove this for a trial on a single machine.
       affinity:
         podAntiAffinity:
@@ -71,6 +71,9 @@ spec:
           ports:
             - { name: peers, containerPort: 4001 }
             - { name: health, containerPort: 8080 }
+          # Without this secret, the nodes write no backups.
+          envFrom:
+            - secretRef: { name: netabase-backups, optional: true }
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -6,7 +6,9 @@
 //! export NODE_KEY=keys/node-0.key NODE_DATA=netabase-data/service
 //! export NODE_LISTEN=/ip4/127.0.0.1/tcp/4001 NODE_HEALTH=127.0.0.1:8080
 //! export NODE_ADMIN_INVITE=keys/admin.invite    # optional
-//! cargo run -p netabase-examples --bin service
+//! export NODE_BACKUPS=netabase-backups          # optional: a folder, or s3://BUCKET/PREFIX
+//! export NODE_BACKUP_RECIPIENT=age1…            # optional
+//! cargo run -p netabase-examples --bin service --features bucket
 //! curl localhost:8080/readyz
 //! netabase --invite keys/admin.invite status
 //! ```
@@ -18,12 +20,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use netabase::Identity;
 use netabase::prelude::*;
+use netabase::{Identity, Start};
 use serde::{Deserialize, Serialize};
 
 /// A copy of the invite in `NODE_ADMIN_INVITE` is of no use after this time.
 const INVITE_LIFETIME: Duration = Duration::from_secs(3_600);
+const BACKUP_INTERVAL: Duration = Duration::from_secs(86_400);
+const KEPT_BACKUPS: usize = 30;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
@@ -48,13 +52,13 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
     // The other nodes reach this one at its address in the list, also if its IP address changes.
     let own_suffix = format!("/p2p/{}", identity.peer_id());
     let own_address = founders.split(',').find_map(|founder| founder.strip_suffix(&own_suffix));
-    let db = Netabase::<Account>::start()
+    let start = Netabase::<Account>::start()
         .data_dir(variable("NODE_DATA")?)
         .identity(identity)
         .listen(variable("NODE_LISTEN")?)
         .announce(own_address.ok_or("NODE_FOUNDERS does not list NODE_KEY: use a key that `netabase keys` has listed")?)
-        .founders(founders.split(','))
-        .await?;
+        .founders(founders.split(','));
+    let db = with_backups(start)?.await?;
 
     let listener = tokio::net::TcpListener::bind(variable("NODE_HEALTH")?).await?;
     let stop_signal = stop_signal::listen()?;
@@ -73,6 +77,22 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let failure = db.failure();
     let stopped = db.shutdown().await;
     Ok(failure.map_or(stopped, Err)?)
+}
+
+/// Each node uploads its own series, so the backups continue whichever one is down.
+fn with_backups(start: Start<Account>) -> Result<Start<Account>, Box<dyn std::error::Error>> {
+    let Some(place) = std::env::var_os("NODE_BACKUPS") else { return Ok(start) };
+    let start = start.backups(place, BACKUP_INTERVAL, KEPT_BACKUPS).continuous_backup();
+    match std::env::var_os("NODE_BACKUP_RECIPIENT") {
+        None => Ok(start),
+        #[cfg(feature = "bucket")]
+        Some(recipient) => {
+            let encryption = netabase::encryption::BackupEncryption::recipients([recipient.to_string_lossy()])?;
+            Ok(start.backup_encryption(encryption))
+        }
+        #[cfg(not(feature = "bucket"))]
+        Some(_) => Err("NODE_BACKUP_RECIPIENT needs the cargo feature `bucket`: build the program with it".into()),
+    }
 }
 
 /// Keeps a valid invite for the command line in this file. Only the user of this process can read it, who also has the node's key.

@@ -98,10 +98,12 @@ fn the_files_agree_on_their_paths() -> Result {
     assert_eq!(manifest_value("name: NETABASE_INVITE,", "value")?, invite);
     assert!(invite.starts_with(manifest_value("name: run,", "mountPath")?));
     assert!(UNIT.contains(&format!("NODE_ADMIN_INVITE={invite}\n")));
-    assert!(include_str!("../deploy/netabase-backup.service").contains(&format!("--invite {invite} ")));
+    assert!(include_str!("../deploy/README.md").contains(&format!("--invite {invite} ")));
 
     let data = manifest_value("name: NODE_DATA,", "value")?;
     let key = manifest_value("name: NODE_KEY,", "value")?;
-    assert!(include_str!("../deploy/kubernetes-restore.yaml").contains(&format!("restore - {data} --key {key}\n")));
+    assert!(
+        include_str!("../deploy/kubernetes-restore.yaml").contains(&format!("\"$NODE_BACKUPS\" {data} --key {key} "))
+    );
     Ok(())
 }

@@ -17,7 +17,6 @@ use tokio::time::{interval, timeout};
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const SERVICE: &str = env!("CARGO_BIN_EXE_service");
-const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy");
 const DEADLINE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -28,6 +27,8 @@ struct Site {
     /// The list that a node gets at its next start.
     founders: String,
     search_path: String,
+    /// The contents of `backups.env`.
+    backups: Vec<(&'static str, String)>,
     root: TempDir,
 }
 
@@ -45,7 +46,8 @@ impl Site {
             processes: BTreeMap::new(),
             addresses: (1..=5).map(address).collect::<Result<_>>()?,
             founders: String::new(),
-            search_path: format!("{}:{DEPLOY}:{}", programs.display(), std::env::var("PATH")?),
+            search_path: format!("{}:{}", programs.display(), std::env::var("PATH")?),
+            backups: Vec::new(),
             root: tempfile::tempdir()?,
         })
     }
@@ -57,7 +59,7 @@ impl Site {
     async fn try_run(&self, script: &str) -> Result<Output> {
         let mut shell = Command::new("bash");
         shell.args(["-eo", "pipefail", "-c", script]).current_dir(&self.root).kill_on_drop(true);
-        shell.env_clear().env("PATH", &self.search_path).env("HOME", self.root.path());
+        shell.env_clear().env("PATH", &self.search_path).env("HOME", self.root.path()).envs(self.backups.clone());
         Ok(timeout(DEADLINE, shell.env("NETABASE_INVITE", "admin.invite").output()).await??)
     }
 
@@ -85,6 +87,33 @@ impl Site {
         }
     }
 
+    /// Starts a server of S3, and gives the nodes a bucket there.
+    async fn start_bucket(&mut self) -> Result<Child> {
+        let recipient = self.run("mkdir -p objects/bucket; age-keygen -o backup.key; age-keygen -y backup.key").await?;
+        let address = TcpListener::bind("127.0.40.9:0")?.local_addr()?;
+        self.backups = vec![
+            ("NODE_BACKUPS", "s3://bucket/netabase".into()),
+            ("NODE_BACKUP_RECIPIENT", recipient),
+            ("AWS_ENDPOINT_URL", format!("http://{address}")),
+            ("AWS_ACCESS_KEY_ID", "key".into()),
+            ("AWS_SECRET_ACCESS_KEY", "secret".into()),
+        ];
+
+        let mut rclone = Command::new("rclone");
+        rclone.args([
+            "serve",
+            "s3",
+            "--quiet",
+            "--config=",
+            "--auth-key=key,secret",
+            &format!("--addr={address}"),
+            "objects",
+        ]);
+        let server = rclone.current_dir(&self.root).kill_on_drop(true).spawn()?;
+        self.wait_for("netabase backups $NODE_BACKUPS", |listing| listing.contains("no scheduled backups")).await?;
+        Ok(server)
+    }
+
     async fn list_founders(&mut self, nodes: usize) -> Result {
         let named: Vec<_> = (0..nodes).map(|node| format!("node-{node}={}", self.addresses[node])).collect();
         self.founders = self.run(&format!("netabase keys keys {}", named.join(" "))).await?;
@@ -100,6 +129,7 @@ impl Site {
             service
                 .current_dir(&self.root)
                 .env_clear()
+                .envs(self.backups.clone())
                 .env("NODE_FOUNDERS", &self.founders)
                 .env("NODE_KEY", format!("keys/node-{node}.key"))
                 .env("NODE_DATA", self.path("data", node))
@@ -146,21 +176,16 @@ impl Site {
 }
 
 #[tokio::test]
-#[ignore = "needs age, rclone and the built command line: `.ci/run` runs it"]
+#[ignore = "needs age, rclone 1.65 or later, and the built command line: `.ci/run` runs it"]
 async fn the_service_grows_loses_its_disks_and_is_restored() -> Result {
     let mut site = Site::new()?;
+    let _server = site.start_bucket().await?;
     site.list_founders(3).await?;
     site.start(&[0, 1, 2]).await?;
     site.invite_admin().await?;
     site.wait_for_voters(3).await?;
     site.put(1).await?;
     site.put(2).await?;
-
-    // The nightly backup.
-    site.run("age-keygen -o backup.key; age-keygen -y backup.key > backup.recipients").await?;
-    site.run("BACKUP_REMOTE=store BACKUP_KEEP=30d BACKUP_RECIPIENTS=backup.recipients netabase-backup").await?;
-    let backed_up = site.run("netabase query account --json").await?;
-    assert_eq!(backed_up.lines().count(), 2);
 
     // Growth from three nodes to five.
     site.list_founders(5).await?;
@@ -181,14 +206,18 @@ async fn the_service_grows_loses_its_disks_and_is_restored() -> Result {
     site.lose_disk(1).await?;
     site.lose_disk(2).await?;
     site.put(4).await?;
-    assert_eq!(site.run("netabase count account").await?, "4");
+    let backed_up = site.run("netabase query account --json").await?;
+    assert_eq!(backed_up.lines().count(), 4);
+    site.wait_for("netabase status", |status| status.matches("(and all later writes)").count() == 3).await?;
     for node in [0, 3, 4] {
         site.lose_disk(node).await?;
     }
 
     // The restore.
-    let decrypt = "rclone cat store/*.backup.age | age --decrypt --identity backup.key";
-    site.run(&format!("{decrypt} | netabase restore - data-0 --key keys/node-0.key")).await?;
+    site.run(
+        "netabase restore $NODE_BACKUPS data-0 --key keys/node-0.key --backup-identity-file /dev/stdin < backup.key",
+    )
+    .await?;
     site.start(&[0, 1, 2, 3, 4]).await?;
     assert!(!site.try_run("netabase count account --timeout 1s").await?.status.success(), "an old invite works");
     site.invite_admin().await?;

@@ -52,6 +52,20 @@ impl BackupEncryption {
     pub fn recipients(recipients: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self> {
         Recipients::parse(recipients).map(|recipients| BackupEncryption(Some(recipients)))
     }
+
+    #[cfg(feature = "paxos")]
+    pub(crate) fn encrypt(&self, plain: Vec<u8>) -> io::Result<Vec<u8>> {
+        let Some(recipients) = &self.0 else { return Ok(plain) };
+        let mut writer = recipients.encrypt(Vec::new())?;
+        writer.write_all(&plain)?;
+        Ok(writer.finish()?.0)
+    }
+
+    /// Returns a value that changes with the recipients.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn fingerprint(&self) -> Option<[u8; 32]> {
+        self.0.as_ref().map(Recipients::fingerprint)
+    }
 }
 
 /// Returns the choice of the caller, or else plain backups for plain files. `None` if the caller must choose.

@@ -45,6 +45,7 @@ pages! {
     cluster: "operate/cluster.md",
     rollouts: "operate/rollouts.md",
     recovery: "operate/recovery.md",
+    backups: "operate/backups.md",
     networking: "operate/networking.md" needs "dht",
     monitoring: "operate/monitoring.md" needs "metrics" needs "http",
     sizing: "operate/sizing.md",

@@ -286,10 +286,10 @@ pub use crate::handle::{
 pub use crate::network::Discovery;
 #[cfg(feature = "paxos")]
 pub use crate::{
-    cluster::BackupStatus,
+    cluster::{BackupStatus, ContinuousBackup},
     eventual::ScopeAccess,
     handle::{AgreedRecords, Backup, ClientRules, StateHash},
-    node::{Recovery, Restore},
+    node::{BackupPlace, Recovery, Restore, Restored},
     rights::ScopeLimits,
 };
 #[cfg(feature = "dht")]

@@ -97,8 +97,17 @@ pub(crate) enum Command {
     Doctor,
     /// Create a new data directory from a backup or a `Store`
     ///
+    /// From the folder or the bucket of scheduled backups, it restores the newest complete state. If a part is missing or
+    /// damaged, it restores the last state before that, and prints a warning. A bucket takes its settings from
+    /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+    ///
     /// With `--encryption-key-file`, the new directory is encrypted.
     Restore(Restoring),
+    /// List the times to which scheduled backups can be restored
+    Backups {
+        /// Their folder, or s3://BUCKET/PREFIX
+        place: PathBuf,
+    },
     /// Encrypt a stopped directory, a closed `Store` or an identity, with `--encryption-key-file`
     ///
     /// The disk needs room for a copy of the files. After an interruption, run the command again. To change the key of
@@ -129,10 +138,16 @@ pub(crate) enum Command {
 
 #[derive(Args)]
 pub(crate) struct Restoring {
-    /// The file that `backup` wrote, a closed `Store`, which stays unchanged, or - for standard input
+    /// The folder or s3://BUCKET/PREFIX of scheduled backups, a file of a backup, a closed `Store`, or - for standard input
     pub(crate) backup: PathBuf,
     /// A directory that is empty or does not exist
     pub(crate) new_dir: PathBuf,
+    /// Restore the last state before this time, such as 2026-03-01T14:30:00Z or "2026-03-01 15:30:00+01:00"
+    #[arg(long, value_name = "TIME", value_parser = crate::backups::instant)]
+    pub(crate) before: Option<std::time::SystemTime>,
+    /// Use only this series, as `netabase backups` lists it
+    #[arg(long, value_name = "ID")]
+    pub(crate) series: Option<String>,
     /// The key of the node that will run there, from `netabase keys` [default: a new key in the directory]
     #[arg(long, value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,

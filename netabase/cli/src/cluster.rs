@@ -191,7 +191,12 @@ fn backups(members: &[MemberOverview]) -> Option<String> {
     let mut rows = Vec::new();
     for member in members {
         let Some(backups) = &member.backups else { continue };
-        let age = backups.age.map_or("none".into(), |age| format!("{} ago", HumanDuration(age)));
+        let mut age = backups.age.map_or("none".into(), |age| format!("{} ago", HumanDuration(age)));
+        match backups.continuous.map(|continuous| continuous.lag) {
+            Some(lag) if lag.is_zero() => age += "\n(and all later writes)",
+            Some(lag) => age += &format!("\n(and all later writes but the last {})", HumanDuration(lag)),
+            None => {}
+        }
         let mut file = backups.last.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
         if backups.is_on_data_disk {
             file += "\n(on the disk of the node)";

@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
-use netabase::encryption::{self, BackupEncryption, BackupIdentity, Converted, EncryptionKey};
-use netabase::{Error, Identity, Restore, tools};
+use netabase::encryption::{self, BackupEncryption, Converted, EncryptionKey};
 use serde_json::json;
 
-use crate::arguments::{Options, Restoring, is_standard_stream};
+use crate::arguments::Options;
 use crate::failure::{Failure, Result};
 use crate::output;
 
@@ -67,46 +66,4 @@ fn is_converted_now(converted: Converted, path: &Path) -> Result<bool> {
         return Err(Failure::Usage(format!("`{}` has no files of Netabase: correct the path", path.display())));
     }
     Ok(converted == Converted::Now)
-}
-
-pub(crate) async fn restore(arguments: Restoring, options: &Options) -> Result {
-    let Restoring { backup, new_dir, key, backup_identity_file } = arguments;
-    let encryption_key = options.encryption_key()?;
-
-    let mut restore =
-        if is_standard_stream(&backup) { Restore::reader(std::io::stdin()) } else { Restore::file(backup) };
-    if let Some(path) = &key {
-        restore = restore.identity(read_identity(path, encryption_key.as_ref())?);
-    }
-    if let Some(path) = &backup_identity_file {
-        restore = restore.backup_identity(BackupIdentity::read_file(path)?);
-    }
-    let with_key = match (&encryption_key, &backup_identity_file) {
-        (Some(_), _) => " and `encryption_key`",
-        (None, Some(_)) => ". The directory is not encrypted: `--encryption-key-file` does that",
-        (None, None) => "",
-    };
-    if let Some(key) = encryption_key {
-        restore = restore.encryption_key(key);
-    }
-
-    let progress = output::progress("restoring");
-    tools::restore_with(restore, &new_dir).await?;
-    drop(progress);
-    let dir = new_dir.display().to_string();
-    options.print(&json!({"dir": dir}), || format!("Restored. Start your program with `data_dir({dir:?})`{with_key}."))
-}
-
-/// Creates no key, since a mistyped name would then give the directory to a node that does not exist.
-fn read_identity(path: &Path, encryption_key: Option<&EncryptionKey>) -> Result<Identity> {
-    if matches!(path.try_exists(), Ok(false)) {
-        return Err(Failure::Usage(format!(
-            "the key `{}` does not exist: name a file that `netabase keys` has created",
-            path.display()
-        )));
-    }
-    Ok(match (Identity::load_or_create_file(path), encryption_key) {
-        (Err(Error::EncryptionKey { .. }), Some(key)) => Identity::load_or_create_encrypted_file(path, key)?,
-        (loaded, _) => loaded?,
-    })
 }

@@ -1,6 +1,7 @@
 //! The command line `netabase`. It parses arguments and prints results; `netabase::tools` does the work.
 
 mod arguments;
+mod backups;
 mod cell;
 mod cluster;
 mod export;
@@ -109,7 +110,8 @@ async fn run(command: Command, options: &Options) -> Result {
         }
         Command::Doctor if options.invite.is_none() && options.dir.is_none() => Err(no_source()),
         Command::Doctor => cluster::doctor(options).await,
-        Command::Restore(arguments) => keys::restore(arguments, options).await,
+        Command::Restore(arguments) => backups::restore(arguments, options).await,
+        Command::Backups { place } => backups::list(&place, options).await,
         Command::Encrypt { path } => keys::encrypt(&path, options),
         Command::Decrypt { path } => keys::decrypt(&path, options),
         Command::Keys { .. } if options.encryption_key_file.is_some() => Err(Failure::Usage(

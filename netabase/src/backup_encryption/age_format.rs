@@ -2,6 +2,7 @@
 
 #![allow(deprecated, reason = "X25519 recipients are the only ones of age 1.2 and earlier")]
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::str::FromStr;
@@ -23,6 +24,8 @@ use crate::sync::lock;
 pub(crate) struct Recipients {
     all: Vec<Arc<dyn age::Recipient + Send + Sync>>,
     is_post_quantum: bool,
+    /// As they were given, without a throwaway one.
+    texts: BTreeSet<String>,
 }
 
 impl Recipients {
@@ -30,8 +33,8 @@ impl Recipients {
         let invalid = |reason: String| Error::Configuration { option: "backup_encryption", reason };
         let mut classic: Vec<Arc<dyn age::Recipient + Send + Sync>> = Vec::new();
         let mut post_quantum: Vec<Arc<dyn age::Recipient + Send + Sync>> = Vec::new();
-        for (number, text) in (1..).zip(texts) {
-            let text = text.as_ref().trim();
+        let texts = Vec::from_iter(texts.into_iter().map(|text| text.as_ref().trim().to_owned()));
+        for (number, text) in (1..).zip(&texts) {
             if let Ok(recipient) = text.parse::<x25519::Recipient>() {
                 classic.push(Arc::new(recipient));
             } else if let Ok(recipient) = text.parse::<pq::Recipient>() {
@@ -44,9 +47,10 @@ impl Recipients {
             }
         }
 
+        let texts = BTreeSet::from_iter(texts);
         match (classic.is_empty(), post_quantum.is_empty()) {
-            (false, true) => Ok(Recipients { all: classic, is_post_quantum: false }),
-            (true, false) => Ok(Recipients { all: post_quantum, is_post_quantum: true }),
+            (false, true) => Ok(Recipients { all: classic, is_post_quantum: false, texts }),
+            (true, false) => Ok(Recipients { all: post_quantum, is_post_quantum: true, texts }),
             (true, true) => Err(invalid("it has no recipient: name at least one".into())),
             (false, false) => Err(invalid("age cannot mix `age1pq…` with other recipients: use one kind".into())),
         }
@@ -78,11 +82,16 @@ impl Recipients {
         let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
         encryptor.wrap_output(Counted { writer, bytes: 0 }).map(AgeWriter)
     }
+
+    #[cfg(feature = "paxos")]
+    pub(super) fn fingerprint(&self) -> [u8; 32] {
+        blake3::hash(String::from_iter(self.texts.iter().cloned()).as_bytes()).into()
+    }
 }
 
 impl fmt::Debug for Recipients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Recipients").field("count", &self.all.len()).finish_non_exhaustive()
+        f.debug_struct("Recipients").field("count", &self.texts.len()).finish_non_exhaustive()
     }
 }
 

@@ -17,6 +17,11 @@ impl Recipients {
         match self.0 {}
     }
 
+    #[cfg(feature = "paxos")]
+    pub(super) fn fingerprint(&self) -> [u8; 32] {
+        match self.0 {}
+    }
+
     pub(crate) fn temporary_encryption(&self) -> io::Result<Encryption> {
         match self.0 {}
     }

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use crate::error::Error;
 use crate::tasks::time::Instant;
 
 /// Fewer connections may end because a member restarts.
@@ -29,13 +28,11 @@ impl ClosedConnections {
         *self = ClosedConnections::default();
     }
 
-    /// Returns an error if members have closed several connections in a row.
-    pub(super) fn error(&self, now: Instant, members: usize) -> Option<Error> {
+    /// Returns whether members have closed several connections in a row.
+    pub(super) fn is_suspicious(&self, now: Instant, members: usize) -> bool {
         // Each member has had one connection that may still be open.
         let closed = self.recent(now).saturating_sub(u32::try_from(members).unwrap_or(u32::MAX));
-        let reason = "the members close the connections of this client, so its invite was revoked or the cluster was recovered: \
-                      use a new invite";
-        (closed >= SUSPICIOUS_COUNT).then(|| Error::Network { reason: reason.to_owned() })
+        closed >= SUSPICIOUS_COUNT
     }
 
     fn recent(&self, now: Instant) -> u32 {

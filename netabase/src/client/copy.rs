@@ -248,6 +248,7 @@ impl CopyFiles {
             read_rules: Default::default(),
             engine: self.engine,
             history: PruningRule::HISTORY,
+            observer: None,
             history_room: crate::storage::SharedRoom::default(),
             memory: client.submitter.memory.clone(),
             #[cfg(feature = "native")]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libp2p::PeerId;
+use libp2p::{Multiaddr, PeerId};
 
 use super::ask::into_error;
 use super::failure::RequestFailure;
@@ -93,15 +93,30 @@ impl Shared {
         // The members close the connections of an expired or revoked invite before any answer.
         let target = self.target();
         let expired = target.shared_until_ms.and_then(|until_ms| Invite::check_expiry_now(until_ms).err());
-        let closed = || lock(&self.closed_connections).error(time::now(), target.members.len());
-        let replaced = || replaced_member(&self.network().connections());
-        expired.or_else(|| self.submitter.unavailable_error()).or_else(closed).or_else(replaced)
+        let replaced = || self.sign_of_other_cluster().map(|reason| Error::Network { reason });
+        expired.or_else(|| self.submitter.unavailable_error()).or_else(replaced)
+    }
+
+    /// Returns the cause and the remedy if the nodes at the addresses of the members treat this client as a stranger.
+    pub(super) fn sign_of_other_cluster(&self) -> Option<String> {
+        let is_closed = lock(&self.closed_connections).is_suspicious(time::now(), self.target().members.len());
+        let cause = if is_closed {
+            "the members close the connections of this client, so its invite was revoked, or the cluster was restored, recovered or \
+             replaced".to_owned()
+        } else {
+            let address = replaced_address(&self.network().connections())?;
+            format!(
+                "another node answers at {address}, the address of a member, so the cluster may have been restored or replaced"
+            )
+        };
+        let option = if self.is_device() { ", and after a restore with `accept_restored_cluster`" } else { "" };
+        Some(format!("{cause}: connect with a new invite{option}"))
     }
 }
 
-/// Returns an error if a stranger answers at the address of a member, as the node of a restored cluster does. An address of a
+/// Returns the address of a member if a stranger answers there, as the node of a restored cluster does. An address of a
 /// local network proves nothing if the member has others, since the device may be in another such network now.
-fn replaced_member(members: &[PeerConnection]) -> Option<Error> {
+fn replaced_address(members: &[PeerConnection]) -> Option<Multiaddr> {
     let is_stranger = |peer: PeerId| members.iter().all(|member| member.peer_id != peer);
     let replaced = members.iter().find_map(|member| {
         let best = member.errors.iter().map(|error| Reach::of(&error.address)).min()?.max(Reach::Internet);
@@ -111,10 +126,5 @@ fn replaced_member(members: &[PeerConnection]) -> Option<Error> {
         };
         member.errors.iter().find(is_replaced)
     })?;
-    let reason = format!(
-        "another node answers at {}, the address of a member: if the cluster was restored, start with a new invite and \
-         `accept_restored_cluster`",
-        replaced.address
-    );
-    Some(Error::Network { reason })
+    Some(replaced.address.clone())
 }

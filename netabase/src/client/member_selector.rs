@@ -20,6 +20,7 @@ use super::copy::KnownCluster;
 use super::failure::RequestFailure;
 use super::link::{Link, Renewal};
 use super::shared::{ConnectionState, CurrentMember, Shared};
+use super::stranger::Stranger;
 use crate::cluster::client_message::{LOGIN_FAILED, ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, Invite, MembersFile, NetworkSource};
 use crate::collections::HashSet;
@@ -63,6 +64,7 @@ pub(super) struct MemberSelector {
     refusals: Option<Refusals>,
     /// Whether a member has refused this client in the last search, for any reason.
     is_refused: bool,
+    stranger: Stranger,
 }
 
 struct Refusals {
@@ -96,6 +98,7 @@ impl MemberSelector {
             hello_timeout: HELLO_TIMEOUT_MIN,
             refusals: None,
             is_refused: false,
+            stranger: Stranger::No,
         }
     }
 
@@ -140,6 +143,8 @@ impl MemberSelector {
 
         // The members have refused only the earlier invite.
         self.refusals = None;
+        self.stranger = Stranger::No;
+        lock(&self.shared.closed_connections).clear();
         self.shared.submitter.set_unavailable_error(None);
         self.shared.submitter.set_stall_error(None);
         self.shared.change_state(&[ConnectionState::Refused], ConnectionState::Looking);
@@ -163,6 +168,7 @@ impl MemberSelector {
             match self.find_for_all_or_scopes().await {
                 Some((peer, welcome)) => {
                     (pause, self.refusals) = (PAUSE_MIN, None);
+                    self.stranger = Stranger::No;
                     refused_since = None;
                     self.shared.event_bus.publish(&Event::Connected { peer });
                     self.use_member(peer, welcome).await;
@@ -174,6 +180,10 @@ impl MemberSelector {
                 None if self.shared.has_ended() => return,
                 None => {
                     self.refuse_calls_if_refused();
+                    // The first connection has its own errors, and so has a refusal with an answer.
+                    if self.last_used.is_some() && self.refusals.is_none() && !self.is_refused {
+                        self.stranger.update(&self.shared);
+                    }
                     let jitter = 0.5 + entropy::fraction();
                     refused_since = self.is_refused.then(|| refused_since.unwrap_or_else(Instant::now));
                     let shared = &self.shared;

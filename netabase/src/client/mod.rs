@@ -41,6 +41,7 @@ mod removal;
 mod rest;
 mod run;
 mod shared;
+mod stranger;
 mod sync_status;
 mod thread;
 mod token;

@@ -179,7 +179,8 @@ impl Router {
                 Ok(Request::Tool(ToolRequest::Connections)) => return send(reply, self.tools.connections()),
                 Ok(Request::Tool(ToolRequest::Stalls)) => return self.tools.send_stalls(reply),
                 Ok(Request::Tool(ToolRequest::RoundTrips)) => return send(reply, Ok(self.parts.network.round_trips())),
-                Ok(Request::Tool(ToolRequest::Backups)) => return send(reply, self.tools.scheduled_backups()),
+                Ok(Request::Tool(ToolRequest::Backups)) => return send(reply, self.tools.full_backups()),
+                Ok(Request::Tool(ToolRequest::AllBackups)) => return send(reply, self.tools.scheduled_backups()),
                 Ok(Request::Tool(ToolRequest::FirstSync)) => {
                     return send(reply, Ok(self.parts.gate.first_sync().is_complete()));
                 }

@@ -20,7 +20,7 @@ use super::upgrading::{convert_changes, convert_selected};
 use super::vtables::record_vtable;
 use crate::cluster::client_message::{PAGE_BYTES, ServerError, WatchedChange};
 use crate::cluster::tool_message::{AdminRequest, Description, Entries, Health, StuckRecords, ToolRequest};
-use crate::cluster::{BackupStatus, Round, Stall};
+use crate::cluster::{BackupStatus, FullBackups, Round, Stall};
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::{PeerConnection, Reply};
@@ -69,7 +69,8 @@ impl Tools {
             ToolRequest::LostFiles => send(reply, self.lost_files()),
             ToolRequest::FirstSync => send(reply, Ok(self.parts.gate.first_sync().is_complete())),
             ToolRequest::PauseWrites { .. } => reply.refuse("only a node may send this request"),
-            ToolRequest::Backups => send(reply, self.scheduled_backups()),
+            ToolRequest::Backups => send(reply, self.full_backups()),
+            ToolRequest::AllBackups => send(reply, self.scheduled_backups()),
             ToolRequest::Admin(request) => match client.permission.check_admin().and_then(|()| self.node()) {
                 Ok(node) => self.answer_admin(client, &*node, request, reply).await,
                 Err(error) => send::<()>(reply, Err(error)),
@@ -149,6 +150,10 @@ impl Tools {
 
     pub(super) fn scheduled_backups(&self) -> Result<Vec<BackupStatus>, ServerError> {
         Ok(Vec::from_iter(self.node()?.scheduled_backups()))
+    }
+
+    pub(super) fn full_backups(&self) -> Result<Vec<FullBackups>, ServerError> {
+        Ok(self.scheduled_backups()?.into_iter().map(FullBackups::from).collect())
     }
 
     pub(super) fn lost_files(&self) -> Result<Vec<String>, ServerError> {

@@ -9,12 +9,48 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupStatus {
-    /// The file of the last verified backup, which may be from before a restart. `None` if there is none yet.
+    /// The file or the URL of the last full backup, which may be from before a restart. `None` if there is none yet.
     pub last: Option<PathBuf>,
     /// The time since that backup began.
     pub age: Option<Duration>,
-    /// Why the last attempt has failed, or that a backup is overdue, and what to do. The next success clears it.
+    /// Why the last attempt has failed, or that a backup is overdue, and what to do. The next success clears it. It also reports
+    /// a second node that was restored from these backups.
     pub failure: Option<String>,
     /// Whether the folder is on the file system of the data directory, so that one dead disk loses both. `false` on Windows.
     pub is_on_data_disk: bool,
+    /// `None` without [`continuous_backup`](crate::Start::continuous_backup).
+    pub continuous: Option<ContinuousBackup>,
+}
+
+/// What a restore of a [continuous backup](crate::Start::continuous_backup) would have at this moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ContinuousBackup {
+    /// The age of the oldest write on this node that it would lack, agreed or eventual. Zero if it would lack none.
+    ///
+    /// After a start, it counts from that start until the node has found that the backup has its records, or has written one.
+    pub lag: Duration,
+    /// It would have each agreed write up to this round. `None` until that is known.
+    pub round: Option<u64>,
+}
+
+/// The fields of a [`BackupStatus`] that protocol level 5 has.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FullBackups {
+    last: Option<PathBuf>,
+    age: Option<Duration>,
+    failure: Option<String>,
+    is_on_data_disk: bool,
+}
+
+impl From<BackupStatus> for FullBackups {
+    fn from(BackupStatus { last, age, failure, is_on_data_disk, .. }: BackupStatus) -> Self {
+        FullBackups { last, age, failure, is_on_data_disk }
+    }
+}
+
+impl From<FullBackups> for BackupStatus {
+    fn from(FullBackups { last, age, failure, is_on_data_disk }: FullBackups) -> Self {
+        BackupStatus { last, age, failure, is_on_data_disk, continuous: None }
+    }
 }

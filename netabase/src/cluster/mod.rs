@@ -56,7 +56,9 @@ pub(crate) mod tool_message;
 mod turns;
 
 #[cfg(feature = "paxos")]
-pub use self::backup_status::BackupStatus;
+pub(crate) use self::backup_status::FullBackups;
+#[cfg(feature = "paxos")]
+pub use self::backup_status::{BackupStatus, ContinuousBackup};
 pub(crate) use self::network_source::NetworkSource;
 #[cfg(feature = "paxos")]
 pub(crate) use self::turns::Writer;

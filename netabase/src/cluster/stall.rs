@@ -46,16 +46,24 @@ pub enum StallCause {
     /// Its write buffer is full, and a flush of its store takes long. Writes that need this node wait for that flush, for up to ten
     /// minutes. A leader hands over if the stores of a majority keep up. Programs up to 0.1.5 do not get this cause.
     SlowStore,
+    /// Another node in its list of founders runs as another cluster, and its own cluster lacks a majority of that list. So it refuses
+    /// agreed writes. Programs up to 0.1.5 do not get this cause.
+    OtherCluster,
 }
 
 impl Stall {
     /// Returns whether a program with this protocol level can decode it.
     pub(crate) fn is_known_at(&self, level: Level) -> bool {
-        self.cause != StallCause::SlowStore || level >= Level::SIXTH
+        !matches!(self.cause, StallCause::SlowStore | StallCause::OtherCluster) || level >= Level::SIXTH
     }
 }
 
 impl StallCause {
+    /// The remedy for [`StallCause::OtherCluster`].
+    #[cfg(feature = "paxos")]
+    pub(crate) const ONE_CLUSTER: &str = "Restore a backup on only one founder. Stop the others, move their directories away, and start \
+        them again: they then copy its records.";
+
     /// Returns its name in JSON and in the metrics, such as `hung_disk`.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -68,6 +76,7 @@ impl StallCause {
             StallCause::NotCatchingUp => "not_catching_up",
             StallCause::NoVotes => "no_votes",
             StallCause::SlowStore => "slow_store",
+            StallCause::OtherCluster => "other_cluster",
         }
     }
 }
@@ -92,6 +101,7 @@ impl fmt::Display for StallCause {
             StallCause::NotCatchingUp => f.write_str("answers, but does not catch up"),
             StallCause::NoVotes => f.write_str("answers, but does not vote"),
             StallCause::SlowStore => f.write_str("holds writes back until a long flush of its store has ended"),
+            StallCause::OtherCluster => f.write_str("refuses writes, since another founder runs as another cluster"),
         }
     }
 }

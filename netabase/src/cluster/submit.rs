@@ -413,6 +413,12 @@ impl Submitter {
         lock(&self.state).admission.refusal = refusal;
     }
 
+    /// Refuses only the writes of users, until this is cleared with `None`.
+    #[cfg(feature = "paxos")]
+    pub(crate) fn refuse_writes(&self, refusal: Option<ErrorFactory>) {
+        lock(&self.state).admission.write_refusal = refusal;
+    }
+
     /// Refuses the commands that store records, until this is cleared with `None`.
     #[cfg(feature = "paxos")]
     pub(crate) fn refuse_records(&self, lack_of_space: Option<String>) {

@@ -23,7 +23,7 @@ pub(crate) enum ToolRequest {
     Describe,
     /// The key of each value, or why it cannot be decoded: `Vec<Result<Bytes, String>>`. Ends early if the answer is full.
     Keys { record: RecordId, values: Vec<Bytes> },
-    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups`, `LostFiles`, `FirstSync`
+    /// [`Health`]. Other nodes may send only this request, `Stuck`, `Connections`, `Stalls`, `RoundTrips`, `Backups`, `AllBackups`, `LostFiles`, `FirstSync`
     /// and `PauseWrites`.
     Health,
     /// A request that only an admin may send.
@@ -48,7 +48,7 @@ pub(crate) enum ToolRequest {
     Stalls,
     /// The round trips to the other nodes: `Vec<(PeerId, Duration)>`. From protocol level 5 on.
     RoundTrips,
-    /// `Vec<BackupStatus>`, which is empty without a schedule. From protocol level 5 on.
+    /// `Vec<FullBackups>`, which is empty without a schedule. From protocol level 5 on.
     Backups,
     /// The oldest round with all its changes to a record type: `u64`. From protocol level 5 on.
     HistoryStart { record: RecordId },
@@ -59,6 +59,8 @@ pub(crate) enum ToolRequest {
     /// Only from a node that removes this one: begins, renews or ends a pause of its eventually consistent writes: `()`. From
     /// protocol level 5 on.
     PauseWrites { id: u64, seconds: u8 },
+    /// Like `Backups`, but `Vec<BackupStatus>`. From protocol level 6 on.
+    AllBackups,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::id::Voters;
 use crate::command::{InviteHash, MemberId};
 use crate::machine::Roster;
-use crate::network::{Access, Channel, Network, Reach, RestrictedPeers};
+use crate::network::{Access, Channel, ClusterId, Network, Reach, RestrictedPeers};
 
 /// The addresses and identities that this node was started with, and those that a recall named.
 #[derive(Clone, Debug, Default)]
@@ -24,9 +24,18 @@ pub(crate) struct Addresses {
     pub(crate) recallers: Vec<PeerId>,
     /// The members that the last recall named.
     pub(crate) recalled_by: Vec<(PeerId, Vec<Multiaddr>)>,
+    /// The clusters that the operator has declared lost.
+    pub(crate) left_clusters: Vec<ClusterId>,
 }
 
 impl Addresses {
+    /// Returns whether the other listed founders could be a cluster of at least the same size, as after a restore.
+    pub(crate) fn lacks_most_founders(&self, roster: &Roster) -> bool {
+        let founders = Vec::from_iter(self.listed.iter().map(member_id).filter(|founder| !roster.has_left(founder)));
+        let members = founders.iter().filter(|founder| roster.member(founder).is_some()).count();
+        !founders.is_empty() && 2 * members <= founders.len()
+    }
+
     /// Returns the addresses at which others reach this node, the best one first.
     pub(crate) fn of_this_node(&self, network: &Network) -> Vec<Multiaddr> {
         if !self.announced.is_empty() {

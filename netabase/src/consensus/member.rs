@@ -3,7 +3,7 @@
 //! ```text
 //! peers ──▶ answer ───┐    ┌─ writes:   paxos (with handover, seal), forward, chores
 //! reports ▶ advance ──┼──▶ ├─ reads:    confirm
-//! time, handle ▶ loop ┘    ├─ nodes:    peers, probes, membership, identity, integrity
+//! time, handle ▶ loop ┘    ├─ nodes:    peers, probes, rivals, membership, identity, integrity
 //!                          └─ the data: fetch, install (with receive), snapshot_server, retention
 //! ```
 //!
@@ -44,6 +44,7 @@ mod probes;
 mod receive;
 mod report;
 mod retention;
+mod rivals;
 mod seal;
 mod snapshot_server;
 mod wire;
@@ -71,6 +72,7 @@ use self::probes::Probes;
 pub(crate) use self::report::Report;
 use self::report::Reporter;
 use self::retention::Retention;
+use self::rivals::Rivals;
 use self::seal::due_seal;
 use self::snapshot_server::SnapshotServer;
 use super::addresses::{peer_of, voters_of};
@@ -103,6 +105,7 @@ pub(crate) struct ConsensusTask {
     reads: ReadConfirmer,
     membership: Membership,
     peers: Peers,
+    rivals: Rivals,
     probes: Probes,
     stall_detector: StallDetector,
     drop_detector: DropDetector,
@@ -139,6 +142,7 @@ impl ConsensusTask {
         let task = ConsensusTask {
             reads: ReadConfirmer::new(parts.readers, Arc::clone(&submitter), reporter.clone()),
             membership,
+            rivals: Rivals::default(),
             peers: Peers::new(parts.schema, timing, Arc::clone(&submitter), reporter.clone()),
             probes: Probes::new(now),
             stall_detector: StallDetector::new(now, context.config.me),

@@ -83,7 +83,9 @@ fn member_card(site: &Site, overview: &Overview, member: &MemberOverview) -> Mar
         ("Log", state.map(|state| bytes(state.log_bytes))),
     ];
     let backup = member.backups.as_ref().map(|backups| ("Last backup", Some(backups.age.map_or("none".into(), ago))));
-    let figures = figures.into_iter().chain(backup);
+    let continuous = member.backups.as_ref().and_then(|backups| backups.continuous);
+    let backup_lag = continuous.map(|continuous| ("Backup lag", Some(format!("{} s", continuous.lag.as_secs()))));
+    let figures = figures.into_iter().chain(backup).chain(backup_lag);
     html! {
         article.card.member.leads[leads].down[state.is_none()] {
             header { h3 title=(member.peer_id) { (short_id(member.peer_id)) } span.badge.(class) { (label) } }

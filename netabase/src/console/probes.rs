@@ -24,7 +24,7 @@ const READY_ROUND_TRIPS: u32 = 5;
 /// - `/livez`: this node has not stopped. It never depends on other nodes, since a restart does not bring a quorum back.
 /// - `/readyz`: a majority of the voters has just confirmed that this node or client reads the latest writes. A node
 ///   also fails it while it is [stalled](crate::Stall) or a round does not close, and then names the stalls in further lines.
-///   A new node fails it until it has fetched the eventually consistent records.
+///   A new node fails it until it has fetched the eventually consistent records, and a voter until it votes.
 ///
 /// `/readyz` answers within 0.9 s, or five round trips if those take longer. So it can also fail while a large record is on its
 /// way to this node.
@@ -66,6 +66,9 @@ async fn ready(State(inspector): State<Inspector>) -> (StatusCode, String) {
     }
     if inspector.backend.as_member().is_some_and(|node| !node.first_sync.is_complete()) {
         return unavailable(&format!("{FIRST_SYNC_PENDING}\n"));
+    }
+    if inspector.backend.as_member().is_some_and(|node| node.awaits_vote()) {
+        return unavailable("this node does not vote yet\n");
     }
 
     let patience = READY_TIMEOUT.max(READY_ROUND_TRIPS * longest_round_trip(&inspector));

@@ -7,7 +7,7 @@ use super::Netabase;
 use crate::backup_encryption::{BackupEncryption, must_choose};
 use crate::error::{Error, Result};
 use crate::node::backup::{self, BackupParts, BackupSource};
-use crate::node::{Restore, restore};
+use crate::node::{Restore, Restored, restore};
 use crate::schema::{Catalog, Schema};
 use crate::tasks;
 
@@ -103,7 +103,7 @@ impl<S: Schema> Netabase<S> {
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W) -> Result<(Backup, W)> {
         let (round, (writer, bytes)) = self
             .write_backup(|parts, encryption, should_continue| {
-                backup::write_to(parts, writer, encryption, should_continue)
+                backup::write_to(parts, writer, encryption, should_continue, backup::stream_failed)
             })
             .await?;
         Ok((Backup { round, bytes }, writer))
@@ -168,6 +168,10 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
+    /// # From scheduled backups
+    /// `backup` may also be their folder, or `s3://bucket/prefix`. The restore then [chooses the newest state](Restore::scheduled), and logs
+    /// a warning if a part was missing or damaged.
+    ///
     /// # From a `Store`
     /// `backup` may also be the path of a closed [`Store`](crate::store::Store) with any engine, or its backup. It stays unchanged.
     /// The node continues its generated numbers, expiry times, versions and migration steps. Its history begins empty.
@@ -180,13 +184,13 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// After an error, nothing is left of the new directory:
     /// - [`Error::Configuration`] if the directory exists and is not empty.
-    /// - [`Error::InvalidCall`] if the file is not a backup, or if a `Store` has a record of 16 MiB or more, an unfinished upgrade, or
+    /// - [`Error::InvalidCall`] if the file is not a backup, if a place has none or those of several databases, or if a `Store` has a record of 16 MiB or more, an unfinished upgrade, or
     ///   eventually consistent records of an earlier version.
     /// - [`Error::DataDirectory`] if a `Store` is open or damaged.
     /// - [`Error::SchemaMismatch`] if the backup was written with an incompatible schema.
     /// - [`Error::Storage`] if the backup is damaged, or a file cannot be read or written.
     pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
-        Self::restore_with(Restore::file(backup), data_dir).await
+        Self::restore_with(Restore::file(backup), data_dir).await.map(drop)
     }
 
     /// Like [`restore`](Self::restore), but reads the backup from a reader, on a thread that may block. Both calls accept the
@@ -200,17 +204,18 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Those of [`restore`](Self::restore), and [`Error::Storage`] if the reader fails or ends early.
     pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
-        Self::restore_with(Restore::reader(backup), data_dir).await
+        Self::restore_with(Restore::reader(backup), data_dir).await.map(drop)
     }
 
-    /// Like [`restore`](Self::restore), with the keys of an [encrypted](crate::docs::encryption#backups) backup or directory.
+    /// Like [`restore`](Self::restore), with a [time](Restore::before), or the keys of an [encrypted](crate::docs::encryption#backups) backup or
+    /// directory. Returns what it has restored.
     ///
     /// # Cancel safety
     /// As for [`restore`](Self::restore).
     ///
     /// # Errors
     /// Those of [`restore_from`](Self::restore_from), and [`Error::EncryptionKey`] if the backup needs another identity or key.
-    pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<()> {
+    pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<Restored> {
         let catalog = Catalog::of::<S>()?;
         restore(backup, data_dir.as_ref(), |_| Ok(catalog)).await
     }

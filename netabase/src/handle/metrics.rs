@@ -65,7 +65,8 @@ impl<S: Schema> Netabase<S> {
     /// | `round_trip_seconds` | the round trip to each connected node, by `peer` |
     /// | `stalled_nodes`, `stall` | the number of [stalls](crate::docs::monitoring#stalls), and each of them by `peer` and `cause` |
     /// | `damage_reports` | the length of `Status::damage` |
-    /// | `backup_failed`, `backup_age_seconds` | only with [scheduled backups](crate::docs::recovery#scheduled-backups), and the age only after the first one |
+    /// | `backup_failed`, `backup_age_seconds` | only with [scheduled backups](crate::docs::backups), and the age only after the first one |
+    /// | `backup_lag_seconds` | only with a continuous backup: the age of the oldest write that it lacks |
     /// | `stuck_records` | records that [cannot be converted](crate::docs::migrations), by `record` type |
     /// | `store_bytes`, `log_bytes`, `disk_free_bytes` | the [disk](crate::docs::storage#full-and-failing-disks) |
     /// | `memory_budget_bytes`, `memory_part_bytes`, `memory_used_bytes` | the [budget](crate::docs::sizing#memory), and by `part` the size and the use of its parts |
@@ -142,6 +143,10 @@ impl Collector for NodeMetrics {
             )?;
             if let Some(age) = backups.age {
                 out.gauge("backup_age_seconds", "The age of the last scheduled backup.", age.as_secs())?;
+            }
+            if let Some(continuous) = backups.continuous {
+                let help = "The age of the oldest write that the continuous backup lacks.";
+                out.gauge("backup_lag_seconds", help, continuous.lag.as_secs())?;
             }
         }
         out.memory(&MemoryStatus::of(&node.submitter.memory))?;

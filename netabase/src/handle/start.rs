@@ -1,6 +1,8 @@
 //! The options of `start()`.
 
 #[cfg(feature = "paxos")]
+mod backups;
+#[cfg(feature = "paxos")]
 mod member;
 mod private_network;
 
@@ -188,64 +190,6 @@ impl<S: Schema> Start<S> {
     /// Sets timeouts, how much log and history the node keeps, and single parts of its memory.
     pub fn tuning(mut self, tuning: Tuning) -> Self {
         self.options.tuning = tuning;
-        self
-    }
-
-    /// Writes a [backup](Netabase::backup) to a folder at this interval, and keeps the newest `keep` ones. The first one is
-    /// written at once. After a restart, the interval counts from the last backup in the folder.
-    ///
-    /// The node verifies each backup before it deletes an older one. It deletes only its own, so nodes can share a folder.
-    /// A folder that cannot be written does not stop the node: watch [`Status::backups`](crate::Status::backups). The
-    /// [guide](crate::docs::recovery#scheduled-backups) says which file to restore.
-    ///
-    /// ```no_run
-    /// # use std::time::Duration;
-    /// # use netabase::prelude::*;
-    /// # #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, NetabaseSchema)]
-    /// # struct Account { #[netabase(key)] id: u64 }
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> netabase::Result<()> {
-    /// let hourly = Duration::from_secs(3_600);
-    /// let db = Netabase::<Account>::start().backups("/backup/accounts", hourly, 48).await?;
-    /// # db.shutdown().await
-    /// # }
-    /// ```
-    ///
-    /// # The folder
-    /// The node reads each file again and checks its hash and checksum. Only then does it name the file, and delete the
-    /// oldest one. So the folder needs room for one more than you keep.
-    ///
-    /// ```text
-    /// netabase-5c1f0e7a9b3d2c48-000017-2026-03-01T02-00-00Z.backup
-    ///          series           number time in UTC
-    /// ```
-    ///
-    /// Each node has its own *series* and touches no other file, so clusters can share a folder, too. A node begins a
-    /// new series when it gets a new key, cluster or `eventual.redb`, as after a lost disk, or returns to an older
-    /// version of an eventually consistent type. Delete an earlier series when you no longer need it.
-    ///
-    /// | Case | What the node does |
-    /// | --- | --- |
-    /// | it restarts | counts the interval from its last backup in the folder |
-    /// | it shuts down during a backup | waits up to 3 s, and then cancels the backup. The next start repeats it, and after a kill deletes the `.unfinished` file |
-    /// | the folder is missing | creates it, also if its disk is not mounted |
-    /// | the folder is full or not writable | keeps running, deletes no backup, and retries after 1 s, then less often, up to every 10 minutes |
-    /// | the folder is on the disk of the data directory | logs a warning, and sets `is_on_data_disk`. A backup fails if it would leave less than 80 MiB |
-    /// | it lags, or reaches no majority | writes and deletes no backup, and reports a failure. `db.backup(path)` needs no majority |
-    /// | the clock jumps | may write a backup early. It deletes by number, never by time |
-    /// | a backup takes more than half the interval | pauses for as long as the backup took |
-    ///
-    /// The status, the metrics, the console, `netabase status` and the doctor show the age of the last backup, and a
-    /// failure. In the status, a last backup that is older than two intervals and a minute counts as a failure. In a
-    /// private network, the status has the age and a failure, and the console shows only a failure. A stopped node
-    /// reports neither, so set an alert on that, too.
-    ///
-    /// # Errors
-    /// Awaiting the start returns [`Error::Configuration`](crate::Error::Configuration) if the interval is below a second, if
-    /// `keep` is 0, or if the path is empty, not UTF-8, or in the data directory.
-    #[cfg(feature = "paxos")]
-    pub fn backups(mut self, folder: impl AsRef<Path>, interval: std::time::Duration, keep: usize) -> Self {
-        self.options.backups = Some(crate::node::BackupOptions { folder: folder.as_ref().to_owned(), interval, keep });
         self
     }
 

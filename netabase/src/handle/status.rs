@@ -41,7 +41,7 @@ pub use self::memory::{MemoryPart, MemoryStatus};
 /// | `lag` | it grows: this node is too slow, or fetches old rounds |
 /// | `members` | a member is not `connected`, or its `round_trip` grows |
 /// | `damage` | it is not empty: the node has found [damage in its files](crate::docs::recovery#damaged-files). Follow the remedy in the text |
-/// | `backups` | its `failure` is set: a [scheduled backup](crate::docs::recovery#scheduled-backups) has failed or is overdue |
+/// | `backups` | its `failure` is set: a [scheduled backup](crate::docs::backups) has failed or is overdue |
 /// | `differs` | it is set: no majority has the same records. Compare `db.state_hash()`, and `rebuild` the wrong nodes |
 /// | `refused` | it grows: unknown peers try to connect, or a peer exceeds [a limit](crate::docs::limits#peers) |
 /// | `records`, `unread_records` | `missing` members, unconvertible (`stuck`) records or unread ones remain long after [a migration](crate::docs::migrations) |

@@ -18,6 +18,7 @@ use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
 use super::replay::replay;
+use super::scheduled_backups::RowObservers;
 use super::volume::Volume;
 use super::{first_sync, format_5, snapshot_files};
 use crate::cluster::{
@@ -67,6 +68,7 @@ pub(crate) struct NodeParts {
     pub(crate) tuning: Tuning,
     /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
+    pub(crate) observers: RowObservers,
     /// `false` in tests that script each round of the log.
     pub(crate) announces_recall_secret: bool,
 }
@@ -213,7 +215,8 @@ impl NodeParts {
 
     /// Replays the chosen rounds, starts the network and builds the member.
     pub(super) async fn member(mut self, opened: OpenedDirectory, damage: &Arc<DamageReports>) -> Result<BuiltNode> {
-        let OpenedDirectory { mut metadata, log, machine, installing, votes_reset, is_new, admitted } = opened;
+        let OpenedDirectory { mut metadata, log, mut machine, installing, votes_reset, is_new, admitted } = opened;
+        machine.set_observer(self.observers.replicated.clone());
         if let Some(Installation { round, .. }) = installing {
             // The last step of an installation that a crash interrupted (D10). The marker may be removed only after it.
             start_log_at_store(&log, &machine, round).await?;
@@ -373,6 +376,7 @@ impl NodeParts {
             announced: self.announced.clone(),
             recallers: self.identity.recallers().into(),
             recalled_by: Vec::new(),
+            left_clusters: metadata.left.clone(),
         }
     }
 

@@ -10,9 +10,10 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+pub(crate) use self::increment::{ChangedRows, Increment, StoreState};
 pub(crate) use self::output::BackupOutput;
 pub(super) use self::parts::LEFT_OUT;
-pub(crate) use self::parts::{BackupParts, BackupSource};
+pub(crate) use self::parts::{BackupParts, BackupSource, label, label_text};
 pub(crate) use self::stream::{BackupStream, stream_failed};
 use super::{Node, PrivateNode};
 use crate::backup_encryption::BackupEncryption;
@@ -20,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::storage::archive::{ArchiveError, RandomAccessFile};
 pub(crate) use crate::storage::backup_file::{PartialBackup, failed};
 
+mod increment;
 mod output;
 mod parts;
 pub(super) mod room;
@@ -66,11 +68,12 @@ pub(crate) fn write_to<W: Write + Send + 'static>(
     writer: W,
     encryption: BackupEncryption,
     should_continue: &dyn Fn() -> bool,
+    failed: impl Fn(io::Error) -> Error,
 ) -> Result<(W, u64)> {
     let stream = Arc::new(BackupStream::new(writer, encryption));
     let file: RandomAccessFile = stream.clone();
-    parts.write(&file, should_continue).map_err(|error| unwritten(error, stream_failed))?;
-    stream.finish().map_err(stream_failed)
+    parts.write(&file, should_continue).map_err(|error| unwritten(error, &failed))?;
+    stream.finish().map_err(failed)
 }
 
 fn unwritten(error: ArchiveError, failed: impl FnOnce(io::Error) -> Error) -> Error {

@@ -51,6 +51,7 @@ pub(crate) struct ClusterTuning {
     pub(crate) vote_timeout: Duration,
     pub(crate) log_bytes_max: u64,
     pub(crate) write_buffer_bytes: Option<usize>,
+    pub(crate) backup_delay: Duration,
     /// Nodes compare checksums of their state every so many rounds; must be the same on all nodes.
     pub(crate) checkpoint_rounds: u64,
 }
@@ -63,6 +64,7 @@ impl Default for ClusterTuning {
             vote_timeout: Duration::from_secs(1),
             log_bytes_max: 256 << 20,
             write_buffer_bytes: None,
+            backup_delay: Duration::from_secs(10),
             checkpoint_rounds: CHECKPOINT_ROUNDS,
         }
     }
@@ -101,6 +103,14 @@ impl Tuning {
     #[must_use]
     pub fn write_buffer_bytes(mut self, bytes: usize) -> Self {
         self.cluster.write_buffer_bytes = Some(bytes.clamp(1 << 20, 1 << 30));
+        self
+    }
+
+    /// Sets within which time a [continuous backup](crate::Start::continuous_backup) uploads a write: from 10 ms to a day. The default is
+    /// 10 s. A node with steady writes makes about one request per delay.
+    #[must_use]
+    pub fn backup_delay(mut self, delay: Duration) -> Self {
+        self.cluster.backup_delay = delay.clamp(Duration::from_millis(10), Duration::from_secs(86_400));
         self
     }
 

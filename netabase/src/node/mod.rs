@@ -32,6 +32,8 @@ mod assemble;
 #[cfg(feature = "paxos")]
 pub(crate) mod backup;
 #[cfg(feature = "paxos")]
+pub(crate) mod backup_place;
+#[cfg(feature = "paxos")]
 mod bootstrap;
 #[cfg(feature = "paxos")]
 mod bootstrap_options;
@@ -92,15 +94,23 @@ pub(crate) use self::consistency::check_private_node;
 pub(crate) use self::options::Options;
 pub use self::options::{Limits, Tuning};
 pub(crate) use self::private_node::{PrivateNode, PrivateNodeParts};
+#[cfg(feature = "testing")]
+pub(crate) use self::scheduled_backups::BackupOptions;
 #[cfg(feature = "paxos")]
 pub(crate) use self::{
     assemble::NodeParts,
     join::apply_invite,
     recover_alone::{leave_cluster, read_used_metadata},
-    restore::{check_restored, restore},
-    scheduled_backups::{BackedUpNode, BackupOptions, ScheduledBackups},
+    restore::{check_restored, restore, restore_if_empty},
+    scheduled_backups::{BackedUpNode, RowObservers, ScheduledBackups, Timetable},
     thread::Node,
     volume::Volume,
+};
+#[cfg(feature = "paxos")]
+pub use self::{
+    backup_place::BackupPlace,
+    metadata::Recovery,
+    restore::{Restore, Restored},
 };
 #[cfg(any(all(test, feature = "paxos"), feature = "testing"))]
 pub(crate) use self::{
@@ -119,5 +129,3 @@ pub(crate) use self::{
     stopped::{LockedDirectory, StoppedNode},
     store_file::StoreFile,
 };
-#[cfg(feature = "paxos")]
-pub use self::{metadata::Recovery, restore::Restore};

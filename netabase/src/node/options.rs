@@ -170,7 +170,7 @@ pub(crate) struct Options {
     #[cfg(feature = "paxos")]
     pub(crate) cluster: ClusterOptions,
     #[cfg(feature = "paxos")]
-    pub(crate) backups: Option<BackupOptions>,
+    pub(crate) backups: BackupOptions,
     #[cfg(feature = "paxos")]
     pub(crate) backup_encryption: Option<BackupEncryption>,
 }
@@ -195,7 +195,7 @@ impl Options {
     /// Checks the option `backups`.
     #[cfg(feature = "paxos")]
     pub(crate) fn backup_plan(&self) -> Result<Option<BackupPlan>> {
-        self.backups.as_ref().map(|backups| backups.plan(&self.data_dir, self.backup_encryption())).transpose()
+        self.backups.plan(Some(&self.data_dir), self.backup_encryption(), self.tuning.cluster.backup_delay)
     }
 
     /// Returns `None` if the node writes no backups, since its files are encrypted and the caller has not chosen.

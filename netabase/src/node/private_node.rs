@@ -45,6 +45,8 @@ pub(crate) struct PrivateNodeParts {
     pub(crate) network_limits: NetworkLimits,
     pub(crate) scrub_interval: Duration,
     pub(crate) history: PruningRule,
+    #[cfg(feature = "paxos")]
+    pub(crate) observers: super::RowObservers,
 }
 
 /// A running node.
@@ -90,6 +92,8 @@ impl PrivateNode {
         // Dropping the sender stops the thread.
         drop(lock(&self.running).take());
         self.eventual.close().await;
+        #[cfg(feature = "paxos")]
+        self.backups.close().await;
     }
 }
 
@@ -127,6 +131,8 @@ async fn open(
         network_limits,
         scrub_interval,
         history,
+        #[cfg(feature = "paxos")]
+        observers,
     } = parts;
     if let NetworkSource::Sockets { listen, .. } = &network_source {
         twin::check(identity.peer_id(), &key, &peers, listen).await?;
@@ -142,6 +148,10 @@ async fn open(
         engine: disk.open_eventual_store()?,
         history,
         history_room: crate::storage::SharedRoom::default(),
+        #[cfg(feature = "paxos")]
+        observer: observers.eventual,
+        #[cfg(not(feature = "paxos"))]
+        observer: None,
         memory: disk.memory().clone(),
         disk: Arc::clone(&disk),
         network: network.clone(),

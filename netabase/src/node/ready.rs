@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 
+use super::cluster_options::RECALL_WAIT;
 use super::empty_types::has_one_node;
 use super::thread::Node;
 use crate::cluster::{Role, StallCause};
@@ -149,6 +150,26 @@ impl Node {
             Ok(()) => self.restart_stuck_conversions().await,
             Err(error) => Err(error),
         }
+    }
+
+    /// Gives the other founders a moment to connect, if they could be another cluster. Then the first write is already refused.
+    pub(crate) async fn met_founders(&self) {
+        let Ok(replica) = self.replica() else { return };
+        let is_settled = |status: &LocalStatus| {
+            let is_refusing = status.stalls.iter().any(|stall| stall.cause == StallCause::OtherCluster);
+            is_refusing || !self.addresses.lacks_most_founders(&replica.roster())
+        };
+        let _ = time::timeout(RECALL_WAIT, self.follow().wait_for(is_settled).map_ok(drop)).await;
+    }
+
+    /// Returns whether this node is to vote, and does not yet.
+    #[cfg(feature = "console")]
+    pub(crate) fn awaits_vote(&self) -> bool {
+        let me = member_id(&self.peer_id);
+        let is_learner = |replica: Arc<crate::consensus::Replica>| {
+            replica.roster().member(&me).is_some_and(|member| member.role != crate::command::MemberRole::Voter)
+        };
+        !self.local_status().votes && !self.replica().is_ok_and(is_learner)
     }
 
     async fn current(&self) -> Result<()> {

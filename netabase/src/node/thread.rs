@@ -288,7 +288,10 @@ impl Node {
         tasks::answer(&self.control, stopped).await;
         self.join().await;
         self.close_files().await;
-        self.failure().map_or(Ok(()), Err)
+        self.failure().map_or(Ok(()), Err)?;
+
+        self.backups.close().await;
+        Ok(())
     }
 
     /// Resolves when a shutdown has begun.

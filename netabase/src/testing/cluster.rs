@@ -36,7 +36,8 @@ use crate::handle::Origin;
 use crate::level::Level;
 use crate::network::{Identity, NetworkLimits};
 use crate::node::{
-    BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
+    BackedUpNode, BackupOptions, BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, RowObservers,
+    Tuning, Volume, apply_invite, leave_cluster,
 };
 use crate::rights::Rules;
 use crate::schema::{Catalog, Schema};
@@ -82,6 +83,7 @@ pub struct Cluster<S: Schema> {
     has_faults: bool,
     /// Whether the network has a partition or a cut.
     is_partitioned: bool,
+    backups: BackupOptions,
     schema: std::marker::PhantomData<fn() -> S>,
 }
 
@@ -313,8 +315,7 @@ impl<S: Schema> Cluster<S> {
         if self.hosts[host].node.is_some() {
             return Ok(());
         }
-        let node_parts = self.node_parts(host, rebuild).await?;
-        let node = self.hosts[host].machine.clone().run(Node::start(node_parts)).await?;
+        let node = self.prepare_start(host, rebuild).await?.await?;
         self.add_running(host, node);
         Ok(())
     }
@@ -349,8 +350,7 @@ impl<S: Schema> Cluster<S> {
         let mut starts = Vec::new();
         for &host in hosts {
             if self.hosts[host].node.is_none() {
-                let node_parts = self.node_parts(host, None).await?;
-                let start = self.hosts[host].machine.clone().run(Node::start(node_parts));
+                let start = self.prepare_start(host, None).await?;
                 starts.push(async move { (host, start.await) });
             }
         }
@@ -362,6 +362,24 @@ impl<S: Schema> Cluster<S> {
             }
         }
         result
+    }
+
+    /// Returns the start of a node, which runs on its machine.
+    async fn prepare_start(
+        &mut self,
+        host: usize,
+        rebuild: Option<u64>,
+    ) -> Result<impl Future<Output = Result<Arc<Node>>> + use<S>> {
+        let plan = self.backups.plan(None, Some(Default::default()), self.tuning.cluster.backup_delay)?;
+        let node_parts =
+            NodeParts { observers: RowObservers::of(plan.as_ref()), ..self.node_parts(host, rebuild).await? };
+        Ok(self.hosts[host].machine.clone().run(async move {
+            let node = Node::start(node_parts).await?;
+            if let Some(plan) = plan {
+                node.backups.start(plan, BackedUpNode::Member(Arc::downgrade(&node))).await?;
+            }
+            Ok(node)
+        }))
     }
 
     /// Returns the arguments with which a node starts.
@@ -402,6 +420,7 @@ impl<S: Schema> Cluster<S> {
             network_limits: NetworkLimits::default(),
             tuning: self.tuning,
             client_rules: self.client_rules.clone(),
+            observers: RowObservers::default(),
             announces_recall_secret: true,
         })
     }

@@ -27,6 +27,7 @@ pub(crate) fn node_parts(
         identity,
         bootstrap_options: crate::node::BootstrapOptions::default(),
         rebuild: None,
+        observers: Default::default(),
         volume,
         network_source: crate::cluster::NetworkSource::Joined(network, events),
         temporary_networks: temporary_networks(fabric),

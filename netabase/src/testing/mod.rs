@@ -68,6 +68,7 @@
 //! - [`cut_connections_after`](Cluster::cut_connections_after) works over sockets only. [`SlowLink`] has this fault and a
 //!   limited bandwidth for private networks.
 
+mod bucket;
 mod check;
 mod cluster;
 mod fabric_nodes;
@@ -85,6 +86,8 @@ mod volume;
 #[cfg(test)]
 pub(crate) mod waiting;
 
+#[doc(hidden)]
+pub use bucket::Bucket;
 pub use cluster::{Cluster, Damage, Device, DirectoryCopy, Setup};
 #[doc(hidden)]
 pub use netabase_base::testing::in_own_process;

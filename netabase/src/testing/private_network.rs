@@ -46,6 +46,7 @@ impl<S: Schema> PrivateNetwork<S> {
                 network_limits: NetworkLimits::default(),
                 scrub_interval: tuning.scrub_interval,
                 history: tuning.history,
+                observers: Default::default(),
             };
             nodes.push(Netabase::of(PrivateNode::start(parts).await?));
         }

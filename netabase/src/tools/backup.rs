@@ -19,7 +19,7 @@ use crate::handle::Backup;
 use crate::level::Level;
 use crate::network::Identity;
 use crate::node::backup::{self, BackupOutput, BackupParts, BackupSource, BackupStream, PartialBackup};
-use crate::node::{self, BackupContents, OpenBackup, Restore, StoppedNode, unusable_backup};
+use crate::node::{self, BackupContents, OpenBackup, Restore, Restored, StoppedNode, unusable_backup};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::tasks;
@@ -88,7 +88,7 @@ impl Inspector {
         let (round, (writer, bytes)) = if let Some(node) = self.stopped() {
             let round = node.applied();
             let write = |parts: &_, encryption, is_awaited: &dyn Fn() -> bool| {
-                backup::write_to(parts, writer, encryption, is_awaited)
+                backup::write_to(parts, writer, encryption, is_awaited, backup::stream_failed)
             };
             (round, self.write_stopped(node, write).await?)
         } else {
@@ -170,7 +170,7 @@ impl Drop for RunningBackup<'_> {
 /// # Errors
 /// Those of that call.
 pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Result<()> {
-    restore_with(Restore::file(backup), data_dir).await
+    restore_with(Restore::file(backup), data_dir).await.map(drop)
 }
 
 /// Like [`restore`], for a node that keeps its key apart from its directory. Start it with this
@@ -183,7 +183,7 @@ pub async fn restore(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> Re
 /// # Errors
 /// Those of [`restore`].
 pub async fn restore_as(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>, identity: Identity) -> Result<()> {
-    restore_with(Restore::file(backup).identity(identity), data_dir).await
+    restore_with(Restore::file(backup).identity(identity), data_dir).await.map(drop)
 }
 
 /// Like [`restore`], but from a reader, as [`Netabase::restore_from`](crate::Netabase::restore_from) does it.
@@ -194,7 +194,7 @@ pub async fn restore_as(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>, id
 /// # Errors
 /// Those of that call.
 pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
-    restore_with(Restore::reader(backup), data_dir).await
+    restore_with(Restore::reader(backup), data_dir).await.map(drop)
 }
 
 /// Like [`restore_as`], but from a reader.
@@ -209,21 +209,21 @@ pub async fn restore_from_as(
     data_dir: impl AsRef<Path>,
     identity: Identity,
 ) -> Result<()> {
-    restore_with(Restore::reader(backup).identity(identity), data_dir).await
+    restore_with(Restore::reader(backup).identity(identity), data_dir).await.map(drop)
 }
 
-/// Like [`restore`], with the keys of an encrypted backup or directory.
+/// Like [`restore`], with a time, or the keys of an encrypted backup or directory. Returns what it has restored.
 ///
 /// # Cancel safety
 /// As for [`restore`].
 ///
 /// # Errors
 /// Those of [`Netabase::restore_with`](crate::Netabase::restore_with).
-pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<()> {
+pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<Restored> {
     node::restore(backup, data_dir.as_ref(), catalog_of).await
 }
 
-fn catalog_of(OpenBackup { path, contents }: &OpenBackup) -> Result<Catalog> {
+fn catalog_of(OpenBackup { path, contents, .. }: &OpenBackup) -> Result<Catalog> {
     match contents {
         BackupContents::Store(file) => store_types::catalog_of(file, path),
         BackupContents::Archives(file) => check(Arc::clone(file), path),

@@ -44,7 +44,7 @@ pub enum Fault {
     UnreachableAddress,
     /// The invite has expired.
     ExpiredInvite,
-    /// A directory belongs to another cluster.
+    /// A directory or a listed founder belongs to another cluster.
     OtherCluster,
     /// The node of a directory was removed from its cluster.
     RemovedNode,
@@ -60,7 +60,7 @@ pub enum Fault {
     UnappliedLog,
     /// Records cannot be converted to the next version of their type.
     StuckConversion,
-    /// A scheduled backup has failed, or is overdue.
+    /// A scheduled backup has failed or is overdue, or a second node continues the same backups.
     FailedBackup,
 }
 

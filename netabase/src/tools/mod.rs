@@ -26,6 +26,7 @@
 //! ```
 
 mod backup;
+mod backup_points;
 mod doctor;
 mod finding;
 mod founders;
@@ -42,6 +43,7 @@ use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
 pub use self::backup::{restore, restore_as, restore_from, restore_from_as, restore_with};
+pub use self::backup_points::{BackupSeries, BackupSpan, list_backups};
 #[cfg(feature = "encryption")]
 pub use self::doctor::examine_encrypted;
 pub use self::doctor::{Examination, diagnose, examine};

@@ -9,7 +9,7 @@ use crate::client::{Shared, ask_health, ask_list};
 use crate::client_server::ManagedNode as _;
 use crate::clock;
 use crate::cluster::tool_message::{Health, StuckRecords, ToolRequest};
-use crate::cluster::{BackupStatus, Stall};
+use crate::cluster::{BackupStatus, FullBackups, Stall};
 use crate::error::{Error, Result};
 use crate::level::Level;
 use crate::network::{ClusterId, Network, PeerConnection};
@@ -100,7 +100,7 @@ async fn ask_all(
                 ask_list(network, peer, Level::THIRD, ToolRequest::Connections),
                 ask_list(network, peer, Level::FIFTH, ToolRequest::Stalls),
                 ask_list(network, peer, Level::FIFTH, ToolRequest::RoundTrips),
-                ask_list(network, peer, Level::FIFTH, ToolRequest::Backups),
+                ask_backups(network, peer),
                 ask_list(network, peer, Level::FIFTH, ToolRequest::LostFiles),
             )
         } else {
@@ -116,9 +116,17 @@ async fn ask_all(
             stalls,
             round_trips,
             lost_files,
-            backups: backups.into_iter().next(),
+            backups,
             clock_offset_ms,
         })
     };
     try_join_all(nodes.into_iter().map(ask)).await
+}
+
+async fn ask_backups(network: &Network, peer: PeerId) -> Option<BackupStatus> {
+    if network.level_with(peer) >= Some(Level::SIXTH) {
+        return ask_list(network, peer, Level::SIXTH, ToolRequest::AllBackups).await.pop();
+    }
+    let mut backups: Vec<FullBackups> = ask_list(network, peer, Level::FIFTH, ToolRequest::Backups).await;
+    backups.pop().map(BackupStatus::from)
 }

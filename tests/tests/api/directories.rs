@@ -14,6 +14,7 @@ mod edited;
 mod encrypted;
 mod eventual;
 mod formats;
+mod increments;
 #[path = "../../fixtures/bin/json.rs"]
 mod json;
 mod migration;

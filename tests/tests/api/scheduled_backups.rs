@@ -35,6 +35,7 @@ impl Machine {
 
     fn files(&self) -> Result<Vec<PathBuf>> {
         let mut files: Vec<_> = self.path("backups").read_dir()?.flatten().map(|file| file.path()).collect();
+        files.retain(|file| file.is_file());
         files.sort();
         Ok(files)
     }

@@ -25,7 +25,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
         "Netabase",
         "forget_history backup backup_to restore restore_from audit content_hash state_hash wait_for_migrations",
     ),
-    // The tests `encryption` check them. A quarter of the seeds here have encrypted disks.
+    // The tests `encryption` and `continuous_backups` check them. A quarter of the seeds here have encrypted disks.
     ("Netabase", "restore_with invite_of_encrypted_copy"),
     ("Netabase", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),

@@ -1,5 +1,6 @@
 //! Nodes as processes, which are killed, suspended, attacked, upgraded, and put on hosts with bad links.
 
+mod buckets;
 mod chain;
 mod cuts;
 mod discovery;

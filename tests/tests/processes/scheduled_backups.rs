@@ -16,7 +16,7 @@ const KILLS: usize = 50;
 const ROOT: &str = "NETABASE_BACKUPS_ROOT";
 const SKEW_S: &str = "NETABASE_BACKUPS_SKEW_S";
 
-struct KillOnDrop(Child);
+pub(crate) struct KillOnDrop(pub(crate) Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {

@@ -1,5 +1,6 @@
 //! Random calls and faults from a seed, and exhaustive models, in this process.
 
+mod backups;
 mod contention;
 mod copy_edits;
 mod corrected_functions;

@@ -1,4 +1,4 @@
-//! Backups through pipes, and the script for nightly backups in `examples/deploy`.
+//! Backups through pipes, and restores of scheduled backups.
 
 use super::*;
 
@@ -98,48 +98,34 @@ async fn the_backup_of_a_directory_has_the_writes_in_its_log_or_fails() -> Resul
     Ok(())
 }
 
-#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs age and rclone: `.ci/run` runs it"]
-async fn the_nightly_script_encrypts_and_removes_old_backups_only_after_a_new_one() -> Result {
-    let cluster = Cluster::start(1, 10).await?;
-    let hash = cluster.cli.content_hash().await?;
-    let [store, key, recipients] = ["store", "key", "recipients"].map(|name| cluster.path(name));
-    Command::new("age-keygen").arg("-o").arg(&key).output().await.expect("age is installed");
-    std::fs::write(&recipients, Command::new("age-keygen").arg("-y").arg(&key).output().await?.stdout)?;
-    std::fs::create_dir(&store)?;
-    for name in ["netabase-old.backup", "netabase-old.backup.age", "other.backup"] {
-        std::fs::File::create(store.join(name))?.set_modified(std::time::UNIX_EPOCH + HOUR)?;
+async fn scheduled_backups_are_listed_and_restored_to_a_time() -> Result {
+    let root = tempfile::tempdir()?;
+    let [node, folder, restored] = ["node", "backups", "restored"].map(|name| root.path().join(name));
+    for id in 0..2 {
+        let db = start::<Bank>(&node).backups(&folder, HOUR, 1).continuous_backup().await?;
+        db.put_record(account(id)).await?;
+        db.shutdown().await?;
     }
+    let cli = Cli::default();
+    let listed = cli.json(&format!("backups {}", folder.display())).await?.remove(0);
+    let last = listed["spans"][0]["last"].as_str().ok_or("no time")?;
+    assert!(cli.text(&format!("backups {}", folder.display())).await?.contains("(the newest)"));
 
-    let programs = Path::new(env!("CARGO_BIN_EXE_netabase")).parent().ok_or("no directory")?;
-    let run = async |invite: &str, recipients: Option<&Path>| -> Result<std::process::Output> {
-        let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/deploy/netabase-backup"));
-        script.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH")?)).env("NETABASE_INVITE", invite);
-        script.env("BACKUP_REMOTE", &store).env("BACKUP_KEEP", "30d").env("RCLONE_CONFIG", cluster.path("none"));
-        Ok(script.envs(recipients.map(|file| ("BACKUP_RECIPIENTS", file))).output().await?)
-    };
-    let stored = |ending: &str| -> Result<Vec<PathBuf>> {
-        Ok(files(&store)?.into_keys().filter(|path| path.extension().is_some_and(|found| found == ending)).collect())
-    };
-    let invite = cluster.cli.invite.as_deref().ok_or("no invite")?;
-    for (invite, recipients) in [("netabase-invite-damaged", &recipients), (invite, &cluster.path("missing"))] {
-        assert!(!run(invite, Some(recipients)).await?.status.success());
-        assert_eq!(stored("age")?, [store.join("netabase-old.backup.age")]);
-    }
+    let restore = format!("restore {} {}", folder.display(), restored.display());
+    cli.fails(&format!("{restore} --before 2001-01-01T00:00:00Z"), 2, "nothing from before that time").await?;
+    cli.fails(&format!("{restore} --before {}", last.trim_end_matches('Z')), 2, "a zone").await?;
+    cli.fails(&format!("{restore} --series 0"), 2, listed["series"].as_str().ok_or("no series")?).await?;
 
-    let output = run(invite, Some(&recipients)).await?;
-    assert!(output.status.success(), "{output:?}");
-    assert_eq!(stored("backup")?, [store.join("other.backup")]);
-    let encrypted = stored("age")?;
-    assert_eq!(encrypted.len(), 1);
-    let refused = restore(&cluster, &std::fs::read(&encrypted[0])?, "refused").await?;
-    assert!(String::from_utf8(refused.stderr)?.contains("age --decrypt"));
-    let decrypted = Command::new("age").args(["--decrypt", "--identity"]).args([&key, &encrypted[0]]).output().await?;
-    assert_eq!(restored_hash(&cluster, &decrypted.stdout, "decrypted").await?, hash);
+    // The last moment before the second run has stopped, as a clock one hour ahead of UTC shows it.
+    let local =
+        humantime::format_rfc3339_millis(humantime::parse_rfc3339(last)? + HOUR - Duration::from_millis(1)).to_string();
+    let earlier = cli.json(&format!("{restore} --before {}", local.replace('Z', "+01:00"))).await?.remove(0);
+    assert_eq!((&earlier["records"]["account"], &earlier["series"]), (&1.into(), &listed["series"]));
 
-    // The unit of 0.1.2 names no recipients.
-    assert!(String::from_utf8(run(invite, None).await?.stderr)?.contains("not encrypted"));
-    assert_eq!(restored_hash(&cluster, &std::fs::read(&stored("backup")?[0])?, "plain").await?, hash);
+    std::fs::remove_dir_all(&restored)?;
+    let text = cli.text(&restore).await?;
+    assert!(text.contains("The state of 20") && text.contains("at round "), "{text}");
+    assert_eq!(start::<Bank>(&restored).await?.count(Account::all()).await?, 2);
     Ok(())
 }

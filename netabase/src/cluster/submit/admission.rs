@@ -14,6 +14,8 @@ pub(super) struct Admission {
     pub(super) retired: bool,
     /// The error for new commands, if they are refused at the moment.
     pub(super) refusal: Option<ErrorFactory>,
+    /// The error for the writes of users, if they are refused at the moment. Members can still join.
+    pub(super) write_refusal: Option<ErrorFactory>,
     /// Why the disk has no room for more records.
     pub(super) lack_of_space: Option<String>,
     /// The error while no command can make progress at all.
@@ -33,6 +35,11 @@ impl Admission {
         if let Some(refusal) = self.stall_error.as_ref().or(self.refusal.as_ref()) {
             return Err(refusal());
         }
+        let is_write =
+            matches!(action, Action::Write(_) | Action::Transact(_) | Action::TakeNumber(_) | Action::Removal(_));
+        if is_write && let Some(refusal) = &self.write_refusal {
+            return Err(refusal());
+        }
         match &self.lack_of_space {
             Some(reason) if action.stores_records() => Err(Error::Storage { reason: reason.clone(), source: None }),
             _ => Ok(()),
@@ -43,7 +50,7 @@ impl Admission {
         if self.retired {
             return Some(Error::ShutDown);
         }
-        self.refusal.as_ref().map(|refusal| refusal())
+        self.refusal.as_ref().or(self.write_refusal.as_ref()).map(|refusal| refusal())
     }
 
     /// Returns the error for a command that fails without a quorum.

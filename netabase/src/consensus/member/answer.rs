@@ -251,6 +251,8 @@ impl ConsensusTask {
 
     /// Handles a peer's greeting, or its answer to the greeting of this node.
     pub(super) fn on_greeting(&mut self, peer: PeerId, theirs: &Greeting) -> Result<()> {
+        self.rivals.on_greeting(&self.context, self.membership.addresses(), peer, theirs.cluster);
+        self.rivals.enforce(&self.context, self.membership.addresses(), &self.submitter);
         self.snapshot_server.on_applied(peer, theirs.applied);
         self.context.deliveries().on_greeting(&peer);
         if let Some(reason) = self.peers.on_greeting(&self.context, peer, theirs) {

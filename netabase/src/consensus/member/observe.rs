@@ -37,7 +37,8 @@ impl ConsensusTask {
             self.installer.on_applied();
         }
         let seen = self.observation(now, pace);
-        let verdict = self.stall_detector.observe(now, &seen);
+        let mut verdict = self.stall_detector.observe(now, &seen);
+        verdict.stalls.extend(self.rivals.enforce(&self.context, self.membership.addresses(), &self.submitter));
         self.submitter.patience.set_step(pace.step);
         if let Some(until) = verdict.wait_until {
             self.submitter.patience.extend(until);

@@ -11,7 +11,10 @@ use crate::error::Result;
 use crate::machine::Rehearsals;
 use crate::migrations::Migrations;
 use crate::network::{Identity, IdentityInternal as _};
-use crate::node::{BackedUpNode, Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata};
+use crate::node::{
+    BackedUpNode, Node, NodeParts, Options, RowObservers, Volume, apply_invite, leave_cluster, read_used_metadata,
+    restore_if_empty,
+};
 use crate::schema::{Catalog, Schema};
 use crate::storage::StoreKind;
 
@@ -240,6 +243,7 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
     let in_directory = |error| in_directory(&options.data_dir, error);
     let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
+    restore_if_empty(&options, backups.as_ref(), &catalog).await?;
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, memory, options.encryption.clone())?);
     if options.cluster.recover_alone.is_some() {
         read_used_metadata(&*volume).map_err(in_directory)?;
@@ -286,6 +290,7 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
         network_limits: options.network_limits,
         tuning: options.tuning,
         client_rules: options.cluster.client_rules,
+        observers: RowObservers::of(backups.as_ref()),
         announces_recall_secret: true,
     };
     let node = Node::start(node_parts).await.map_err(in_directory)?;
@@ -297,6 +302,7 @@ pub(super) async fn start_member(options: Options, catalog: Catalog) -> Result<A
             node.joined(role).await?;
         }
         node.caught_up().await?;
+        node.met_founders().await;
     }
     if let Some(plan) = backups {
         node.backups.start(plan, BackedUpNode::Member(Arc::downgrade(&node))).await?;

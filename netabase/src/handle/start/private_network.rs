@@ -92,6 +92,8 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
     let backups = options.backup_plan()?;
     let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
+    #[cfg(feature = "paxos")]
+    crate::node::restore_if_empty(&options, backups.as_ref(), &catalog).await?;
     let disk = Directory::open(&options.data_dir, memory, options.encryption.clone())?;
     #[cfg(feature = "paxos")]
     crate::node::check_restored(&disk)?;
@@ -108,6 +110,8 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         network_limits: options.network_limits,
         scrub_interval: options.tuning.scrub_interval,
         history: options.tuning.history,
+        #[cfg(feature = "paxos")]
+        observers: crate::node::RowObservers::of(backups.as_ref()),
     };
     let node = PrivateNode::start(parts).await?;
     #[cfg(feature = "paxos")]

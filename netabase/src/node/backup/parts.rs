@@ -13,6 +13,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::room::limit_view;
 use crate::directory::Disk;
 use crate::machine::ArchiveSource;
@@ -32,12 +34,30 @@ pub(super) const STREAM_HEAD: &[u8; HEADER_BYTES as usize] = b"netabase backup, 
 pub(in crate::node) const LEFT_OUT: &[u8] = &[layout::SPACE_SESSION, layout::SPACE_ROSTER];
 
 /// The two kinds of records in a backup.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BackupParts<T> {
     /// The records that the members of a cluster replicate through the log.
     pub(crate) replicated: Option<T>,
     /// The records with `consistency = "eventual"`.
     pub(crate) eventual: Option<T>,
+}
+
+impl<T> BackupParts<T> {
+    pub(crate) fn map<'p, U>(&'p self, mut convert: impl FnMut(&'p T) -> U) -> BackupParts<U> {
+        BackupParts {
+            replicated: self.replicated.as_ref().map(&mut convert),
+            eventual: self.eventual.as_ref().map(convert),
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.replicated.iter().chain(&self.eventual)
+    }
+
+    /// Returns whether both have the same kinds of records, and the condition holds for each kind.
+    pub(crate) fn all_with<U>(&self, other: &BackupParts<U>, holds: impl Fn(&T, &U) -> bool) -> bool {
+        self.map(|_| ()) == other.map(|_| ()) && self.iter().zip(other.iter()).all(|(ours, theirs)| holds(ours, theirs))
+    }
 }
 
 /// The rows for an archive, and the id of the cluster or the copy that they come from.
@@ -51,7 +71,7 @@ impl BackupParts<BackupSource> {
 
     /// Makes the backup fail before it fills the disk of its running node.
     pub(super) fn limited_by(self, disk: Arc<dyn Disk>) -> Self {
-        for (_, source) in self.replicated.iter().chain(&self.eventual) {
+        for (_, source) in self.iter() {
             limit_view(&disk, source);
         }
         self
@@ -113,9 +133,14 @@ impl BackupParts<FilePart> {
 }
 
 /// Returns the hash that stands for an id in a backup. The keys with which members find each other in a DHT derive from the id.
-fn label(id: ClusterId) -> [u8; 16] {
+pub(crate) fn label(id: ClusterId) -> [u8; 16] {
     let hash = blake3::derive_key("netabase source of a backup v1", &id.0);
     std::array::from_fn(|at| hash[at])
+}
+
+/// Returns that hash as the notes of a series have it.
+pub(crate) fn label_text(label: [u8; 16]) -> String {
+    data_encoding::HEXLOWER.encode(&label)
 }
 
 fn read<const N: usize>(file: &RandomAccessFile, at: u64) -> Result<[u8; N], ArchiveError> {

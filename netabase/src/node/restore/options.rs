@@ -3,9 +3,12 @@
 use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use crate::backup_encryption::BackupIdentity;
 use crate::network::Identity;
+use crate::node::backup_place::{BackupPlace, Name, Wanted, is_url};
+use crate::node::store_file::StoreFile;
 use crate::sealing::Encryption;
 #[cfg(feature = "encryption")]
 use crate::sealing::EncryptionKey;
@@ -14,18 +17,43 @@ use crate::sealing::EncryptionKey;
 #[must_use = "pass this to `restore_with`"]
 pub struct Restore {
     pub(super) source: RestoreSource,
+    pub(super) wanted: Wanted,
     pub(super) identity: Option<Identity>,
     pub(super) encryption: Encryption,
     pub(super) backup_identity: Option<BackupIdentity>,
+    /// Whether the directory may already have the key of its node.
+    pub(super) keeps_key: bool,
 }
 
 pub(super) enum RestoreSource {
     File(PathBuf),
     Reader(Box<dyn Read + Send>),
+    Scheduled(BackupPlace),
+    /// One full backup in a bucket.
+    Object(BackupPlace, Name),
+}
+
+impl RestoreSource {
+    /// Finds out what a path is. May block.
+    pub(super) fn resolve(self) -> Self {
+        let RestoreSource::File(path) = self else { return self };
+        if is_url(&path) {
+            let object = path.to_str().and_then(|url| url.rsplit_once('/'));
+            return match object.and_then(|(place, name)| Some((place, Name::parse(name).filter(Name::is_full)?))) {
+                Some((place, name)) => RestoreSource::Object(place.into(), name),
+                None => RestoreSource::Scheduled(path.into()),
+            };
+        }
+        if path.is_dir() && !StoreFile::is_at(&path) {
+            RestoreSource::Scheduled(path.into())
+        } else {
+            RestoreSource::File(path)
+        }
+    }
 }
 
 impl Restore {
-    /// Reads this file, as [`Netabase::restore`](crate::Netabase::restore) does.
+    /// Reads this file, folder or URL, as [`Netabase::restore`](crate::Netabase::restore) does.
     pub fn file(backup: impl AsRef<Path>) -> Self {
         Restore::of(RestoreSource::File(backup.as_ref().to_owned()))
     }
@@ -35,8 +63,52 @@ impl Restore {
         Restore::of(RestoreSource::Reader(Box::new(backup)))
     }
 
-    fn of(source: RestoreSource) -> Self {
-        Restore { source, identity: None, encryption: Encryption::OFF, backup_identity: None }
+    /// Reads the newest complete state in the folder or the bucket of [scheduled backups](crate::Start::backups).
+    ///
+    /// If a part is missing or damaged, it restores the last state before that, and says so in [`Restored::warnings`](crate::Restored::warnings).
+    /// With increments, the [history](crate::docs::storage#the-history) begins empty. The disk needs room for a copy of what is downloaded.
+    ///
+    /// ```no_run
+    /// # use std::time::{Duration, SystemTime};
+    /// # use netabase::prelude::*;
+    /// # #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, NetabaseSchema)]
+    /// # struct Account { #[netabase(key)] id: u64 }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> netabase::Result<()> {
+    /// let mistake = SystemTime::now() - Duration::from_secs(600);
+    /// let backup = netabase::Restore::scheduled("s3://backups/accounts").before(mistake);
+    /// let restored = Netabase::<Account>::restore_with(backup, "/var/lib/accounts").await?;
+    /// println!("{:?} as of {:?}", restored.records, restored.time);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn scheduled(place: impl Into<BackupPlace>) -> Self {
+        Restore::of(RestoreSource::Scheduled(place.into()))
+    }
+
+    pub(super) fn of(source: RestoreSource) -> Self {
+        Restore {
+            source,
+            wanted: Wanted::default(),
+            identity: None,
+            encryption: Encryption::OFF,
+            backup_identity: None,
+            keeps_key: false,
+        }
+    }
+
+    /// Chooses the last state of scheduled backups that has no write from this time on, by the clock of their node. It may also lack the
+    /// writes of up to one interval before, or with a continuous backup those of one delay.
+    pub fn before(mut self, time: SystemTime) -> Self {
+        self.wanted.before = Some(time);
+        self
+    }
+
+    /// Chooses among the scheduled backups of one node only. The id is in the names of their files. A restore asks for it if the place
+    /// has several databases, as after a node has lost its disk and started empty.
+    pub fn series(mut self, id: impl Into<String>) -> Self {
+        self.wanted.series = Some(id.into());
+        self
     }
 
     /// Gives the directory to a node that keeps its key apart from it, and starts with this [`identity`](crate::Start::identity). By

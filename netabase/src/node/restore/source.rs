@@ -5,8 +5,11 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::Restored;
+use super::increments::Increments;
 use crate::backup_encryption::{BackupIdentity, decrypted};
 use crate::error::{Error, ErrorInternal as _, Result};
+use crate::node::backup_place::Origin;
 use crate::node::store_file::StoreFile;
 use crate::sealing::Encryption;
 use crate::storage::archive::{self, CHUNK_BYTES, RandomAccessFile};
@@ -17,6 +20,18 @@ pub(crate) struct OpenBackup {
     /// For messages.
     pub(crate) path: PathBuf,
     pub(crate) contents: BackupContents,
+    /// `None` if there are none.
+    pub(super) increments: Option<Increments>,
+    /// `None` if only the backup itself tells.
+    pub(super) origin: Option<Origin>,
+    /// What is known before the rows are read.
+    pub(super) report: Restored,
+}
+
+impl OpenBackup {
+    pub(super) fn new(path: PathBuf, contents: BackupContents) -> Self {
+        OpenBackup { path, contents, increments: None, origin: None, report: Restored::default() }
+    }
 }
 
 pub(crate) enum BackupContents {
@@ -35,7 +50,7 @@ impl SourceKeys {
     pub(super) fn open_file(&self, path: PathBuf) -> Result<OpenBackup> {
         if StoreFile::is_at(&path) {
             let store = StoreFile::open_any(&path, &self.encryption)?;
-            return Ok(OpenBackup { path, contents: BackupContents::Store(store) });
+            return Ok(OpenBackup::new(path, BackupContents::Store(store)));
         }
 
         let failed =
@@ -80,7 +95,7 @@ impl SourceKeys {
         } else {
             BackupContents::Archives(file)
         };
-        Ok(OpenBackup { path, contents })
+        Ok(OpenBackup::new(path, contents))
     }
 }
 

@@ -1,65 +1,101 @@
-//! The values of the option `backups`.
+//! The values of the option `backups`, and of those that depend on it.
 
-use std::path::{self, Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backup_encryption::{BackupEncryption, MUST_CHOOSE};
+use super::continuous::Collectors;
+use crate::backup_encryption::{BackupEncryption, BackupIdentity, MUST_CHOOSE};
 use crate::error::{Error, Result};
+use crate::node::backup_place::{BackupPlace, Origin, Place, invalid};
+use crate::storage::RowObserver;
 
 /// The names of the files have whole seconds.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct BackupOptions {
-    pub(crate) folder: PathBuf,
+    pub(crate) timetable: Option<Timetable>,
+    pub(crate) is_continuous: bool,
+    pub(crate) restores_itself: bool,
+    pub(crate) identity: Option<BackupIdentity>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Timetable {
+    pub(crate) place: BackupPlace,
     pub(crate) interval: Duration,
     pub(crate) keep: usize,
 }
 
-/// Valid options. The paths are absolute, since the program may change its working directory.
+/// Valid options.
 #[derive(Debug)]
 pub(crate) struct BackupPlan {
-    pub(super) folder: PathBuf,
-    pub(super) data_dir: PathBuf,
+    pub(in crate::node) place: Place,
+    data_dir: Option<PathBuf>,
     pub(super) interval: Duration,
     pub(super) keep: usize,
-    pub(super) encryption: BackupEncryption,
+    pub(in crate::node) encryption: BackupEncryption,
+    pub(in crate::node) restores_itself: bool,
+    /// `None` unless the backup is continuous.
+    pub(super) collectors: Option<Arc<Collectors>>,
+    pub(super) delay: Duration,
+}
+
+/// What the stores of a node report their rounds to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RowObservers {
+    pub(in crate::node) replicated: Option<Arc<dyn RowObserver>>,
+    pub(in crate::node) eventual: Option<Arc<dyn RowObserver>>,
 }
 
 impl BackupOptions {
-    /// Checks the values. Does not access the folder: a network share that is down must not prevent a start.
-    pub(crate) fn plan(&self, data_dir: &Path, encryption: Option<BackupEncryption>) -> Result<BackupPlan> {
+    /// Checks the values. Does not access the place: one that is down must not prevent a start. A simulated node has no `data_dir`.
+    pub(crate) fn plan(
+        &self,
+        data_dir: Option<&Path>,
+        encryption: Option<BackupEncryption>,
+        delay: Duration,
+    ) -> Result<Option<BackupPlan>> {
+        if self.identity.is_some() && !self.restores_itself {
+            let reason = "only `restore_if_empty` uses it: add that, or keep the identity away from this node".into();
+            return Err(Error::Configuration { option: "backup_identity", reason });
+        }
+        let Some(Timetable { place, interval, keep }) = &self.timetable else {
+            let dependent = [("continuous_backup", self.is_continuous), ("restore_if_empty", self.restores_itself)];
+            let Some((option, _)) = dependent.into_iter().find(|(_, is_set)| *is_set) else { return Ok(None) };
+            return Err(Error::Configuration { option, reason: "it needs a folder or a bucket: add `backups`".into() });
+        };
+
         let encryption = encryption.ok_or_else(|| invalid(MUST_CHOOSE.to_owned()))?;
-        let BackupOptions { interval, keep, .. } = *self;
-        if interval < INTERVAL_MIN {
+        if *interval < INTERVAL_MIN {
             return Err(invalid(format!("the interval is {interval:?}: set it to a second or more")));
         }
-        if keep == 0 {
+        if *keep == 0 {
             return Err(invalid("it would keep no backup: keep at least 1".into()));
         }
-
-        let folder = absolute(&self.folder)?;
-        if folder.to_str().is_none() {
-            return Err(invalid(format!("`{}` is not valid UTF-8: choose another folder", folder.display())));
-        }
-
-        let data_dir = absolute(data_dir)?;
-        let stays_inside = |rest: &Path| rest.components().all(|part| part != Component::ParentDir);
-        if folder.strip_prefix(&data_dir).is_ok_and(stays_inside) {
-            return Err(invalid(format!(
-                "`{}` is in the data directory, which a repair replaces: choose a folder outside of it",
-                folder.display()
-            )));
-        }
-        Ok(BackupPlan { folder, data_dir, interval, keep, encryption })
+        Ok(Some(BackupPlan {
+            place: place.open(data_dir)?,
+            data_dir: data_dir.map(Path::to_owned),
+            interval: *interval,
+            keep: *keep,
+            encryption,
+            restores_itself: self.restores_itself,
+            collectors: self.is_continuous.then(|| Arc::new(Collectors::default())),
+            delay,
+        }))
     }
 }
 
-fn absolute(path: &Path) -> Result<PathBuf> {
-    path::absolute(path)
-        .map_err(|error| invalid(format!("the path `{}` is invalid ({error}): name a folder", path.display())))
+impl BackupPlan {
+    pub(super) fn origin(&self) -> Option<Origin> {
+        Origin::read(self.data_dir.as_ref()?)
+    }
 }
 
-fn invalid(reason: String) -> Error {
-    Error::Configuration { option: "backups", reason }
+impl RowObservers {
+    pub(crate) fn of(plan: Option<&BackupPlan>) -> Self {
+        let Some(collectors) = plan.and_then(|plan| plan.collectors.as_ref()) else { return RowObservers::default() };
+        RowObservers { replicated: Some(collectors.replicated.clone()), eventual: Some(collectors.eventual.clone()) }
+    }
 }

@@ -5,10 +5,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use crate::directory::Disk;
 use crate::error::{Error, Result};
 use crate::eventual::ExchangedRecords;
-use crate::network::Network;
-use crate::node::backup::{BackupParts, BackupSource};
+use crate::network::{ClusterId, Network};
+use crate::node::backup::{BackupParts, BackupSource, label, label_text};
 use crate::node::{Node, PrivateNode};
 use crate::tasks::time;
 
@@ -39,6 +40,29 @@ impl BackedUpNode {
             hasher.update(&eventual.records.copy().0);
         }
         Ok(hasher.finalize().to_hex()[..SERIES_DIGITS].to_owned())
+    }
+
+    /// Returns the label that the first archive of its backups has.
+    pub(super) fn label(&self) -> Result<String> {
+        let id = match self {
+            BackedUpNode::Member(node) => running(node)?.cluster,
+            BackedUpNode::Private { node, .. } => running(node)?.eventual.exchanged()?.records.copy(),
+        };
+        Ok(label_text(label(id)))
+    }
+
+    /// Returns the label of the cluster that this node has left with `recover_alone`.
+    pub(super) fn recovered_from(&self) -> Result<Option<String>> {
+        let BackedUpNode::Member(node) = self else { return Ok(None) };
+        let left = running(node)?.recovery.as_ref().and_then(|recovery| ClusterId::parse(&recovery.left));
+        Ok(left.map(|left| label_text(label(left))))
+    }
+
+    pub(super) fn disk(&self) -> Result<Weak<dyn Disk>> {
+        match self {
+            BackedUpNode::Member(node) => Ok(Arc::downgrade(&(running(node)?.volume()? as Arc<dyn Disk>))),
+            BackedUpNode::Private { node, .. } => Ok(running(node)?.disk.clone()),
+        }
     }
 
     /// Waits while a new node fetches the eventually consistent records. Otherwise its only backup would be empty for an interval.

@@ -54,6 +54,7 @@ pub(super) async fn run(
     let history = node_parts.tuning.history;
     let me = crate::consensus::member_id(&node_parts.identity.peer_id());
     let store_kind = node_parts.store;
+    let observer = node_parts.observers.eventual.clone();
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
     let opened = match find_cluster(&mut node_parts).await {
         Ok(arrival) => node_parts.open(arrival, &damage.reports).await,
@@ -136,6 +137,7 @@ pub(super) async fn run(
             engine,
             history,
             history_room,
+            observer,
             memory: volume.memory().clone(),
             disk: volume.clone(),
             network: network.clone(),

@@ -13,6 +13,7 @@ use crate::handle::ClientRules;
 use crate::memory::NODE_DEFAULT_BYTES_MAX;
 use crate::migrations::{Migrations, StepList};
 use crate::network::Links;
+use crate::node::{BackupOptions, BackupPlace, Timetable};
 use crate::node::{StoredMetadata, Tuning};
 use crate::rights::Rules;
 use crate::schema::{Catalog, Schema};
@@ -51,6 +52,7 @@ pub struct Setup<S: Schema> {
     store: StoreKind,
     client_rules: Option<Arc<Rules>>,
     steps: StepList,
+    backups: BackupOptions,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -65,6 +67,7 @@ impl<S: Schema> Setup<S> {
             store: StoreKind::Redb,
             client_rules: None,
             steps: StepList::default(),
+            backups: BackupOptions::default(),
             schema: PhantomData,
         }
     }
@@ -115,8 +118,17 @@ impl<S: Schema> Setup<S> {
         self
     }
 
+    /// Gives each node a continuous backup. For the tests of this repository.
+    #[doc(hidden)]
+    pub fn continuous_backups(mut self, place: BackupPlace, interval: std::time::Duration, keep: usize) -> Self {
+        self.backups.timetable = Some(Timetable { place, interval, keep });
+        self.backups.is_continuous = true;
+        self
+    }
+
     async fn run(self) -> Result<Cluster<S>> {
-        let Setup { voters, over_sockets, seed, tuning, memory_bytes, store, client_rules, steps, schema } = self;
+        let Setup { voters, over_sockets, seed, tuning, memory_bytes, store, client_rules, steps, backups, schema } =
+            self;
         let is_simulated = World::current().is_some();
         if over_sockets && is_simulated {
             let reason =
@@ -133,6 +145,7 @@ impl<S: Schema> Setup<S> {
         let mut cluster = Cluster {
             catalog,
             steps,
+            backups,
             network,
             tuning,
             memory_bytes,

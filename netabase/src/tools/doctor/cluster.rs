@@ -66,7 +66,11 @@ fn stalls(survey: &Survey, earlier: &[Finding]) -> Vec<Finding> {
 }
 
 fn of_stall(Stall { node, cause }: Stall) -> Finding {
-    let fault = if matches!(cause, StallCause::OpenRound { .. }) { Fault::OpenRound } else { Fault::StalledNode };
+    let fault = match cause {
+        StallCause::OpenRound { .. } => Fault::OpenRound,
+        StallCause::OtherCluster => Fault::OtherCluster,
+        _ => Fault::StalledNode,
+    };
     let advice = match cause {
         StallCause::HungDisk => {
             "Check its disk, and keep the other voters running. It continues by itself when the fsync returns."
@@ -85,6 +89,7 @@ fn of_stall(Stall { node, cause }: Stall) -> Finding {
             "Wait, and do not restart it: it continues when the flush ends. If that happens often, give it a disk with more IOPS, use \
              ascending keys, or lower `Tuning::write_buffer_bytes` for shorter flushes."
         }
+        StallCause::OtherCluster => StallCause::ONE_CLUSTER,
         StallCause::NotCatchingUp | StallCause::NoVotes => {
             "Keep the other voters running. If its lag in `netabase members` does not shrink, check its log, its disk and its link."
         }

@@ -19,6 +19,8 @@ const FORMATS: &[(&str, &str)] = &[
     ("log", "consensus/log/layout.rs"),
     ("snapshot", "storage/archive.rs"),
     ("backup", "node/backup/parts.rs"),
+    ("increment", "node/backup/increment.rs"),
+    ("note of a series", "node/backup_place/note.rs"),
     ("eventual records", "eventual/layout.rs"),
     ("encrypted files", "sealing/head.rs"),
     ("folds", "eventual/local_copy/merged/folds.rs"),
@@ -41,6 +43,7 @@ const OPENED: &[&str] = &[
     "grown-killed.tar.gz",
     "grown.tar.gz",
     "half-switched.tar.gz",
+    "increments.tar.gz",
     "installing.tar.gz",
     "json.tar.gz",
     "messages",
@@ -81,6 +84,16 @@ fn stored_numbers(release: &str) -> BTreeMap<&'static str, u32> {
     numbers.extend(unpack(release, "folded").map(|_| ("folds", 1)));
     let encrypted = unpack(release, "encrypted");
     numbers.extend(encrypted.map(|files| ("encrypted files", number_at(&read(files.path().join("store")), 8))));
+    if let Some(files) = unpack(release, "increments") {
+        let first = |folder: PathBuf, ending| {
+            names_in(&folder).iter().find(|name| name.ends_with(ending)).map(|name| read(folder.join(name)))
+        };
+        let increment = first(files.path().join("backups"), ".increment").expect("the fixture has an increment");
+        let note = first(files.path().join("backups/.series"), ".json").expect("the fixture has a note");
+        let note: serde_json::Value = serde_json::from_slice(&note).expect("a note is JSON");
+        numbers.insert("increment", number_at(&increment, 8));
+        numbers.extend(note["format"].as_u64().map(|format| ("note of a series", format as u32)));
+    }
     // A commit that has only added an encoding of values has only the fixture for that.
     let Some(cluster) = unpack(release, "founded") else { return numbers };
     // bincode encodes a number below 251 as one byte.

@@ -9,7 +9,7 @@
 //! | write buffer | 8 | 128 MiB | the rows that wait for a flush, and those of the running one | writes wait |
 //! | queues | 3 | 48 MiB | the leader's queue, commands of clients, bulk calls, unread messages, votes that wait for the store | senders wait |
 //! | queries | 3 | 128 MiB | sorts, their results between two pages, and the rows of an index that is not built yet | sorts wait or read values again, and rows move to a file |
-//! | sync | 2 | 128 MiB | joins, bases of patches, the lists and vectors of devices, the rights of watches | they are read or sent again |
+//! | sync | 2 | 128 MiB | joins, bases of patches, the lists and vectors of devices, the rights of watches, the rows for the next increment of a backup | they are read or sent again |
 //! | allocator | 6 | | memory that is freed, but not given back yet, and pages that are partly in use | it is given back |
 
 use super::machine;
@@ -39,6 +39,9 @@ const MODEST_BYTES: usize = 192 * MIB;
 
 /// Writes that are durable only after their flush gain nothing from larger ones.
 const BATCH_BYTES_MAX: usize = 8 * MIB;
+
+/// Two full rounds.
+const COLLECTED_BYTES_MIN: usize = 8 * MIB;
 
 /// A part of the budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,6 +168,11 @@ impl Budget {
     /// Returns the size of the rows in one commit of a `Store`, or of eventually consistent records.
     pub fn batch_bytes(self) -> usize {
         (self.share_of(Part::WriteBuffer) / 4).min(BATCH_BYTES_MAX)
+    }
+
+    /// Returns the size of the changed rows that one store may keep for a continuous backup.
+    pub fn collected_bytes(self) -> usize {
+        (self.share_of(Part::Sync) / self.stores).max(COLLECTED_BYTES_MIN)
     }
 
     /// Returns the size of the records that one bulk call, or the pushes to one peer, may have in flight. They exist in three forms:

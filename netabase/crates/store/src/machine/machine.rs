@@ -464,6 +464,10 @@ impl Machine {
         &self.store
     }
 
+    pub fn set_observer(&mut self, observer: Option<Arc<dyn crate::storage::RowObserver>>) {
+        self.store.set_observer(observer);
+    }
+
     /// Returns the rows of all applied rounds, for reading. Their sessions are those of the last flush.
     pub fn into_store(self) -> Store {
         self.store

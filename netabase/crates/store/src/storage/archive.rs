@@ -20,6 +20,7 @@ use bytes::Bytes;
 use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 
+pub use self::later_rows::LaterRows;
 pub use self::part::FilePart;
 pub use self::source::{ArchiveSource, HeldView};
 pub use self::writer::{IndexedArchive, WrittenArchive, write_chunk};
@@ -296,6 +297,7 @@ pub fn check(file: &dyn StorageBackend, should_continue: &dyn Fn() -> bool) -> R
     Ok(rows.header)
 }
 
+mod later_rows;
 mod part;
 mod source;
 mod writer;

@@ -13,6 +13,7 @@ use super::inline_key::InlineKey;
 use super::kept_rows::KeptRows;
 use super::layout;
 use super::numbers::{RemovedNumbers, raise_counter};
+use super::observer::{ObservedRound, RowObserver};
 use super::overlay::Overlay;
 use super::scan::Scan;
 use super::sum::Sum;
@@ -21,7 +22,7 @@ use crate::Error;
 use crate::schema::RecordId;
 
 /// Approximate memory of a row in an overlay, in addition to its bytes: two handles and a share of a tree node.
-pub(super) const ROW_OVERHEAD_BYTES: usize = 128;
+pub const ROW_OVERHEAD_BYTES: usize = 128;
 
 /// The size of the rounds that no flush has taken yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -121,6 +122,7 @@ pub struct Draft<'s> {
     counts: CountChanges,
     table: &'s mut ChangeTable,
     unflushed: &'s mut Unflushed,
+    observer: Option<&'s dyn RowObserver>,
     undo: Option<Undo>,
     read_at_ms: Option<u64>,
     /// `None` if the store does not keep them.
@@ -142,6 +144,7 @@ impl<'s> Draft<'s> {
         views: &'s Views,
         table: &'s mut ChangeTable,
         unflushed: &'s mut Unflushed,
+        observer: Option<&'s dyn RowObserver>,
         keeps_removed_numbers: bool,
     ) -> Self {
         let below = views.read();
@@ -159,6 +162,7 @@ impl<'s> Draft<'s> {
             below,
             table,
             unflushed,
+            observer,
         }
     }
 
@@ -242,10 +246,13 @@ impl<'s> Draft<'s> {
     pub fn install(mut self, round: u64) -> Result<(), Error> {
         self.count_removed_numbers()?;
         let has_removal = self.may_have_removal && self.get(layout::REMOVAL_KEY)?.is_some();
-        let Draft { views, below, mut pending, changes, sum, counts, table, unflushed, .. } = self;
+        let Draft { views, below, mut pending, changes, sum, counts, table, unflushed, observer, .. } = self;
         unflushed.changes += table.append(round, &changes, &below.layers, &mut pending)?;
         unflushed.writes += changes.count();
         below.corrections.on_round(round, &pending);
+        if let Some(observer) = observer {
+            observer.on_round(ObservedRound { round, sum, rows: &pending, before: &below.layers });
+        }
         drop(below);
         let mut newest = views.write();
         debug_assert!(round > newest.applied, "rounds are installed in order");

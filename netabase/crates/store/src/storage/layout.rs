@@ -51,15 +51,16 @@ pub const SPACE_RECORD: u8 = 0x01;
 pub const SPACE_SESSION: u8 = 0x03;
 pub const SPACE_REQUEST: u8 = 0x04;
 pub(super) const SPACE_INDEX: u8 = 0x02;
-pub(super) const SPACE_CHANGE: u8 = 0x05;
+pub const SPACE_CHANGE: u8 = 0x05;
 pub const SPACE_ROSTER: u8 = 0x06;
-const SPACE_VERSION: u8 = 0x07;
+pub const SPACE_VERSION: u8 = 0x07;
 /// The expiry clock, the counters of generated keys, and a large removal.
-pub(crate) const SPACE_CLOCK: u8 = 0x08;
+pub const SPACE_CLOCK: u8 = 0x08;
 /// Only in a copy of eventually consistent records: see `eventual::layout`.
 pub const SPACE_TIMESTAMP: u8 = 0x09;
+pub const SPACE_FOLD: u8 = 0x16;
 pub const SPACE_LATER_WRITE: u8 = 0x1f;
-const SPACE_META: u8 = 0x0f;
+pub const SPACE_META: u8 = 0x0f;
 
 /// `FORMAT` as BE4.
 pub(super) const META_FORMAT: &str = "format";

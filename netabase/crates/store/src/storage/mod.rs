@@ -47,6 +47,7 @@ mod marks;
 mod memory;
 mod named;
 mod numbers;
+mod observer;
 #[cfg(target_family = "wasm")]
 pub mod opfs;
 mod overlay;
@@ -86,7 +87,7 @@ pub use self::changes::{Changes, HISTORY_STEP_BYTES, Surroundings};
 pub use self::compact::own_file::open_own_file;
 pub use self::compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
 pub use self::disk_full::{DiskFullPolicy, OverflowFile};
-pub use self::draft::{Draft, Unflushed, WriteSet};
+pub use self::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed, WriteSet};
 pub use self::engine::{Engine, Rows as EngineRows, Snapshot, StoreError, Urgency, Usage};
 pub use self::file_lock::{FileLock, retry_while_locked};
 #[cfg(feature = "fjall")]
@@ -101,6 +102,7 @@ pub use self::marks::{Mark, PendingRemoval, RemovalPhase, Ticket};
 pub use self::memory::MemoryEngine;
 pub use self::named::NamedFile;
 pub use self::numbers::{KEPT_NUMBER_MAX, as_number};
+pub use self::observer::{ObservedRound, RowObserver};
 pub use self::patch::{Base, Patch};
 pub use self::patched::PatchedEngine;
 pub use self::preparation::{Preparation, StepFailure};

@@ -162,6 +162,11 @@ impl ScratchFolder {
         Ok(Arc::new(UnsyncedFile(file_backend(file)?)))
     }
 
+    /// The same with the encryption of this folder.
+    pub fn create_contents(&self) -> Result<RandomAccessFile, StoreError> {
+        Ok(super::Contents::open(self.create_file()?, &self.encryption)?.file)
+    }
+
     pub(super) fn create_engine(&self, cache_bytes: usize, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
         Ok(Arc::new(RedbEngine::open_cached(SharedFile(self.create_file()?), cache_bytes, memory, &self.encryption)?))
     }

@@ -20,6 +20,7 @@ use super::flush::{Spill, SpillDone};
 use super::gaps::Gaps;
 use super::inline_key::InlineKey;
 use super::layout::{ROUND_MAX, applied_row};
+use super::observer::RowObserver;
 use super::overlay::Overlay;
 use super::pruning::{PruningRule, SharedRoom};
 use super::scratch::ScratchFolder;
@@ -47,6 +48,7 @@ pub struct Store {
     durable_counts: Arc<RecordCounts>,
     keeps_removed_numbers: bool,
     usage: Option<Usage>,
+    observer: Option<Arc<dyn RowObserver>>,
 }
 
 impl Store {
@@ -125,6 +127,7 @@ impl Store {
             durable_sum: sum,
             durable_counts: counts,
             keeps_removed_numbers: false,
+            observer: None,
         })
     }
 
@@ -261,7 +264,25 @@ impl Store {
 
     /// Starts a new round. Readers see nothing of it before it is installed. Dropping the draft discards it.
     pub fn draft(&mut self) -> Draft<'_> {
-        Draft::new(&self.views, &mut self.changes, &mut self.unflushed, self.keeps_removed_numbers)
+        Draft::new(
+            &self.views,
+            &mut self.changes,
+            &mut self.unflushed,
+            self.observer.as_deref(),
+            self.keeps_removed_numbers,
+        )
+    }
+
+    /// Reports all later rounds. Call it when the store is open, and all its rounds are durable.
+    pub fn set_observer(&mut self, observer: Option<Arc<dyn RowObserver>>) {
+        self.observer = observer;
+        self.report_replaced();
+    }
+
+    fn report_replaced(&self) {
+        if let Some(observer) = &self.observer {
+            observer.on_replaced(&self.view());
+        }
     }
 
     /// Sets whether later rounds raise the counter of a record type to the keys that they remove.
@@ -300,6 +321,11 @@ impl Store {
         (self.durable, self.durable_sum) = (round, sum);
         self.durable_counts = counts;
         self.report_memory(&newest);
+        drop(newest);
+
+        if let Some(observer) = &self.observer {
+            observer.on_durable(round);
+        }
         Ok(RetiredRows { _rows: flushed, _base: before })
     }
 
@@ -353,6 +379,8 @@ impl Store {
         newest.corrections = Arc::default();
         newest.layers.gaps = Gaps::default();
         (self.unflushed, self.flushing_bytes) = (Unflushed::default(), 0);
+        drop(newest);
+        self.report_replaced();
     }
 
     /// Returns the rows as a restart would find them.
@@ -371,7 +399,9 @@ impl Store {
         // Views of the old store stay readable, and the last of them closes its files.
         let _ = before.layers.keep_alive.set(self.engine.clone());
         next.set_history_rule(self.changes.rule);
-        *self = Store { views, history_room: std::mem::take(&mut self.history_room), ..next };
+        let history_room = std::mem::take(&mut self.history_room);
+        *self = Store { views, history_room, observer: self.observer.take(), ..next };
+        self.report_replaced();
         before
     }
 

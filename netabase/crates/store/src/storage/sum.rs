@@ -42,12 +42,12 @@ impl Sum {
     }
 
     /// Adds all rows of another checksum.
-    pub(super) fn join(&mut self, other: Sum) {
+    pub fn join(&mut self, other: Sum) {
         self.0 = self.0.wrapping_add(other.0);
     }
 
     /// Returns the checksum that cancels this one when both are joined.
-    pub(super) fn negated(self) -> Sum {
+    pub fn negated(self) -> Sum {
         Sum(self.0.wrapping_neg())
     }
 

@@ -50,6 +50,7 @@ pub struct EventualParts {
     pub engine: Arc<dyn Engine>,
     pub history: PruningRule,
     pub history_room: SharedRoom,
+    pub observer: Option<Arc<dyn crate::storage::RowObserver>>,
     pub memory: Memory,
     /// The disk that has the engine's file.
     #[cfg(feature = "native")]
@@ -228,6 +229,7 @@ impl EventualStore {
         let mut copy = copy.with_role(role).with_read_rules(read_rules);
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
+        copy.store().set_observer(parts.observer);
 
         let peers = Arc::new(peers);
         if peers.is_cluster() || peers.gossip.is_some() {

@@ -57,8 +57,14 @@ fn every_cut_and_every_flipped_bit_is_an_error() {
     let parts = BackupParts { replicated: Some(source(3)), eventual: Some(source(5)) };
     let (file, (stream, length)) = (
         written(&parts),
-        crate::node::backup::write_to(&parts, Vec::new(), crate::backup_encryption::BackupEncryption::none(), &ON)
-            .unwrap(),
+        crate::node::backup::write_to(
+            &parts,
+            Vec::new(),
+            crate::backup_encryption::BackupEncryption::none(),
+            &ON,
+            crate::node::backup::stream_failed,
+        )
+        .unwrap(),
     );
     // Streams that were stored must stay readable.
     assert_eq!(stream, [&b"netabase backup, header last"[..], &file[28..], &file[..28]].concat());

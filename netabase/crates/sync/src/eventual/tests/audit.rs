@@ -270,6 +270,7 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
         read_rules: Default::default(),
         engine: Arc::new(MemoryEngine::default()),
         history: crate::storage::PruningRule::HISTORY,
+        observer: None,
         history_room: crate::storage::SharedRoom::default(),
         memory: crate::memory::Memory::default(),
         disk: Arc::new(Directory::open(directory.path(), crate::memory::Memory::default(), Encryption::OFF)?),

@@ -1,0 +1,155 @@
+//! Objects in a bucket of S3, or of a service with its interface.
+//!
+//! The signature of a request covers its bytes, so the service refuses a damaged upload, and no backup is downloaded to check it.
+
+mod client;
+mod upload;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use object_store::{ObjectStore as _, ObjectStoreExt as _};
+
+use self::client::{Client, PART_BYTES};
+use self::upload::Upload;
+use super::objects::{Listed, NewBackup, Objects};
+use crate::error::{Error, ErrorInternal as _, Result};
+use crate::node::backup;
+use crate::storage::archive::{self, RandomAccessFile};
+use crate::storage::{ScratchFolder, StoreError};
+
+/// S3 lists and deletes this many objects per request.
+const PAGE_OBJECTS: usize = 1_000;
+/// The approximate size of the answer with such a page.
+const PAGE_BYTES: u64 = 400 * PAGE_OBJECTS as u64;
+
+#[derive(Debug)]
+pub(super) struct Bucket {
+    url: String,
+    client: Arc<Client>,
+}
+
+impl Bucket {
+    pub(super) fn new(url: &str, settings: &[(String, String)]) -> Result<Self> {
+        let client = Arc::new(Client::new(url, settings)?);
+        Ok(Bucket { url: url.trim_end_matches('/').to_owned(), client })
+    }
+
+    /// Returns `None` if the object does not exist.
+    fn size(&self, name: &str) -> Result<Option<u64>> {
+        match self.client.request(0, self.client.store.head(&self.client.key(name))) {
+            Ok(object) => Ok(Some(object.size)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(self.unusable(error)),
+        }
+    }
+
+    fn read_part(&self, name: &str, at: u64, bytes: u64) -> Result<Bytes> {
+        let key = self.client.key(name);
+        self.client
+            .request(bytes, self.client.store.get_range(&key, at..at + bytes))
+            .map_err(|error| self.unusable(error))
+    }
+
+    fn unusable(&self, error: io::Error) -> Error {
+        let remedy = "check the network, that the bucket exists, and the variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and \
+                      AWS_SECRET_ACCESS_KEY";
+        Error::Storage { reason: format!("the bucket `{}` cannot be used ({error}): {remedy}", self.url), source: None }
+    }
+}
+
+impl Objects for Bucket {
+    fn path(&self, name: &str) -> PathBuf {
+        if name.is_empty() { self.url.clone().into() } else { format!("{}/{name}", self.url).into() }
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<Listed>> {
+        let mut listing = Vec::new();
+        let mut next_page = None;
+        loop {
+            let page = self.client.request(PAGE_BYTES, self.client.list_page(folder, next_page));
+            let page = page.map_err(|error| self.unusable(error))?;
+            for object in page.result.objects {
+                listing.extend(
+                    object.location.filename().map(|name| Listed { name: name.to_owned(), bytes: object.size }),
+                );
+            }
+            next_page = page.page_token;
+            if next_page.is_none() {
+                return Ok(listing);
+            }
+        }
+    }
+
+    fn read(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>> {
+        if bytes_max == 0 {
+            return Ok(self.size(name)?.map(|_| Bytes::new()));
+        }
+        match self.client.request(bytes_max, self.client.store.get_range(&self.client.key(name), 0..bytes_max)) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            // An empty object has no range.
+            Err(_) if self.size(name)? == Some(0) => Ok(Some(Bytes::new())),
+            Err(error) => Err(self.unusable(error)),
+        }
+    }
+
+    fn open(
+        &self,
+        name: &str,
+        scratch: &ScratchFolder,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Option<RandomAccessFile>> {
+        let Some(bytes) = self.size(name)? else { return Ok(None) };
+        let copy = scratch.create_contents().map_err(StoreError::into_error)?;
+        for at in (0..bytes).step_by(PART_BYTES) {
+            if !should_continue() {
+                return Err(Error::ShutDown);
+            }
+            let part = self.read_part(name, at, (bytes - at).min(PART_BYTES as u64))?;
+            archive::write(&*copy, at, &part).map_err(|error| {
+                Error::storage(
+                    format!("the copy of a backup cannot be written to `{}` ({error})", scratch.path.display()),
+                    error,
+                )
+            })?;
+        }
+        Ok(Some(copy))
+    }
+
+    fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.client.put(&self.client.key(name), bytes).map_err(|error| self.unusable(error))
+    }
+
+    fn put_backup(&self, name: &str, backup: NewBackup, should_continue: &dyn Fn() -> bool) -> Result<u64> {
+        let NewBackup { parts, encryption } = backup;
+        let upload = Upload::new(Arc::clone(&self.client), self.client.key(name));
+        let (upload, bytes) =
+            backup::write_to(&parts, upload, encryption, should_continue, |error| self.unusable(error))?;
+        // The stores can reuse their space from here on.
+        drop(parts);
+
+        upload.finish().map_err(|error| self.unusable(error))?;
+        Ok(bytes)
+    }
+
+    fn delete(&self, names: &[String]) -> Result<()> {
+        let mut result = Ok(());
+        for names in names.chunks(PAGE_OBJECTS) {
+            let keys = Vec::from_iter(names.iter().map(|name| Ok(self.client.key(name))));
+            let deleted = async {
+                let results: Vec<_> = self.client.store.delete_stream(stream::iter(keys).boxed()).collect().await;
+                let mut errors = results.into_iter().filter_map(Result::err);
+                errors.find(|error| !matches!(error, object_store::Error::NotFound { .. })).map_or(Ok(()), Err)
+            };
+            result = result.and(self.client.request(PAGE_BYTES, deleted));
+        }
+        result.map_err(|error| Error::Storage {
+            reason: format!("old backups in `{}` cannot be deleted ({error}): allow the node to delete them", self.url),
+            source: None,
+        })
+    }
+}

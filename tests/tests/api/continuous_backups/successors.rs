@@ -1,0 +1,121 @@
+//! Nodes that follow a lost one. The manual's "highest number" once restored an old series after a replaced disk.
+
+use super::*;
+
+#[tokio::test]
+async fn a_node_that_has_started_empty_does_not_displace_its_predecessor() -> Result {
+    let site = Site::new()?;
+    let db = site.start::<Note>("lost").await?;
+    db.put_records(notes(3)).await?;
+    db.shutdown().await?;
+    let lost = tools::list_backups(site.folder()).await?.remove(0).id;
+    site.start::<Note>("empty").await?.shutdown().await?;
+
+    let refused = site.start::<Note>("node").restore_if_empty().await.err().ok_or("it has started")?.to_string();
+    assert!(refused.contains(&lost) && refused.contains("--series"), "{refused}");
+    assert!(tools::list_backups(site.folder()).await?.iter().all(|series| !series.is_newest));
+
+    // After this advice, no later restore has to ask.
+    tools::restore_with(site.newest().series(&lost), site.path("node")).await?;
+    let db = site.start::<Note>("node").restore_if_empty().await?;
+    db.put_record(Note::of(3)).await?;
+    saved(&db).await;
+    assert_eq!(backups(&db).await.failure, None);
+    assert_eq!(site.restored_notes(site.newest()).await?.0, notes(4));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_restore_of_one_file_and_a_recovery_continue_their_series() -> Result {
+    let site = Site::new()?;
+    let db = site.start::<Note>("lost").await?;
+    db.put_record(Note::of(0)).await?;
+    db.backup(site.path("file")).await?;
+    db.shutdown().await?;
+
+    Netabase::<Note>::restore(site.path("file"), site.path("node")).await?;
+    let db = site.start::<Note>("node").await?;
+    db.put_record(Note::of(1)).await?;
+    let cluster = db.status().await?.cluster.to_string();
+    db.shutdown().await?;
+    assert_eq!(site.restored_notes(site.newest()).await?.0, notes(2));
+
+    fs::remove_file(site.path("node/log.redb"))?;
+    let db = site.start::<Note>("node").recover_alone(cluster).await?;
+    db.put_record(Note::of(2)).await?;
+    db.shutdown().await?;
+    assert_eq!(site.restored_notes(site.newest()).await?.0, notes(3));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_container_without_a_volume_keeps_its_records_and_deletes_old_series() -> Result {
+    if !netabase::testing::in_own_process() {
+        return Ok(());
+    }
+    let site = Site::new()?;
+    let encryption = BackupEncryption::recipients([KEYS[0].0])?;
+    let mut series_counts = Vec::new();
+    let mut peers = Vec::new();
+    for (run, minutes) in (0..).zip([0, 1, 2, 70, 71, 140]) {
+        netabase::testing::skew_clock(minutes * 60);
+        let start = site.start::<Note>("node").restore_if_empty().encryption_key([7; 32]);
+        let db = start.backup_encryption(encryption.clone()).backup_identity(KEYS[0].1.parse()?).await?;
+        assert_eq!(db.query(Note::all()).await?, notes(run));
+        db.put_record(Note::of(run)).await?;
+        assert_eq!(backups(&db).await.failure, None);
+        peers.push(db.peer_id());
+        db.shutdown().await?;
+
+        series_counts.push(site.folder().join(".series").read_dir()?.count());
+        let lost = site.path(&format!("lost-{run}"));
+        fs::rename(site.path("node"), &lost)?;
+        if run == 1 {
+            fs::create_dir(site.path("node"))?;
+            fs::rename(lost.join("identity.key"), site.path("node/identity.key"))?;
+        }
+    }
+    assert!(peers[0] != peers[1] && peers[1] == peers[2]);
+    // A start alone does not count as one of the two kept backups.
+    assert_eq!(series_counts, [1, 2, 3, 4, 5, 3]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_does_not_start_empty_while_its_backups_are_out_of_reach() -> Result {
+    let site = Site::new()?;
+    site.start::<Note>("running").restore_if_empty().await?.shutdown().await?;
+    fs::rename(site.folder(), site.path("unmounted"))?;
+
+    let refused = site.start::<Note>("node").restore_if_empty().await;
+    assert!(matches!(refused, Err(Error::Storage { .. })) && !site.path("node").exists(), "{refused:?}");
+    Ok(site.start::<Note>("running").restore_if_empty().await?.shutdown().await?)
+}
+
+#[tokio::test]
+async fn a_second_node_that_restores_itself_is_noticed() -> Result {
+    let site = Site::new()?;
+    let first = site.start::<Note>("first").restore_if_empty().await?;
+    saved(&first).await;
+    let second = site.start::<Note>("second").restore_if_empty().await?;
+    saved(&second).await;
+    second.shutdown().await?;
+
+    first.put_record(Note::of(0)).await?;
+    wait_until(async || backups(&first).await.failure.is_some()).await;
+    saved(&first).await;
+    assert_eq!(site.restored_notes(site.newest()).await?.1.warnings.len(), 1);
+
+    // The advice.
+    let failure = backups(&first).await.failure.unwrap_or_default();
+    let series = failure.split('`').nth(3).ok_or("the failure names no series")?;
+    for folder in [site.folder(), site.folder().join(".series")] {
+        for file in folder.read_dir()?.flatten().filter(|file| file.file_name().to_string_lossy().contains(series)) {
+            fs::remove_file(file.path())?;
+        }
+    }
+    wait_until(async || backups(&first).await.failure.is_none()).await;
+    let (found, restored) = site.restored_notes(site.newest()).await?;
+    assert!(found == notes(1) && restored.warnings.is_empty(), "{restored:?}");
+    Ok(())
+}
