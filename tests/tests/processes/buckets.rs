@@ -87,9 +87,9 @@ async fn run_node(dir: &Path, port: u16) -> Result {
     let mut written = Vec::new();
     for _ in 0..10_000 {
         note += 1;
-        db.transaction(move |tx| {
+        db.transaction(async |tx: Tx<Records>| {
             tx.put_record(Note::of(note))?;
-            tx.remove_record::<Note>(note.saturating_sub(10)).map(drop)
+            tx.remove_record::<Note>(note.saturating_sub(10))
         })
         .await?;
         memo += 1;

@@ -120,7 +120,7 @@ impl Run {
 }
 
 async fn simulate(mut random: Random) -> Result<Vec<Claim>> {
-    netabase_tests::draw_encryption(&mut random);
+    netabase_tests::draw_encryption(&random);
     let bucket = Bucket::new(random.next_number());
     let setup = Cluster::start([1, 1, 3][random.index(3)]).memory_bytes(64 << 20);
     let setup = setup.tuning(Tuning::default().backup_delay(SECOND)).continuous_backups(bucket.place(), 20 * SECOND, 2);
@@ -203,10 +203,15 @@ fn each_restore_is_an_earlier_state_with_all_saved_writes() -> Result {
 }
 
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, NetabaseSchema)]
-#[netabase(ttl = "30d")]
+#[netabase(ttl = "ends")]
 struct Session {
     #[netabase(key)]
     id: u64,
+    ends: SystemTime,
+}
+
+fn session(id: u64) -> Session {
+    Session { id, ends: testing::now() + 3_600 * SECOND }
 }
 
 #[test]
@@ -215,7 +220,7 @@ fn an_idle_node_sends_nothing_and_a_busy_one_keeps_two_intervals() {
         let bucket = Bucket::new(0);
         let cluster = Cluster::<Session>::start(1).continuous_backups(bucket.place(), 200 * SECOND, 2).await?;
         let db = cluster.node(0);
-        db.put_record(Session { id: 0 }).await?;
+        db.put_record(session(0)).await?;
         sleep(10 * SECOND).await;
         assert_eq!(
             db.status().await?.backups.and_then(|status| status.continuous).map(|it| it.lag),
@@ -227,7 +232,7 @@ fn an_idle_node_sends_nothing_and_a_busy_one_keeps_two_intervals() {
         assert_eq!(bucket.requests(), requests);
 
         for id in 0..7 {
-            db.put_record(Session { id }).await?;
+            db.put_record(session(id)).await?;
             sleep(50 * SECOND).await;
         }
         let names = bucket.names();
