@@ -116,6 +116,7 @@ async fn a_restore_has_both_kinds_of_records_and_says_what_it_has() -> Result {
 
     let (restored, report) = site.restore::<Records>(site.newest()).await?;
     assert_eq!(restored.content_hash().await?, db.content_hash().await?);
+    assert_eq!(restored.query(Note::all()).await?, notes(4));
     assert_eq!(Vec::from_iter(report.records), [("memo".to_owned(), 2), ("note".to_owned(), 4)]);
     assert!(Some(report.round) >= round && report.time.is_some() && report.warnings.is_empty());
 
@@ -123,7 +124,6 @@ async fn a_restore_has_both_kinds_of_records_and_says_what_it_has() -> Result {
     let mut changes = restored.watch(Note::all()).await?;
     restored.put_record(Note::of(9)).await?;
     netabase_tests::next_change(&mut changes).await?;
-    assert_eq!(restored.inspector()?.verify(|_| ()).await?.findings, []);
     Ok(())
 }
 

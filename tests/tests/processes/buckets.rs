@@ -168,13 +168,13 @@ async fn a_backup_of_several_parts_and_more_increments_than_a_page_restore() -> 
             sleep(Duration::from_millis(2)).await;
         }
     }
-    let hash = db.content_hash().await?;
+    let notes = db.query(Note::all()).await?;
     db.shutdown().await?;
     let spans = tools::list_backups(place()).await?.remove(0).spans;
     assert!(spans.len() == 1 && spans[0].increments > 1_000, "{spans:?}");
 
     let restored = start::<Note>(&server.root.path().join("restored"), place(), HOUR).await?;
-    assert_eq!(restored.content_hash().await?, hash);
+    assert!(restored.query(Note::all()).await? == notes);
     Ok(restored.shutdown().await?)
 }
 

@@ -5,20 +5,21 @@
 mod client;
 mod upload;
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
 
-use self::client::{Client, PART_BYTES};
+use self::client::Client;
 use self::upload::Upload;
 use super::objects::{Listed, NewBackup, Objects};
+use crate::backup_encryption::FileWriter;
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::node::backup;
-use crate::storage::archive::{self, RandomAccessFile};
+use crate::storage::archive::RandomAccessFile;
 use crate::storage::{ScratchFolder, StoreError};
 
 /// S3 lists and deletes this many objects per request.
@@ -38,20 +39,21 @@ impl Bucket {
         Ok(Bucket { url: url.trim_end_matches('/').to_owned(), client })
     }
 
-    /// Returns `None` if the object does not exist.
-    fn size(&self, name: &str) -> Result<Option<u64>> {
-        match self.client.request(0, self.client.store.head(&self.client.key(name))) {
-            Ok(object) => Ok(Some(object.size)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(self.unusable(error)),
+    /// Passes the bytes of an object to `take`, for as long as that returns `true`. Returns whether the object exists.
+    ///
+    /// It asks for no range, since some servers answer that with a status which object_store refuses.
+    fn download(&self, name: &str, mut take: impl FnMut(&[u8]) -> Result<bool>) -> Result<bool> {
+        let mut chunks = match self.client.request(0, self.client.store.get(&self.client.key(name))) {
+            Ok(object) => object.into_stream(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            Err(error) => return Err(self.unusable(error)),
+        };
+        while let Some(chunk) = self.client.request(0, chunks.try_next()).map_err(|error| self.unusable(error))? {
+            if !take(&chunk)? {
+                break;
+            }
         }
-    }
-
-    fn read_part(&self, name: &str, at: u64, bytes: u64) -> Result<Bytes> {
-        let key = self.client.key(name);
-        self.client
-            .request(bytes, self.client.store.get_range(&key, at..at + bytes))
-            .map_err(|error| self.unusable(error))
+        Ok(true)
     }
 
     fn unusable(&self, error: io::Error) -> Error {
@@ -85,16 +87,13 @@ impl Objects for Bucket {
     }
 
     fn read(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>> {
-        if bytes_max == 0 {
-            return Ok(self.size(name)?.map(|_| Bytes::new()));
-        }
-        match self.client.request(bytes_max, self.client.store.get_range(&self.client.key(name), 0..bytes_max)) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            // An empty object has no range.
-            Err(_) if self.size(name)? == Some(0) => Ok(Some(Bytes::new())),
-            Err(error) => Err(self.unusable(error)),
-        }
+        let mut bytes = Vec::new();
+        let exists = self.download(name, |chunk| {
+            bytes.extend_from_slice(chunk);
+            Ok(bytes.len() as u64 <= bytes_max)
+        })?;
+        bytes.truncate(usize::try_from(bytes_max).unwrap_or(usize::MAX));
+        Ok(exists.then(|| bytes.into()))
     }
 
     fn open(
@@ -103,21 +102,22 @@ impl Objects for Bucket {
         scratch: &ScratchFolder,
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Option<RandomAccessFile>> {
-        let Some(bytes) = self.size(name)? else { return Ok(None) };
         let copy = scratch.create_contents().map_err(StoreError::into_error)?;
-        for at in (0..bytes).step_by(PART_BYTES) {
+        let mut writer = FileWriter::buffered(Arc::clone(&copy));
+        let unwritten = |error| {
+            Error::storage(
+                format!("the copy of a backup cannot be written to `{}` ({error})", scratch.path.display()),
+                error,
+            )
+        };
+        let exists = self.download(name, |chunk| {
             if !should_continue() {
                 return Err(Error::ShutDown);
             }
-            let part = self.read_part(name, at, (bytes - at).min(PART_BYTES as u64))?;
-            archive::write(&*copy, at, &part).map_err(|error| {
-                Error::storage(
-                    format!("the copy of a backup cannot be written to `{}` ({error})", scratch.path.display()),
-                    error,
-                )
-            })?;
-        }
-        Ok(Some(copy))
+            writer.write_all(chunk).map(|()| true).map_err(unwritten)
+        })?;
+        writer.flush().map_err(unwritten)?;
+        Ok(exists.then_some(copy))
     }
 
     fn put(&self, name: &str, bytes: Bytes) -> Result<()> {

@@ -53,7 +53,7 @@ impl Folder {
     }
 
     fn unusable(&self, error: io::Error) -> Error {
-        let remedy = "check that it exists, that its disk is mounted, and that this user may read and write it";
+        let remedy = "check that its disk is mounted, that it exists, and that this user may read and write it";
         Error::storage(format!("the folder `{}` cannot be used: {remedy}", self.path.display()), error)
     }
 }

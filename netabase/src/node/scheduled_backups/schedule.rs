@@ -55,10 +55,9 @@ impl Schedule {
             } else {
                 retry_delay = RETRY_DELAY_MIN;
             }
-            let has_failed = failure.is_some();
             self.progress.send_modify(|progress| progress.failure = failure);
 
-            let is_due = self.phases.until(Phase::Finishing, self.wait_until_due(pause, has_failed)).await.is_ok();
+            let is_due = self.phases.until(Phase::Finishing, self.wait_until_due(pause)).await.is_ok();
             if !is_due && (is_last || !self.has_gap()) {
                 return;
             }
@@ -69,9 +68,9 @@ impl Schedule {
         self.continuous.as_ref().is_some_and(|continuous| continuous.has_gap())
     }
 
-    async fn wait_until_due(&self, pause: Duration, has_failed: bool) {
+    async fn wait_until_due(&self, pause: Duration) {
         time::sleep(pause).await;
-        if has_failed {
+        if !self.progress.borrow().has_backup() {
             return;
         }
 

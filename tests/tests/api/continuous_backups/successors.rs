@@ -119,3 +119,22 @@ async fn a_second_node_that_restores_itself_is_noticed() -> Result {
     assert!(found == notes(1) && restored.warnings.is_empty(), "{restored:?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_new_release_without_a_volume_runs_its_migration_once() -> Result {
+    let site = Site::new()?;
+    let db = site.start::<Note>("old").restore_if_empty().await?;
+    saved(&db).await;
+    db.put_record(Note { text: "text".into(), ..Note::of(0) }).await?;
+    db.shutdown().await?;
+
+    for node in ["new", "next"] {
+        let mark = Migrations::new()
+            .for_each("mark", |tx, note: NoteV2| tx.put_record(NoteV2 { text: note.text + "!", ..note }).map(drop));
+        let db = site.start::<NoteV2>(node).restore_if_empty().migrations(mark).await?;
+        db.wait_for_migrations().await?;
+        assert_eq!(db.get_record::<NoteV2>(0).await?.map(|note| note.text), Some("text!".into()), "{node}");
+        db.shutdown().await?;
+    }
+    Ok(())
+}

@@ -15,8 +15,6 @@ use tokio::runtime::{self, Runtime};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::node::backup_place::{S3_SCHEME, invalid};
 
-/// A large object is sent and fetched in parts of this size.
-pub(super) const PART_BYTES: usize = 8 << 20;
 /// A request has this time, and that for its bytes on the slowest link.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const BYTES_PER_SECOND_MIN: u64 = 16 << 10;

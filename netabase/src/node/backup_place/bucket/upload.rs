@@ -6,8 +6,9 @@ use std::sync::Arc;
 use object_store::path::Path as Key;
 use object_store::{MultipartUpload, ObjectStoreExt as _};
 
-use super::client::{Client, PART_BYTES};
+use super::client::Client;
 
+const PART_BYTES: usize = 8 << 20;
 /// S3 takes 10,000 parts. Those after this number are larger, so that an object can have 187 GiB.
 const SMALL_PARTS_MAX: usize = 8_000;
 const LARGE_PART_BYTES: usize = 8 * PART_BYTES;
