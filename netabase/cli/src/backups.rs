@@ -83,16 +83,17 @@ fn read_identity(path: &Path, encryption_key: Option<&EncryptionKey>) -> Result<
 
 pub(crate) async fn list(place: &Path, options: &Options) -> Result {
     let all = tools::list_backups(place).await?;
-    options.print(&Vec::from_iter(all.iter().map(series_json)), || {
-        if all.is_empty() {
-            return "There are no scheduled backups.".into();
-        }
-        let mut paragraphs = Vec::from_iter(all.iter().map(series_text));
-        if all.iter().all(|series| !series.is_newest) {
-            paragraphs.push("A restore needs `--series`: no series continues all others.".into());
-        }
-        paragraphs.join("\n\n")
-    })
+    if options.json {
+        return output::print_json(all.iter().map(series_json));
+    }
+
+    let mut paragraphs = Vec::from_iter(all.iter().map(series_text));
+    if all.is_empty() {
+        paragraphs.push("There are no scheduled backups.".into());
+    } else if all.iter().all(|series| !series.is_newest) {
+        paragraphs.push("A restore needs `--series`: no series continues all others.".into());
+    }
+    output::print_text(&paragraphs.join("\n\n"))
 }
 
 fn series_json(series: &BackupSeries) -> Value {

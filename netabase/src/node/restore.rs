@@ -26,7 +26,9 @@ pub use self::options::Restore;
 use self::options::RestoreSource;
 pub use self::report::Restored;
 use self::scheduled::Download;
-pub(crate) use self::source::{BackupContents, OpenBackup};
+#[cfg(feature = "tools")]
+pub(crate) use self::source::BackupContents;
+pub(crate) use self::source::OpenBackup;
 use self::source::{SourceKeys, received_path};
 use super::backup_place::Wanted;
 use super::eventual_starts::count_start;
