@@ -27,10 +27,9 @@ pub struct BackupStatus {
 #[non_exhaustive]
 pub struct ContinuousBackup {
     /// The age of the oldest write on this node that it would lack, agreed or eventual. Zero if it would lack none.
-    ///
-    /// After a start, it counts from that start until the node has found that the backup has its records, or has written one.
     pub lag: Duration,
-    /// It would have each agreed write up to this round. `None` until that is known.
+    /// It would have each agreed write up to this round. It is `None` after a start, until the backup has all writes from before
+    /// that. Meanwhile, the lag counts from the start.
     pub round: Option<u64>,
 }
 

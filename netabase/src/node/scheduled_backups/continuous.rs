@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use self::backlog::Backlog;
-use self::chain::{Chain, Unsent};
+use self::chain::{Chain, FirstState, Unsent};
 pub(super) use self::collector::Collectors;
 use self::collector::{Collected, Taken};
 use super::lineage::Lineage;
@@ -113,9 +113,11 @@ impl Continuous {
         let before = self.collectors.each(|collected| collected.before);
         let first_digest =
             before.iter().all(Option::is_some).then(|| self.digest(&before.map(|state| state.unwrap_or_default())));
+        let first =
+            first_digest.map(|digest| FirstState { digest, has_later_writes: self.collectors.first_write().is_some() });
         self.state.send_modify(|state| {
             let was_linked = state.chain.is_linked();
-            state.chain.on_listed(series, first_digest, time::now());
+            state.chain.on_listed(series, first, time::now());
             if !was_linked && state.chain.is_linked() {
                 state.last_digest = first_digest;
             }

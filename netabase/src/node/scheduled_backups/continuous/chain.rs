@@ -43,6 +43,13 @@ enum Link {
     After(u64),
 }
 
+/// The state of the stores when they were opened.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FirstState {
+    pub(super) digest: u64,
+    pub(super) has_later_writes: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Unsent {
     pub(super) name: Name,
@@ -82,7 +89,7 @@ impl Chain {
     }
 
     /// Continues the last increment of the series if it leads to the state with which the node has started.
-    pub(super) fn on_listed(&mut self, series: &Series, first_digest: Option<u64>, now: Instant) {
+    pub(super) fn on_listed(&mut self, series: &Series, first: Option<FirstState>, now: Instant) {
         self.next_number = self.next_number.max(series.last_number().saturating_add(1));
         let last_full = series.full_backups().next_back();
         if self.link != Link::Unlisted {
@@ -97,11 +104,15 @@ impl Chain {
         let Some(last_full) = last_full else { return };
         let Some(last) = series.objects.iter().rfind(|object| !object.name.is_full()) else { return };
         let Kind::Increment { round, digest, .. } = last.name.kind else { return };
-        if Some(digest) == first_digest && series.points().contains(&last) {
+        if let Some(first) = first
+            && first.digest == digest
+            && series.points().contains(&last)
+        {
             self.link = Link::After(last.name.number);
             self.gaps.clear();
             self.full = Some(Saved { number: last_full.name.number, round });
-            self.saved_round = Some(round);
+            // Writes that a start has replayed from the log are older than the lag shows.
+            self.saved_round = (!first.has_later_writes).then_some(round);
             self.full_bytes = last_full.bytes;
 
             let later = series.objects.iter().filter(|object| object.name.number > last_full.name.number);
