@@ -90,7 +90,7 @@ pub(crate) async fn list(place: &Path, options: &Options) -> Result {
     let mut paragraphs = Vec::from_iter(all.iter().map(series_text));
     if all.is_empty() {
         paragraphs.push("There are no scheduled backups.".into());
-    } else if all.iter().all(|series| !series.is_newest) {
+    } else if all.iter().all(|series| !series.is_newest) && all.iter().any(|series| !series.spans.is_empty()) {
         paragraphs.push("A restore needs `--series`: no series continues all others.".into());
     }
     output::print_text(&paragraphs.join("\n\n"))
@@ -103,6 +103,7 @@ fn series_json(series: &BackupSeries) -> Value {
     };
     json!({
         "series": series.id,
+        "cluster": series.cluster,
         "is_newest": series.is_newest,
         "continues": series.continues,
         "spans": Vec::from_iter(series.spans.iter().map(span)),
@@ -111,7 +112,7 @@ fn series_json(series: &BackupSeries) -> Value {
 }
 
 fn series_text(series: &BackupSeries) -> String {
-    let mut text = format!("Series {}", series.id);
+    let mut text = format!("Series {} of cluster {:.8}", series.id, series.cluster);
     if !series.continues.is_empty() {
         text += &format!(", which continues {}", series.continues.join(", "));
     }

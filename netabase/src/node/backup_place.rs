@@ -32,7 +32,8 @@ pub(crate) use self::objects::Listed;
 pub(crate) use self::objects::{NewBackup, Objects, Place};
 use crate::error::{Error, Result};
 
-const S3_SCHEME: &str = "s3://";
+/// Without the slashes, so that a URL with a typing error does not become a folder.
+const S3_SCHEME: &str = "s3:";
 
 /// A folder or a bucket for [scheduled backups](crate::Start::backups). Each path converts to it, and so does `s3://bucket/prefix`.
 ///

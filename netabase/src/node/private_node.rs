@@ -86,14 +86,15 @@ impl PrivateNode {
     }
 
     /// Stops the node. Resolves when its files are closed.
-    pub(crate) async fn shut_down(&self) {
+    pub(crate) async fn shut_down(&self) -> Result<()> {
         #[cfg(feature = "paxos")]
         self.backups.stop().await;
         // Dropping the sender stops the thread.
         drop(lock(&self.running).take());
         self.eventual.close().await;
         #[cfg(feature = "paxos")]
-        self.backups.close().await;
+        self.backups.close().await?;
+        Ok(())
     }
 }
 

@@ -100,7 +100,7 @@ impl ScheduledBackups {
             status.continuous = Some(lag);
             status.failure = status.failure.or(failure);
         }
-        status.failure = status.failure.or_else(|| lineage.rival());
+        status.failure = status.failure.or_else(|| lineage.failure());
         Some(status)
     }
 
@@ -114,16 +114,25 @@ impl ScheduledBackups {
         self.enter(Phase::Cancelled, &running.progress, WAIT_MAX).await;
     }
 
-    /// Uploads the last increments. Call it when the node has stopped without a failure.
-    pub(crate) async fn close(&self) {
-        let Some(Running { ended, continuous: Some(continuous), .. }) = self.running.get() else { return };
+    /// Uploads the last increments. Call it when the node has stopped without a failure. Missing writes are an error only for a node
+    /// that restores itself, since any other one keeps its directory.
+    pub(crate) async fn close(&self) -> Result<()> {
+        let Some(Running { ended, lineage, continuous: Some(continuous), .. }) = self.running.get() else {
+            return Ok(());
+        };
         self.enter(Phase::Closing, ended, SAVE_TIME_MAX).await;
         self.phase.send_replace(Phase::Closed);
 
-        let (status, reason) = continuous.status();
-        if !status.lag.is_zero() {
-            tracing::error!(lag = ?status.lag, reason, "the node has stopped, and its last writes are only in its directory");
+        let lag = continuous.status().0.lag;
+        if lag.is_zero() {
+            return Ok(());
         }
+        let reason = format!(
+            "the node has stopped, but the writes of its last {} s are not uploaded: keep its directory, and start it again there",
+            lag.as_secs().max(1)
+        );
+        tracing::error!(cause = self.status().and_then(|status| status.failure), "{reason}");
+        if lineage.restores_itself { Err(Error::Storage { reason, source: None }) } else { Ok(()) }
     }
 
     /// Then waits until the sender of `work` is dropped.

@@ -290,8 +290,7 @@ impl Node {
         self.close_files().await;
         self.failure().map_or(Ok(()), Err)?;
 
-        self.backups.close().await;
-        Ok(())
+        self.backups.close().await
     }
 
     /// Resolves when a shutdown has begun.

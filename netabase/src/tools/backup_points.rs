@@ -13,6 +13,8 @@ use crate::node::backup_place::{Choice, Inventory, Place, Series, Wanted};
 pub struct BackupSeries {
     /// The id in the names of its files, for [`Restore::series`](crate::Restore::series).
     pub id: String,
+    /// A hash that the series of the nodes of one cluster have in common.
+    pub cluster: String,
     /// Whether a restore without a time or a series chooses it. If none is, the restore asks for one.
     pub is_newest: bool,
     /// The series of the cluster from which its node was restored or recovered, as far as the place still has them.
@@ -59,6 +61,7 @@ pub async fn list_backups(place: impl Into<BackupPlace>) -> Result<Vec<BackupSer
         let continued = continued.into_iter().flat_map(|cluster| inventory.of_cluster(cluster));
         all.push(BackupSeries {
             id: series.id.clone(),
+            cluster: series.cluster().to_owned(),
             is_newest: newest == Some(&series.id),
             continues: continued.map(|series| series.id.clone()).collect(),
             spans: spans(series, &place),

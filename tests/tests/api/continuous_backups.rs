@@ -221,6 +221,8 @@ async fn options_that_cannot_take_effect_are_refused() -> Result {
         (plain().backups(setting("s3://bucket", "AWS_REGOIN"), HOUR, 1), "backups"),
         (plain().backups(setting("folder", "AWS_REGION"), HOUR, 1), "backups"),
         (site.start("node").backup_identity(KEYS[0].1.parse()?), "backup_identity"),
+        (plain().backups(site.folder(), HOUR, 1).restore_if_empty(), "restore_if_empty"),
+        (plain().backups("s3:/bucket", HOUR, 1), "backups"),
         (restoring().peers([peer]), "restore_if_empty"),
         (restoring().store(StoreKind::Memory), "restore_if_empty"),
         (restoring().backup_encryption(encrypted.clone()), "restore_if_empty"),

@@ -69,10 +69,7 @@ impl Running for PrivateNode {
     }
 
     fn shut_down(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async {
-            PrivateNode::shut_down(self).await;
-            Ok(())
-        })
+        Box::pin(async { PrivateNode::shut_down(self).await })
     }
 
     #[cfg(feature = "dht")]

@@ -91,6 +91,7 @@ impl<S: Schema> Start<S> {
     /// | it was killed, installs a snapshot, or gets a new schema or new recipients | writes an extra full backup. Until that is complete, a restore lacks the later writes |
     /// | the increments since the last full backup are as large as it, and have 8 MiB | writes an extra one, which keeps a restore short. A small increment counts as 16 KiB |
     /// | [`shutdown`](Netabase::shutdown) is called | waits up to 10 s for such a backup, and 10 s for the last increment. It logs an error if writes are missing then |
+    /// | its latest objects were deleted, or a copy of its directory writes there, too | notices that within six delays of its next upload, and writes an extra full backup |
     /// | it is dropped without a shutdown | uploads nothing more |
     ///
     /// Extra backups do not count for `keep`. They and the increments are deleted when they are older than the oldest kept backup.
@@ -102,21 +103,25 @@ impl<S: Schema> Start<S> {
         self
     }
 
-    /// Restores the newest state from the place of the [`backups`](Self::backups) if the data directory is empty. With
-    /// [`continuous_backup`](Self::continuous_backup), a single node in a container then needs no volume.
+    /// Restores the newest state from the place of the [`backups`](Self::backups) if the data directory is empty. So a single node in a
+    /// container needs no volume. It needs [`continuous_backup`](Self::continuous_backup).
     ///
     /// If the place has no backup, the node starts without records. A directory with only an `identity.key` counts as empty. Each restore
     /// begins a new cluster, so clients need new invites.
     ///
     /// The node needs the place for itself, and **only one such node may run at a time**: stop the old container before you start the new
-    /// one. If a second one starts, the first reports a failure in [`Status::backups`] within a minute of its next write.
+    /// one. If both run, each reports a failure in [`Status::backups`] within about a minute of the other's backup or its own next write.
+    /// So does a node whose restore had [warnings](crate::Restored::warnings), until it restarts.
     ///
-    /// The interval and `keep` also count the backups of its predecessors, and it deletes those when they expire.
+    /// The interval and `keep` also count the backups of its predecessors. It deletes such a series when all of it has expired and is two days
+    /// old, unless that has writes from after it was replaced.
+    ///
+    /// Its [`shutdown`](Netabase::shutdown) returns [`Error::Storage`] if the last writes are not uploaded.
     ///
     /// # Errors
     /// Awaiting the start returns:
     /// - [`Error::Storage`] if the directory is empty, and the bucket cannot be reached or the folder does not exist.
-    /// - [`Error::Configuration`] without `backups`, with another store than redb, with other founders, `join`, `new_cluster` or the
+    /// - [`Error::Configuration`] without `backups` and `continuous_backup`, with another store than redb, with other founders, `join`, `new_cluster` or the
     ///   `peers` of a cluster, or if it cannot read its own backups for lack of a `backup_identity`.
     /// - The errors of [`Netabase::restore_with`].
     pub fn restore_if_empty(mut self) -> Self {

@@ -239,12 +239,12 @@ impl<S: Schema> Start<S> {
 pub(super) async fn start_member(options: Options, types: Catalog) -> Result<Arc<Node>> {
     let catalog = options.cluster.steps.declare_in(types.clone())?;
     let (listen, announced) = (options.listen_addresses()?, options.announced()?);
-    let backups = options.backup_plan()?;
+    let mut backups = options.backup_plan()?;
     let in_directory = |error| in_directory(&options.data_dir, error);
     let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
     // Without the migration steps, which a new cluster would count as done.
-    restore_if_empty(&options, backups.as_ref(), &types).await?;
+    restore_if_empty(&options, backups.as_mut(), &types).await?;
     let volume: Arc<dyn Volume> = Arc::new(Directory::open(&options.data_dir, memory, options.encryption.clone())?);
     if options.cluster.recover_alone.is_some() {
         read_used_metadata(&*volume).map_err(in_directory)?;

@@ -89,11 +89,11 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
     }
     let (listen, peers) = (options.listen_addresses()?, options.peers()?);
     #[cfg(feature = "paxos")]
-    let backups = options.backup_plan()?;
+    let mut backups = options.backup_plan()?;
     let memory = options.memory(&catalog)?;
     wait_until_unlocked(&options.data_dir).await;
     #[cfg(feature = "paxos")]
-    crate::node::restore_if_empty(&options, backups.as_ref(), &catalog).await?;
+    crate::node::restore_if_empty(&options, backups.as_mut(), &catalog).await?;
     let disk = Directory::open(&options.data_dir, memory, options.encryption.clone())?;
     #[cfg(feature = "paxos")]
     crate::node::check_restored(&disk)?;

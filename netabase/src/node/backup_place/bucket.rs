@@ -56,6 +56,24 @@ impl Bucket {
         Ok(true)
     }
 
+    fn list_pages(&self, folder: &str, prefix: &str, first: Option<&str>) -> Result<Vec<Listed>> {
+        let mut listing = Vec::new();
+        let mut next_page = None;
+        loop {
+            let page = self.client.request(PAGE_BYTES, self.client.list_page(folder, prefix, first, next_page));
+            let page = page.map_err(|error| self.unusable(error))?;
+            for object in page.result.objects {
+                listing.extend(
+                    object.location.filename().map(|name| Listed { name: name.to_owned(), bytes: object.size }),
+                );
+            }
+            next_page = page.page_token;
+            if next_page.is_none() {
+                return Ok(listing);
+            }
+        }
+    }
+
     fn unusable(&self, error: io::Error) -> Error {
         let remedy = "check the network, that the bucket exists, and the variables AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and \
                       AWS_SECRET_ACCESS_KEY";
@@ -69,21 +87,11 @@ impl Objects for Bucket {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Listed>> {
-        let mut listing = Vec::new();
-        let mut next_page = None;
-        loop {
-            let page = self.client.request(PAGE_BYTES, self.client.list_page(folder, next_page));
-            let page = page.map_err(|error| self.unusable(error))?;
-            for object in page.result.objects {
-                listing.extend(
-                    object.location.filename().map(|name| Listed { name: name.to_owned(), bytes: object.size }),
-                );
-            }
-            next_page = page.page_token;
-            if next_page.is_none() {
-                return Ok(listing);
-            }
-        }
+        self.list_pages(folder, "", None)
+    }
+
+    fn list_from(&self, prefix: &str, first: &str) -> Result<Vec<Listed>> {
+        self.list_pages("", prefix, Some(first))
     }
 
     fn read(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>> {

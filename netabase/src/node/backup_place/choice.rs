@@ -25,12 +25,14 @@ pub(crate) struct Choice<'i> {
     pub(crate) point: &'i Object,
     /// The series of other clusters that have written since they were replaced.
     pub(crate) rivals: Vec<&'i Series>,
+    /// A node of the same cluster with a greater round, if the caller has named the series.
+    pub(crate) better: Option<&'i Series>,
 }
 
 /// Completes a sentence that begins with the place.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoChoice {
-    #[error("has no complete scheduled backup: correct the path, or name the file of a backup")]
+    #[error("has no full backup of a schedule: correct the path, or name another copy or a single file")]
     Empty,
     #[error("has no complete backup of that series: choose one of {0}")]
     UnknownSeries(String),
@@ -52,7 +54,12 @@ impl<'i> Choice<'i> {
         if let Some(id) = &wanted.series {
             let series = usable.iter().find(|series| series.id == *id);
             let series = series.ok_or_else(|| NoChoice::UnknownSeries(describe(&usable)))?;
-            return Choice::in_cluster(&[series], wanted.before).ok_or_else(|| too_early(&[series]));
+            let choice = Choice::in_cluster(&[series], wanted.before).ok_or_else(|| too_early(&[series]))?;
+            let best = Choice::in_cluster(&Vec::from_iter(inventory.of_cluster(series.cluster())), wanted.before);
+            let better = best.filter(|best| {
+                best.series.id != *id && (best.known_round() != choice.known_round() || best.known_round().is_none())
+            });
+            return Ok(Choice { better: better.map(|best| best.series), ..choice });
         }
 
         let current = current_series(&usable);
@@ -74,8 +81,9 @@ impl<'i> Choice<'i> {
     /// The last upload may be that of a node that was cut off, so its time proves little. But a full backup is written only after a
     /// majority has confirmed its records.
     fn in_cluster(members: &[&'i Series], before: Option<SystemTime>) -> Option<Self> {
-        let of_member =
-            |series: &&'i Series| Some(Choice { series, point: series.last_point(before)?, rivals: Vec::new() });
+        let of_member = |series: &&'i Series| {
+            Some(Choice { series, point: series.last_point(before)?, rivals: Vec::new(), better: None })
+        };
         let choices = Vec::from_iter(members.iter().filter_map(of_member));
         let last_confirmed = choices.iter().filter_map(Choice::confirmed_time).max();
 
@@ -104,9 +112,9 @@ impl<'i> Choice<'i> {
 
 fn current_series<'i>(usable: &[&'i Series]) -> Vec<&'i Series> {
     let is_replaced = |series: &Series| {
-        let last_number = series.last_point(None).map(|point| point.name.number);
         let others = usable.iter().filter(|other| other.cluster() != series.cluster());
-        others.filter_map(|other| other.note.as_ref()).any(|note| note.replaced_number(&series.id) >= last_number)
+        let replaced_numbers = others.filter_map(|other| other.note.as_ref()?.replaced_number(&series.id));
+        replaced_numbers.max().is_some_and(|number| !series.has_written_after(number))
     };
     let current = Vec::from_iter(usable.iter().copied().filter(|series| !is_replaced(series)));
     if current.is_empty() { usable.to_vec() } else { current }
@@ -117,17 +125,22 @@ fn too_early(series: &[&Series]) -> NoChoice {
     first.map_or(NoChoice::Empty, NoChoice::TooEarly)
 }
 
-/// Lists these series for a message, the oldest one first.
+/// Lists the best series of each cluster for a message, the oldest one first.
 fn describe(series: &[&Series]) -> String {
-    let mut lines = BTreeMap::new();
+    let mut clusters: BTreeMap<&str, Vec<&Series>> = BTreeMap::new();
     for series in series {
-        let (Some(first), Some(last)) = (series.objects.first(), series.last_point(None)) else { continue };
-        let bytes = series.full_backups().next_back().map_or(0, |full| full.bytes);
-        let [from, to] = [first, last].map(|object| format_rfc3339_seconds(object.name.time));
-        let line = format!("series {} ({from} to {to}, {} KiB)", series.id, bytes.div_ceil(1 << 10));
-        lines.insert((first.name.time, &series.id), line);
+        clusters.entry(series.cluster()).or_default().push(series);
     }
-    Vec::from_iter(lines.into_values()).join(", ")
+
+    let mut lines = Vec::new();
+    for Choice { series, point, .. } in clusters.values().filter_map(|members| Choice::in_cluster(members, None)) {
+        let first = series.objects.first().unwrap_or(point);
+        let kibibytes = series.objects.iter().map(|object| object.bytes).sum::<u64>().div_ceil(1 << 10);
+        let [from, to] = [first, point].map(|object| format_rfc3339_seconds(object.name.time));
+        lines.push((first.name.time, format!("series {} ({from} to {to}, {kibibytes} KiB)", series.id)));
+    }
+    lines.sort_unstable();
+    Vec::from_iter(lines.into_iter().map(|(_, line)| line)).join(", ")
 }
 
 #[cfg(test)]

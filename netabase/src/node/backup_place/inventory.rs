@@ -127,6 +127,11 @@ impl Series {
         self.points().into_iter().rfind(|point| before.is_none_or(|before| point.name.end() <= before))
     }
 
+    /// Returns whether a point after this number may have writes of users.
+    pub(crate) fn has_written_after(&self, number: u64) -> bool {
+        self.points().iter().any(|point| point.name.number > number && !point.name.is_idle())
+    }
+
     /// Returns the increments that follow a full backup without a gap, up to a number.
     pub(crate) fn increments_after(&self, full: &Name, last_number: u64) -> Vec<&Object> {
         let mut chain: Vec<&Object> = Vec::new();

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The end of the year 9999, after which a time has no name.
 const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
+const IDLE: &str = ".idle";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
@@ -39,10 +40,20 @@ pub(crate) enum Kind {
         round: u64,
         /// Identifies the state to which it leads. A node that starts with that state continues the chain.
         digest: u64,
+        /// Whether it has only the housekeeping before a shutdown. Its name then ends in `.idle.increment`.
+        is_idle: bool,
     },
 }
 
 impl Name {
+    pub(super) fn prefix(series: &str) -> String {
+        format!("netabase-{series}-")
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.kind, Kind::Increment { is_idle: true, .. })
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         matches!(self.kind, Kind::Scheduled | Kind::Extra)
     }
@@ -74,8 +85,9 @@ impl Kind {
                 let (after, rest) =
                     ending.strip_prefix("-after-")?.strip_suffix(".increment")?.split_once("-round-")?;
                 let (round, digest) = rest.split_once('-')?;
-                let digest = u64::from_str_radix(digest, 16).ok()?;
-                Some(Kind::Increment { after: after.parse().ok()?, round: round.parse().ok()?, digest })
+                let is_idle = digest.ends_with(IDLE);
+                let digest = u64::from_str_radix(digest.trim_end_matches(IDLE), 16).ok()?;
+                Some(Kind::Increment { after: after.parse().ok()?, round: round.parse().ok()?, digest, is_idle })
             }
         }
     }
@@ -90,12 +102,13 @@ impl fmt::Display for Name {
             humantime::format_rfc3339_millis(time)
         };
         // Windows allows no colon in a name.
-        write!(f, "netabase-{}-{:06}-{}", self.series, self.number, time.to_string().replace(':', "-"))?;
+        write!(f, "{}{:06}-{}", Name::prefix(&self.series), self.number, time.to_string().replace(':', "-"))?;
         match self.kind {
             Kind::Scheduled => f.write_str(".backup"),
             Kind::Extra => f.write_str(".extra.backup"),
-            Kind::Increment { after, round, digest } => {
-                write!(f, "-after-{after}-round-{round}-{digest:016x}.increment")
+            Kind::Increment { after, round, digest, is_idle } => {
+                let idle = if is_idle { IDLE } else { "" };
+                write!(f, "-after-{after}-round-{round}-{digest:016x}{idle}.increment")
             }
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::name::Name;
 use crate::backup_encryption::BackupEncryption;
 use crate::error::Result;
 use crate::node::backup::{BackupParts, BackupSource};
@@ -25,6 +26,11 @@ pub(crate) trait Objects: Debug + Send + Sync {
 
     /// Returns the objects directly in a folder, or with the empty name in the place. Only the place itself must exist.
     fn list(&self, folder: &str) -> Result<Vec<Listed>>;
+
+    /// Returns at least the objects of the place whose names have this prefix, and sort after `first`.
+    fn list_from(&self, _prefix: &str, _first: &str) -> Result<Vec<Listed>> {
+        self.list("")
+    }
 
     /// Returns up to this many bytes from the start of an object. `None` if it does not exist.
     fn read(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>>;
@@ -93,6 +99,14 @@ impl Place {
     ) -> Result<T> {
         let objects = self.reach().await;
         tasks::spawn_in_background(move || work(&*objects)).await?
+    }
+
+    /// Returns the names of a series from a number on. In a bucket, the earlier ones cost nothing.
+    pub(crate) async fn names_from(&self, series: &str, number: u64) -> Result<Vec<Name>> {
+        let prefix = Name::prefix(series);
+        let listing = self.run(move |objects| objects.list_from(&prefix, &format!("{prefix}{number:06}"))).await?;
+        let names = listing.iter().filter_map(|listed| Name::parse(&listed.name));
+        Ok(names.filter(|name| name.series == series && name.number >= number).collect())
     }
 
     async fn reach(&self) -> Arc<dyn Objects> {

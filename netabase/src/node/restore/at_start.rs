@@ -17,7 +17,11 @@ use crate::schema::Catalog;
 use crate::storage::StoreKind;
 
 /// Does nothing without the option `restore_if_empty`.
-pub(crate) async fn restore_if_empty(options: &Options, plan: Option<&BackupPlan>, catalog: &Catalog) -> Result<()> {
+pub(crate) async fn restore_if_empty(
+    options: &Options,
+    plan: Option<&mut BackupPlan>,
+    catalog: &Catalog,
+) -> Result<()> {
     let (Some(plan), Some(timetable)) = (plan.filter(|plan| plan.restores_itself), &options.backups.timetable) else {
         return Ok(());
     };
@@ -45,7 +49,8 @@ pub(crate) async fn restore_if_empty(options: &Options, plan: Option<&BackupPlan
         ..Restore::of(RestoreSource::Scheduled(timetable.place.clone()))
     };
     let catalog = catalog.clone();
-    restore(backup, &options.data_dir, |_| Ok(catalog)).await.map(drop)
+    plan.restored = Some(restore(backup, &options.data_dir, |_| Ok(catalog)).await?);
+    Ok(())
 }
 
 /// A file that cannot be looked at counts as existing.

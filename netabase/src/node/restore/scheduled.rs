@@ -43,7 +43,8 @@ enum Part<T> {
 impl Download {
     pub(super) async fn wanted_state(&self, wanted: &Wanted) -> Result<OpenBackup> {
         let inventory = self.place.run(Inventory::load).await?;
-        let Choice { series, point, rivals } = Choice::of(&inventory, wanted).map_err(|reason| self.refused(reason))?;
+        let Choice { series, point, rivals, better } =
+            Choice::of(&inventory, wanted).map_err(|reason| self.refused(reason))?;
 
         let mut backup = self.state_of(series, &point.name).await?;
         backup.origin = Some(Origin { cluster: series.cluster().to_owned(), replaces: inventory.last_numbers() });
@@ -62,6 +63,9 @@ impl Download {
                 "another node has written series {} meanwhile, whose writes are not restored. `--series` chooses it",
                 rival.id
             )
+        }));
+        backup.report.warnings.extend(better.map(|better| {
+            format!("series {} is of the same cluster, and has a later state: restore that instead", better.id)
         }));
         Ok(backup)
     }

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::time::Duration;
 
-use super::{BackedUpNode, BackupPlan};
+use super::{BackedUpNode, BackupPlan, now};
 use crate::error::Result;
 use crate::node::backup_place::{Inventory, Kind, NOTES, Name, Note, Origin, Place, Series};
 use crate::sync::lock;
+
+/// A predecessor may in truth still run, and have a longer interval. So its series stays at least this long after its last object.
+const PREDECESSOR_TIME_MIN: Duration = Duration::from_secs(2 * 86_400);
 
 #[derive(Debug)]
 pub(super) struct Lineage {
@@ -15,7 +19,11 @@ pub(super) struct Lineage {
     cluster: String,
     origin: Option<Origin>,
     /// Such a node has the place for itself, and begins a new series at each start. So it also deletes those of its predecessors.
-    restores_itself: bool,
+    pub(super) restores_itself: bool,
+    /// The series from which this start has restored the records.
+    pub(super) predecessor: Option<String>,
+    /// Why those records may lack writes.
+    doubts: Mutex<Vec<String>>,
     /// By series, as they were last read.
     notes: Mutex<BTreeMap<String, Note>>,
 }
@@ -31,8 +39,15 @@ impl Lineage {
             origin: origin.filter(|origin| origin.cluster != cluster),
             cluster,
             restores_itself: plan.restores_itself,
+            predecessor: plan.restored.as_ref().and_then(|restored| restored.series.clone()),
+            doubts: Mutex::new(plan.restored.iter().flat_map(|restored| restored.warnings.clone()).collect()),
             notes: Mutex::default(),
         })
+    }
+
+    /// Names an object of this series. Call it after its rows were taken.
+    pub(super) fn name(&self, number: u64, kind: Kind) -> Name {
+        Name { series: self.series.clone(), number, time: now(), kind }
     }
 
     /// Writes the note of this series if the place lacks it, and adds it to the inventory.
@@ -89,6 +104,34 @@ impl Lineage {
         Ok(has_own)
     }
 
+    /// Finds the writes that the predecessor has made after this node was restored, as in a rolling deployment.
+    pub(super) async fn check_predecessor(&self) -> Result<()> {
+        let Some(series) = &self.predecessor else { return Ok(()) };
+        let Some(number) = self.origin.as_ref().and_then(|origin| origin.replaces.get(series)) else { return Ok(()) };
+        if self.place.names_from(series, number + 1).await?.iter().all(Name::is_idle) {
+            return Ok(());
+        }
+
+        let doubt = format!(
+            "the previous node has kept running, and its last writes are only in series {series}. `--series` restores them"
+        );
+        let mut doubts = lock(&self.doubts);
+        if !doubts.contains(&doubt) {
+            tracing::error!(doubt, "this node may lack writes");
+            doubts.push(doubt);
+        }
+        Ok(())
+    }
+
+    /// Returns why the records of this node, or of the next restore, may be the wrong ones.
+    pub(super) fn failure(&self) -> Option<String> {
+        let doubts = lock(&self.doubts).join("; ");
+        let doubts = (!doubts.is_empty()).then(|| {
+            format!("this node has restored itself, and may lack writes: {doubts}. Check its records. A restart ends this report")
+        });
+        self.rival().or(doubts)
+    }
+
     fn set_notes(&self, notes: BTreeMap<String, Note>) {
         let before = self.rival();
         *lock(&self.notes) = notes;
@@ -109,13 +152,16 @@ impl Lineage {
             !of_cluster.is_empty() && !is_ours && !is_replaced && (is_related || self.restores_itself)
         };
 
-        let (series, _) = notes.iter().find(is_rival)?;
-        Some(format!(
-            "another node was restored or started from `{}` and writes its own backups there, so the two have different records, and a \
-             restore may choose either. Stop one of them. If this one continues, move all files with `{series}` in their names away, \
-             also that in `{NOTES}`",
-            self.place.path("").display()
-        ))
+        let rivals = Vec::from_iter(notes.iter().filter(is_rival).map(|(series, _)| format!("`{series}`")));
+        (!rivals.is_empty()).then(|| {
+            format!(
+                "another node was restored or started from `{}` and has written its own backups there, so a restore may choose its \
+                 records. If it still runs, stop one of the two. If this one continues, move all files with {} in their names away, \
+                 also in `{NOTES}`",
+                self.place.path("").display(),
+                rivals.join(" or ")
+            )
+        })
     }
 
     /// Returns the series whose objects this node deletes, the oldest one first.
@@ -138,17 +184,25 @@ impl Lineage {
     /// Returns the names that no kept backup needs, in steps. A note is deleted only after its series, or that would look unrelated.
     pub(super) fn expired(&self, inventory: &Inventory, keep: usize) -> Vec<Vec<String>> {
         let Some(oldest_kept) = self.scheduled(inventory).into_iter().rev().nth(keep - 1) else { return Vec::new() };
+        let is_expired = |name: &Name| {
+            name.time <= oldest_kept.time && now().duration_since(name.time).is_ok_and(|age| age > PREDECESSOR_TIME_MIN)
+        };
 
         let mut steps = Vec::new();
-        for series in self.owned(inventory) {
+        if oldest_kept.series == self.series {
+            let own = inventory.series[&self.series].objects.iter().map(|object| &object.name);
+            steps.push(own.filter(|name| name.number < oldest_kept.number).map(Name::to_string).collect());
+        }
+        for series in self.owned(inventory).into_iter().take_while(|series| series.id != oldest_kept.series) {
             let names = series.objects.iter().map(|object| &object.name);
-            if series.id == oldest_kept.series {
-                steps.push(names.filter(|name| name.number < oldest_kept.number).map(Name::to_string).collect());
+            if !names.clone().all(is_expired) {
                 break;
             }
-            // It may still be running, or have points that a restore to an earlier time has left behind.
-            if names.clone().any(|name| name.time > oldest_kept.time) {
-                break;
+            // No later series has the writes that it has made after it was replaced.
+            let replaced_numbers =
+                inventory.series.values().filter_map(|other| other.note.as_ref()?.replaced_number(&series.id));
+            if replaced_numbers.min().is_none_or(|number| series.has_written_after(number)) {
+                continue;
             }
             steps.push(names.map(Name::to_string).chain(series.unfinished(|_| true)).collect());
             steps.push(vec![Note::name(&series.id)]);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::continuous::Collectors;
 use crate::backup_encryption::{BackupEncryption, BackupIdentity, MUST_CHOOSE};
 use crate::error::{Error, Result};
+use crate::node::Restored;
 use crate::node::backup_place::{BackupPlace, Origin, Place, invalid};
 use crate::storage::RowObserver;
 
@@ -37,6 +38,8 @@ pub(crate) struct BackupPlan {
     pub(super) keep: usize,
     pub(in crate::node) encryption: BackupEncryption,
     pub(in crate::node) restores_itself: bool,
+    /// What this start has restored.
+    pub(in crate::node) restored: Option<Restored>,
     /// `None` unless the backup is continuous.
     pub(super) collectors: Option<Arc<Collectors>>,
     pub(super) delay: Duration,
@@ -67,6 +70,10 @@ impl BackupOptions {
             return Err(Error::Configuration { option, reason: "it needs a folder or a bucket: add `backups`".into() });
         };
 
+        if self.restores_itself && !self.is_continuous {
+            let reason = "each start would lose the writes since the last full backup: add `continuous_backup`".into();
+            return Err(Error::Configuration { option: "restore_if_empty", reason });
+        }
         let encryption = encryption.ok_or_else(|| invalid(MUST_CHOOSE.to_owned()))?;
         if *interval < INTERVAL_MIN {
             return Err(invalid(format!("the interval is {interval:?}: set it to a second or more")));
@@ -81,6 +88,7 @@ impl BackupOptions {
             keep: *keep,
             encryption,
             restores_itself: self.restores_itself,
+            restored: None,
             collectors: self.is_continuous.then(|| Arc::new(Collectors::default())),
             delay,
         }))

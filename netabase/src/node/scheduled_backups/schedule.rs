@@ -10,7 +10,7 @@ use super::continuous::Continuous;
 use super::lineage::Lineage;
 use super::phase::{Phase, Phases};
 use super::progress::Progress;
-use super::{BackedUpNode, BackupPlan, RETRY_DELAY_MIN, describe, now};
+use super::{BackedUpNode, BackupPlan, RETRY_DELAY_MIN, describe};
 use crate::backup_encryption::AGE_MAGIC;
 use crate::error::Result;
 use crate::node::backup::{BackupParts, BackupSource};
@@ -108,13 +108,12 @@ impl Schedule {
             |name: &Name| !self.continuous.as_ref().is_some_and(|continuous| continuous.is_uploading(name));
         self.delete(series.unfinished(is_left_over)).await?;
 
-        let (parts, number) = self.phases.until(Phase::Cancelled, self.take_records(series)).await??;
+        let (parts, name) = self.phases.until(Phase::Cancelled, self.take_records(series, kind)).await??;
         let round = parts.round();
-        let name = Name { series: series.id.clone(), number, time: now(), kind };
         let bytes = self.write(parts, &name).await?;
         tracing::info!(file = %self.plan.place.path(&name.to_string()).display(), "wrote a scheduled backup");
         if let Some(continuous) = &self.continuous {
-            continuous.on_full_backup(number, round, bytes);
+            continuous.on_full_backup(&name, round, bytes);
         }
 
         series.objects.push(Object { name: name.clone(), bytes });
@@ -178,22 +177,22 @@ impl Schedule {
         Ok(last.is_some() && last.as_ref() == plain.last())
     }
 
-    /// Returns the records, and the number of their backup.
-    async fn take_records(&self, series: &Series) -> Result<(BackupParts<BackupSource>, u64)> {
+    /// Returns the records, and the name of their backup.
+    async fn take_records(&self, series: &Series, kind: Kind) -> Result<(BackupParts<BackupSource>, Name)> {
         self.node.confirm_current().await?;
         if !self.progress.borrow().has_backup() {
             let started = self.progress.borrow().started;
             self.node.wait_for_first_fetch(started).await?;
         }
         let Some(continuous) = &self.continuous else {
-            return Ok((self.node.parts()?, series.last_number().saturating_add(1)));
+            return Ok((self.node.parts()?, self.lineage.name(series.last_number().saturating_add(1), kind)));
         };
 
         continuous.restart_if_broken();
         loop {
             let parts = self.node.parts()?;
-            if let Some(number) = continuous.begin_full_backup(parts.map(|(_, rows)| rows.round())) {
-                return Ok((parts, number));
+            if let Some(name) = continuous.begin_full_backup(parts.map(|(_, rows)| rows.round()), kind) {
+                return Ok((parts, name));
             }
             drop(parts);
             time::sleep(VIEW_POLL_INTERVAL).await;

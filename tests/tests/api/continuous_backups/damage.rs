@@ -44,7 +44,12 @@ async fn each_unusable_part_gives_an_earlier_state_and_a_warning() -> Result {
         let newest = || KEYS[0].1.parse().map(|identity| site.newest().backup_identity(identity));
         let full = site.files("backup")?.pop().ok_or("no backup")?;
         let later = Vec::from_iter(site.files("increment")?.into_iter().filter(|file| *file > full));
-        let second_note = later.iter().rev().nth(2).ok_or("too few increments")?;
+        let second_note = later
+            .iter()
+            .rev()
+            .filter(|file| !file.to_string_lossy().contains(".idle."))
+            .nth(1)
+            .ok_or("too few increments")?;
 
         for spoil in [flip_a_bit, empty, remove] as [fn(&Path) -> Result; 3] {
             let intact = fs::read(second_note)?;
@@ -90,5 +95,14 @@ async fn a_node_whose_backups_were_deleted_writes_a_full_one() -> Result {
     wait_until(async || site.files("backup").is_ok_and(|files| !files.is_empty())).await;
     saved(&db).await;
     assert_eq!(site.restored_notes(site.newest()).await?.0, notes(2));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_that_restores_itself_from_a_damaged_part_says_so() -> Result {
+    let site = site_with_six_notes(BackupEncryption::none()).await?;
+    flip_a_bit(&site.files("increment")?.pop().ok_or("no increment")?)?;
+    let db = site.start::<Note>("next").restore_if_empty().await?;
+    assert!(backups(&db).await.failure.is_some_and(|failure| failure.contains("may lack writes")));
     Ok(())
 }

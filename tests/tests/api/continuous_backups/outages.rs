@@ -59,3 +59,21 @@ async fn a_shutdown_saves_a_write_that_no_increment_can_hold() -> Result {
     assert_eq!(restored.records["note"], 20);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_node_without_a_volume_fails_a_shutdown_that_cannot_upload() -> Result {
+    let site = Site::new()?;
+    let bucket = Bucket::new(0);
+    let start = || site.start::<Note>("node").backups(bucket.place(), HOUR, 1).restore_if_empty();
+    let db = start().await?;
+    saved(&db).await;
+    bucket.fail(1_000);
+    db.put_record(Note::of(0)).await?;
+    assert!(matches!(db.shutdown().await, Err(Error::Storage { .. })));
+
+    // The advice.
+    bucket.fail(0);
+    start().await?.shutdown().await?;
+    assert_eq!(site.restored_notes(Restore::scheduled(bucket.place())).await?.0, notes(1));
+    Ok(())
+}

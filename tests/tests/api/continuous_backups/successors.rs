@@ -57,7 +57,7 @@ async fn a_container_without_a_volume_keeps_its_records_and_deletes_old_series()
     let encryption = BackupEncryption::recipients([KEYS[0].0])?;
     let mut series_counts = Vec::new();
     let mut peers = Vec::new();
-    for (run, minutes) in (0..).zip([0, 1, 2, 70, 71, 140]) {
+    for (run, minutes) in (0..).zip([0, 1, 2, 70, 71, 3 * 24 * 60]) {
         netabase::testing::skew_clock(minutes * 60);
         let start = site.start::<Note>("node").restore_if_empty().encryption_key([7; 32]);
         let db = start.backup_encryption(encryption.clone()).backup_identity(KEYS[0].1.parse()?).await?;
@@ -136,5 +136,55 @@ async fn a_new_release_without_a_volume_runs_its_migration_once() -> Result {
         assert_eq!(db.get_record::<NoteV2>(0).await?.map(|note| note.text), Some("text!".into()), "{node}");
         db.shutdown().await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_reports_the_writes_of_its_predecessor_during_a_rolling_deployment() -> Result {
+    if !netabase::testing::in_own_process() {
+        return Ok(());
+    }
+    let site = Site::new()?;
+    let old = site.start::<Note>("old").restore_if_empty().await?;
+    saved(&old).await;
+    let series = tools::list_backups(site.folder()).await?.remove(0).id;
+
+    // Even with the shortest schedule, it deletes nothing of the running node.
+    let start = |node| site.start::<Note>(node).backups(site.folder(), Duration::from_secs(1), 1).restore_if_empty();
+    let new = start("new").await?;
+    old.put_record(Note::of(0)).await?;
+    old.shutdown().await?;
+    new.put_record(Note::of(1)).await?;
+    wait_until(async || backups(&new).await.failure.is_some_and(|failure| failure.contains(&series))).await;
+
+    netabase::testing::skew_clock(9 * 86_400);
+    wait_until(async || backups(&new).await.age < Some(HOUR)).await;
+    new.shutdown().await?;
+    assert_eq!(site.restored_notes(site.newest().series(series)).await?.0, notes(1));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copy_of_the_directory_does_not_take_the_backups_over() -> Result {
+    let site = Site::new()?;
+    site.start::<Note>("node").await?.shutdown().await?;
+    fs::create_dir(site.path("copy"))?;
+    for file in site.path("node").read_dir()?.flatten() {
+        fs::copy(file.path(), site.path("copy").join(file.file_name()))?;
+    }
+
+    let db = site.start::<Note>("node").await?;
+    db.put_record(Note::of(0)).await?;
+    mark(&db, &site).await?;
+    let copy = site.start::<Note>("copy").await?;
+    saved(&copy).await;
+    copy.put_record(Note::of(9)).await?;
+    copy.shutdown().await?;
+
+    let full_backups = site.files("backup")?.len();
+    db.put_record(Note::of(1)).await?;
+    wait_until(async || site.files("backup").is_ok_and(|files| files.len() > full_backups)).await;
+    saved(&db).await;
+    assert_eq!(site.restored_notes(site.newest()).await?.0, notes(2));
     Ok(())
 }

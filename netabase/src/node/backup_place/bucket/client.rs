@@ -13,7 +13,7 @@ use object_store::{ClientConfigKey, ObjectStoreExt as _, RetryConfig};
 use tokio::runtime::{self, Runtime};
 
 use crate::error::{Error, ErrorInternal as _, Result};
-use crate::node::backup_place::{S3_SCHEME, invalid};
+use crate::node::backup_place::invalid;
 
 /// A request has this time, and that for its bytes on the slowest link.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +30,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(url: &str, settings: &[(String, String)]) -> Result<Self> {
-        let path = url.strip_prefix(S3_SCHEME).unwrap_or(url);
+        let path = url.strip_prefix("s3://").unwrap_or_default();
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         let is_name =
             !bucket.is_empty() && bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
@@ -73,13 +73,17 @@ impl Client {
     pub(super) async fn list_page(
         &self,
         folder: &str,
+        prefix: &str,
+        first: Option<&str>,
         page_token: Option<String>,
     ) -> object_store::Result<PaginatedListResult> {
         let folder = self.key(folder);
-        let prefix = (!folder.as_ref().is_empty()).then(|| format!("{folder}/"));
+        let in_folder =
+            |name: &str| if folder.as_ref().is_empty() { name.to_owned() } else { format!("{folder}/{name}") };
+        let offset = first.filter(|_| page_token.is_none()).map(in_folder);
         let options =
-            PaginatedListOptions { delimiter: Some("/".into()), page_token, ..PaginatedListOptions::default() };
-        self.store.list_paginated(prefix.as_deref(), options).await
+            PaginatedListOptions { offset, delimiter: Some("/".into()), page_token, ..PaginatedListOptions::default() };
+        self.store.list_paginated(Some(&in_folder(prefix)), options).await
     }
 }
 

@@ -8,7 +8,7 @@ fn at(seconds: u64) -> SystemTime {
 }
 
 fn increment(after: u64, round: u64) -> Kind {
-    Kind::Increment { after, round, digest: 7 }
+    Kind::Increment { after, round, digest: 7, is_idle: false }
 }
 
 /// Adds a series whose objects have the numbers from 1 on, and these times.
@@ -88,7 +88,18 @@ fn a_member_that_was_cut_off_or_has_left_does_not_win() {
     add(&mut inventory, "a", founded("one"), &[(100, Kind::Scheduled), (200, increment(1, 90))]);
     add(&mut inventory, "b", founded("one"), &[(100, Kind::Scheduled), (300, increment(1, 40))]);
     assert_eq!(chosen(&inventory, None), Ok(("a", 2)));
+    let stale = Choice::of(&inventory, &Wanted { before: None, series: Some("b".into()) }).unwrap();
+    assert_eq!(stale.better.map(|series| &series.id[..]), Some("a"));
 
     add(&mut inventory, "c", founded("one"), &[(400, Kind::Scheduled)]);
     assert_eq!(chosen(&inventory, None), Ok(("c", 1)));
+}
+
+#[test]
+fn the_idle_shutdown_of_a_replaced_node_changes_nothing() {
+    let mut inventory = Inventory::default();
+    let idle = Kind::Increment { after: 1, round: 5, digest: 7, is_idle: true };
+    add(&mut inventory, "a", founded("one"), &[(100, Kind::Scheduled), (300, idle)]);
+    add(&mut inventory, "b", restored("two", "one", &[("a", 1)]), &[(200, Kind::Scheduled)]);
+    assert_eq!(chosen(&inventory, None), Ok(("b", 1)));
 }
