@@ -202,7 +202,7 @@ async fn a_bucket_that_cannot_be_used_fails_a_restore_and_no_running_node() -> R
         let names_cause =
             |status: netabase::Status| status.backups.and_then(|it| it.failure).is_some_and(|it| it.contains(cause));
         wait_until(async || db.status().await.is_ok_and(names_cause)).await;
-        db.shutdown().await?;
+        assert!(matches!(db.shutdown().await, Err(Error::Storage { .. })));
     }
     Ok(())
 }
