@@ -100,17 +100,19 @@ impl Shared {
     /// Returns the cause and the remedy if the nodes at the addresses of the members treat this client as a stranger.
     pub(super) fn sign_of_other_cluster(&self) -> Option<String> {
         let is_closed = lock(&self.closed_connections).is_suspicious(time::now(), self.target().members.len());
-        let cause = if is_closed {
-            "the members close the connections of this client, so its invite was revoked, or the cluster was restored, recovered or \
-             replaced".to_owned()
+        if is_closed {
+            let reason = "the members close the connections of this client, so its invite was revoked, or the cluster was restored, \
+                          was replaced or was recovered: use a new invite";
+            return Some(reason.to_owned());
+        }
+
+        let address = replaced_address(&self.network().connections())?;
+        let remedy = if self.is_device() {
+            "if the cluster was restored, start with a new invite and `accept_restored_cluster`"
         } else {
-            let address = replaced_address(&self.network().connections())?;
-            format!(
-                "another node answers at {address}, the address of a member, so the cluster may have been restored or replaced"
-            )
+            "if the cluster was restored or replaced, connect with a new invite"
         };
-        let option = if self.is_device() { ", and after a restore with `accept_restored_cluster`" } else { "" };
-        Some(format!("{cause}: connect with a new invite{option}"))
+        Some(format!("another node answers at {address}, the address of a member: {remedy}"))
     }
 }
 
