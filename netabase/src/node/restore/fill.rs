@@ -8,7 +8,7 @@ use super::source::{BackupContents, OpenBackup};
 use super::{IsAwaited, Restored, unusable};
 use crate::error::{Error, Result};
 use crate::eventual::{EventualRecords, adopt_records};
-use crate::machine::{Machine, Roster, RoundSource, adopt_standalone};
+use crate::machine::{Machine, Roster, RoundSource, adopt_standalone, skip_numbers};
 use crate::node::backup::{BackupParts, ChangedRows, Increment, LEFT_OUT, label_text};
 use crate::node::backup_place::Origin;
 use crate::node::consistency;
@@ -36,7 +36,7 @@ pub(super) fn fill(
     catalog: Catalog,
     is_awaited: &IsAwaited,
 ) -> Result<Filled> {
-    let OpenBackup { path, contents, increments, origin, mut report } = backup;
+    let OpenBackup { path, contents, increments, origin, skipped_keys, mut report } = backup;
     let file = match contents {
         BackupContents::Store(file) => return fill_from_store(&file, volume, &catalog, is_awaited),
         BackupContents::Archives(file) => file,
@@ -54,6 +54,9 @@ pub(super) fn fill(
     if let Some(archive) = replicated {
         let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
         let header = reader.read(&archive, RoundSource::Node, |increment| increment.replicated, &engine)?;
+        if skipped_keys > 0 {
+            skip_numbers(&engine, skipped_keys)?;
+        }
         drop(engine);
         volume.install_new_store(KIND, header.round, ReplacedStore::Gone)?;
         label = Some(header.cluster);

@@ -66,6 +66,7 @@ impl Restore {
     /// Reads the newest complete state in the folder or the bucket of [scheduled backups](crate::Start::backups).
     ///
     /// If a part is missing or damaged, it restores the last state before that, and says so in [`Restored::warnings`](crate::Restored::warnings).
+    /// Generated keys skip a million numbers, which the lost writes may have used.
     /// With increments, the [history](crate::docs::storage#the-history) begins empty. The disk needs room for a copy of what is downloaded.
     ///
     /// ```no_run

@@ -3,6 +3,7 @@
 //! Invariant: only a part that is missing or damaged leads to an earlier state. A place that does not answer, or a missing key, fails
 //! the restore.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +23,8 @@ use crate::tasks;
 /// So many increments are requested at a time, unless they are larger than this together.
 const PARALLEL_READS_MAX: usize = 16;
 const PARALLEL_BYTES_MAX: u64 = 8 << 20;
+/// A user whose key was lost may still have it in a token, and would get the rights of the next user with that key.
+const SKIPPED_KEYS: u64 = 1_000_000;
 /// All formats of a backup begin with this.
 const COMMON_MAGIC: &[u8] = b"neta";
 
@@ -48,6 +51,11 @@ impl Download {
 
         let mut backup = self.state_of(series, &point.name).await?;
         backup.origin = Some(Origin { cluster: series.cluster().to_owned(), replaces: inventory.last_numbers() });
+        // Each earlier restore of this cluster has gone on after the keys that it has skipped.
+        let is_descendant = |cluster: &&str| inventory.ancestry(cluster).contains(&series.cluster());
+        let descendants = BTreeSet::from_iter(inventory.series.values().map(Series::cluster).filter(is_descendant));
+        backup.skipped_keys = SKIPPED_KEYS * descendants.len() as u64;
+
         let is_cut_off = |object: &&Object| {
             object.name.number > point.name.number && wanted.before.is_none_or(|before| object.name.end() <= before)
         };

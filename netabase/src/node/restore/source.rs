@@ -24,13 +24,15 @@ pub(crate) struct OpenBackup {
     pub(super) increments: Option<Increments>,
     /// `None` if only the backup itself tells.
     pub(super) origin: Option<Origin>,
+    /// How many generated keys to leave out, since the lost writes may have used them.
+    pub(super) skipped_keys: u64,
     /// What is known before the rows are read.
     pub(super) report: Restored,
 }
 
 impl OpenBackup {
     pub(super) fn new(path: PathBuf, contents: BackupContents) -> Self {
-        OpenBackup { path, contents, increments: None, origin: None, report: Restored::default() }
+        OpenBackup { path, contents, increments: None, origin: None, skipped_keys: 0, report: Restored::default() }
     }
 }
 

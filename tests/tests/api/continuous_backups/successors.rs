@@ -188,3 +188,30 @@ async fn a_copy_of_the_directory_does_not_take_the_backups_over() -> Result {
     assert_eq!(site.restored_notes(site.newest()).await?.0, notes(2));
     Ok(())
 }
+
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+struct User {
+    #[netabase(key, generated)]
+    id: u64,
+    name: String,
+}
+
+/// A new user got the id of a lost one, whose device then shared its scope.
+#[tokio::test]
+async fn no_restore_generates_the_key_of_a_lost_write_again() -> Result {
+    let site = Site::new()?;
+    let mut db = site.start::<User>("lost").await?;
+    let empty = mark(&db, &site).await?;
+
+    let mut ids = std::collections::BTreeSet::new();
+    for node in ["first", "second", "third"] {
+        db.create_record(User { id: 0, name: node.into() }).await?;
+        let users = db.query(User::all()).await?;
+        assert!(users.len() == 1 && ids.insert(users[0].id), "{users:?} after {ids:?}");
+        db.shutdown().await?;
+
+        tools::restore_with(site.newest().before(empty), site.path(node)).await?;
+        db = site.start(node).await?;
+    }
+    Ok(())
+}

@@ -60,7 +60,7 @@ pub use local_upgrade::{LocalUpgrade, Progress, is_upgrade_pending};
 pub use migration::{
     Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, StepRun, pending_steps,
 };
-pub use numbers::{last_number, take_number};
+pub use numbers::{last_number, skip_numbers, take_number};
 pub use prepare::{
     DifferentPrograms, Next, PlannedChange, Preparer, Rehearsals, VIOLATIONS_MAX, awaits_unchecked, conversion_growth,
     planned_changes, upgrade_plan,
