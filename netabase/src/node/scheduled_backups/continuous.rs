@@ -70,6 +70,17 @@ struct State {
     own_names: OwnNames,
     /// As of the last check.
     is_series_shared: bool,
+    /// No increment is made while a full backup waits for the earlier ones.
+    is_paused: bool,
+}
+
+/// The increments continue when this is dropped.
+pub(super) struct Pause<'c>(&'c Continuous);
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.0.state.send_modify(|state| state.is_paused = false);
+    }
 }
 
 impl Continuous {
@@ -90,6 +101,7 @@ impl Continuous {
                 failure: None,
                 own_names: OwnNames::new(now()),
                 is_series_shared: false,
+                is_paused: false,
             }),
             backlog: Mutex::new(Backlog::new(disk)),
             uploaded: Notify::new(),
@@ -159,6 +171,14 @@ impl Continuous {
             .is_some_and(|unsent| unsent.name.number <= name.number && !name.is_full())
     }
 
+    /// Stops making increments, and waits until all earlier ones are uploaded.
+    pub(super) async fn pause(&self) -> Pause<'_> {
+        self.state.send_modify(|state| state.is_paused = true);
+        let pause = Pause(self);
+        self.wait_for(|chain| chain.first_unsent().is_none()).await;
+        pause
+    }
+
     /// Lets the collectors begin again after a gap. The next full backup has the rows that this drops.
     pub(super) fn restart_if_broken(&self) {
         let has_dropped_rows = self.collectors.each(|collected| collected.before).iter().any(Option::is_none);
@@ -222,7 +242,9 @@ impl Continuous {
 
     async fn make_increments(&self) {
         loop {
-            self.wait_for(|chain| chain.is_linked() && lock(&self.backlog).has_room()).await;
+            let may_continue =
+                |state: &State| state.chain.is_linked() && !state.is_paused && lock(&self.backlog).has_room();
+            let _ = self.state.subscribe().wait_for(may_continue).await;
             let is_urgent = self.collectors.each(|collected| collected.is_urgent()).iter().any(|is_urgent| *is_urgent);
             let due = self.collectors.first_write().map(|first| first + (self.delay - self.delay / UPLOAD_PARTS));
             match due {

@@ -188,6 +188,7 @@ impl Schedule {
             return Ok((self.node.parts()?, self.lineage.name(series.last_number().saturating_add(1), kind)));
         };
 
+        let _pause = continuous.pause().await;
         continuous.restart_if_broken();
         loop {
             let parts = self.node.parts()?;

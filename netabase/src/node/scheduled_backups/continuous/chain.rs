@@ -25,6 +25,8 @@ pub(super) struct Chain {
     unsent: VecDeque<Unsent>,
     /// At most one that the running full backup closes, and a later one.
     gaps: Vec<Gap>,
+    /// The number of a full backup that is not complete.
+    begun_full: Option<u64>,
     /// The last complete full backup.
     full: Option<Saved>,
     last_uploaded_round: Option<u64>,
@@ -80,6 +82,7 @@ impl Chain {
             next_number: 1,
             unsent: VecDeque::new(),
             gaps: vec![Gap { number: 0, first_write: now }],
+            begun_full: None,
             full: None,
             last_uploaded_round: None,
             saved_round: None,
@@ -183,10 +186,15 @@ impl Chain {
         self.has_gap() || self.weight >= self.full_bytes.max(WEIGHT_MIN)
     }
 
-    /// Returns its number.
+    /// Returns its number. Call it only without unsent increments.
+    ///
+    /// An upload can arrive after its process was killed. With the number 34 after 21 uploaded objects, it would then hide the newer
+    /// 22 of the next process. So no number is skipped, not even that of a failed attempt.
     pub(super) fn begin_full_backup(&mut self) -> u64 {
-        let number = self.next_number;
+        let failed = self.begun_full.filter(|number| self.is_linked() && number + 1 == self.next_number);
+        let number = failed.unwrap_or(self.next_number);
         self.next_number = number.saturating_add(1);
+        self.begun_full = Some(number);
         if !self.is_linked() {
             self.link = Link::After(number);
         }
@@ -201,6 +209,7 @@ impl Chain {
     }
 
     pub(super) fn on_full_backup(&mut self, number: u64, round: u64, bytes: u64) {
+        self.begun_full = None;
         self.gaps.retain(|gap| gap.number > number);
         self.full = Some(Saved { number, round });
         self.full_bytes = bytes;
