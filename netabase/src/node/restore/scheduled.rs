@@ -88,7 +88,9 @@ impl Download {
 
     async fn state_of(&self, series: &Series, last: &Name) -> Result<OpenBackup> {
         let mut problems = Vec::new();
-        for full in series.full_backups().rev().map(|full| &full.name).filter(|full| full.number <= last.number) {
+        // An increment that has arrived late can have the number of a later full backup.
+        let is_earlier = |full: &&Name| *full == last || full.number < last.number;
+        for full in series.full_backups().rev().map(|full| &full.name).filter(is_earlier) {
             let (file, rounds) = match self.full_backup(full).await? {
                 Part::Intact(found) => found,
                 Part::Unusable(problem) => {
