@@ -7,7 +7,7 @@
 //! - A change of the user's key rewrites only heads.
 //! - A head has a checksum. So a wrong key never looks like damage, which would make a voter discard its log.
 //! - A program without the feature `encryption` still recognises a head, but can have no key.
-//! - Only `cipher` has secret bytes.
+//! - Only `cipher` keeps secret bytes.
 
 #[cfg(feature = "encryption")]
 mod cipher;

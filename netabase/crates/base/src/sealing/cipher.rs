@@ -29,7 +29,7 @@ type Key = [u8; KEY_BYTES];
 type Nonce = [u8; NONCE_BYTES];
 type Tag = [u8; TAG_BYTES];
 
-/// A secret key. Its clones share it, and the last one overwrites it.
+/// A secret key. Its clones share it, and the last one overwrites it. Copies on the stack can remain.
 #[derive(Clone)]
 pub struct Cipher(Arc<Zeroizing<Key>>);
 
@@ -56,7 +56,7 @@ impl Cipher {
         Ok(())
     }
 
-    /// Decrypts in place, and returns the text. `None` if anything differs from what was sealed.
+    /// Decrypts in place, and returns the text. `None` if anything differs from what was sealed, and the bytes are then unspecified.
     pub fn open<'s>(&self, associated: &[u8], sealed: &'s mut [u8]) -> Option<&'s [u8]> {
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
         let (text, tag) = rest.split_last_chunk_mut::<TAG_BYTES>()?;

@@ -32,12 +32,14 @@ pub struct Head {
     user_key: Cipher,
     /// Whether each copy is intact, and has the current key of the user.
     pub is_current: bool,
+    /// The offset of the copy that was read. It may be the only intact one.
+    pub read_at: usize,
 }
 
 impl Head {
     /// Returns a head with a new key. It is not stored yet.
     pub fn random(key: &EncryptionKey) -> io::Result<Self> {
-        Ok(Head { cipher: key.current.another()?, user_key: key.current.clone(), is_current: false })
+        Ok(Head { cipher: key.current.another()?, user_key: key.current.clone(), is_current: false, read_at: 0 })
     }
 
     /// Reads the first [`HEAD_BYTES`] of a large file. Returns `None` if they have no intact copy, and may be damaged or blank.
@@ -51,7 +53,8 @@ impl Head {
             [Ok(Some(first)), Ok(Some(second))] => {
                 Ok(Some(Head { is_current: first.is_current && second.is_current, ..first }))
             }
-            [Ok(Some(head)), _] | [_, Ok(Some(head))] => Ok(Some(Head { is_current: false, ..head })),
+            [Ok(Some(first)), _] => Ok(Some(Head { is_current: false, ..first })),
+            [_, Ok(Some(second))] => Ok(Some(Head { is_current: false, read_at: HEAD_COPIES_AT[1], ..second })),
             [Err(problem), _] | [_, Err(problem)] => Err(problem),
             [Ok(None), Ok(None)] => Ok(None),
         }
@@ -71,7 +74,7 @@ impl Head {
             if blake3::Hash::from(candidate.hash(wrapped)) == *key_hash
                 && let Some(cipher) = candidate.unwrap(label, wrapped)
             {
-                return Ok(Some(Head { cipher, user_key: key.current.clone(), is_current: index == 0 }));
+                return Ok(Some(Head { cipher, user_key: key.current.clone(), is_current: index == 0, read_at: 0 }));
             }
         }
         Err(KeyProblem::Wrong)

@@ -43,6 +43,24 @@ mod tests {
     use super::super::portable;
     use super::*;
 
+    /// The key, the nonce, the texts and the tag are those of appendix A.3.1 of the draft.
+    #[test]
+    fn both_implementations_match_the_published_vector() {
+        let key: Key = std::array::from_fn(|at| 0x80 + at as u8);
+        let nonce: Nonce = std::array::from_fn(|at| 0x40 + at as u8);
+        let associated = &0x5051_5253_c0c1_c2c3_c4c5_c6c7_u128.to_be_bytes()[4..];
+        let text = b"Ladies and Gentlemen of the class of '99: If I could offer you only one tip for the future, sunscreen would be it.";
+        let tag = 0xc087_5924_c1c7_9879_47de_afd8_780a_cf49_u128;
+
+        let mut sealed = *text;
+        assert_eq!(portable::encrypt(&key, &nonce, associated, &mut text.clone()), Some(tag.to_be_bytes()));
+        assert_eq!(encrypt(&key, &nonce, associated, &mut sealed), Some(tag.to_be_bytes()));
+
+        let wrong_tag = (tag ^ 1).to_be_bytes();
+        assert_eq!(portable::decrypt(&key, &nonce, associated, &mut sealed.clone(), &wrong_tag), None);
+        assert_eq!(decrypt(&key, &nonce, associated, &mut sealed, &wrong_tag), None);
+    }
+
     proptest! {
         #[test]
         fn both_implementations_give_the_same_bytes(

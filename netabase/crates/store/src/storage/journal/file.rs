@@ -68,3 +68,23 @@ impl Deref for JournalFile {
         &*self.sectors
     }
 }
+
+#[cfg(all(test, feature = "encryption"))]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+    use crate::sealing::EncryptionKey;
+
+    #[test]
+    fn a_group_opens_only_in_its_journal_its_generation_and_its_place() {
+        let file = JournalFile::open(Arc::new(InMemoryBackend::new()), &EncryptionKey::from([1; 32]).into()).unwrap();
+        let label = Label { id: 1, generation: 2, start: 512, payload_bytes: 4 };
+        let sealed = file.seal(label, b"rows").unwrap();
+
+        assert_eq!(file.unseal(label, &mut sealed.to_vec()), Some(&b"rows"[..]));
+        for other in [Label { id: 2, ..label }, Label { generation: 3, ..label }, Label { start: 0, ..label }] {
+            assert_eq!(file.unseal(other, &mut sealed.to_vec()), None);
+        }
+    }
+}

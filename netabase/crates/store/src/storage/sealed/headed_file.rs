@@ -113,7 +113,9 @@ pub fn change_key(file: &dyn StorageBackend, encryption: &Encryption) -> Result<
     let head = Head::read(&start, encryption)?.filter(|head| !head.is_current && start.len() == HEAD_BYTES);
     let Some(head) = head else { return Ok(()) };
 
-    for at in HEAD_COPIES_AT {
+    // A power cut can destroy the copy that is being written, so the other one must be intact.
+    let others = HEAD_COPIES_AT.into_iter().filter(|at| *at != head.read_at);
+    for at in others.chain([head.read_at]) {
         file.write(at as u64, &head.encode_copy()?)?;
         file.sync_data()?;
     }

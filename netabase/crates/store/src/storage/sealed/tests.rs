@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::units::{contents_length, stored_length};
 use super::*;
 use crate::error::KeyProblem;
-use crate::sealing::{Encryption, EncryptionKey, HEAD_BYTES};
+use crate::sealing::{Encryption, EncryptionKey, HEAD_BYTES, HEAD_COPIES_AT};
 use crate::storage::redb::Commit;
 use crate::storage::{Engine, RedbEngine, StoreError, prefer_newest_commit};
 use crate::testing::{ForgetfulDisk, ForgetfulDiskInternal as _, Fuse, Random, Unsynced};
@@ -174,5 +174,21 @@ fn a_change_of_the_key_survives_a_power_cut_and_rewrites_only_the_head() {
         assert!(disk.bytes()[HEAD_BYTES..] == before[HEAD_BYTES..], "seed {seed}");
         assert!(matches!(read_rows(&disk, &key(1)), Err(StoreError::Key(KeyProblem::Wrong))), "seed {seed}");
         assert!(read_rows(&disk, &key(2)).unwrap() == rows(7), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_repair_of_a_head_writes_the_damaged_copy_first() {
+    for [damaged_at, intact_at] in [HEAD_COPIES_AT, [HEAD_COPIES_AT[1], HEAD_COPIES_AT[0]]] {
+        let mut bytes = filled_disk().bytes();
+        bytes[damaged_at + 20] ^= 1;
+        let disk = disk_with(&bytes);
+        disk.set_fuse(Some(Fuse::of(2)));
+        change_key(&disk, &key(1)).expect_err("only one write and its sync succeed");
+
+        // The power cut destroys the block of the second write.
+        let mut bytes = disk.bytes();
+        bytes[intact_at..][..4_096].fill(0);
+        assert!(read_rows(&disk_with(&bytes), &key(1)).unwrap() == rows(7), "copy at {damaged_at}");
     }
 }
