@@ -268,16 +268,13 @@ pub(crate) enum Inspect {
     ///
     /// The command reads page by page, so it is no copy of one moment while others write. Use `backup` for that.
     ///
-    /// From a damaged directory, it prints records until it meets a page that cannot be decoded, and compares the
-    /// checksum at the end. With damage, it names the file and exits with 1, and an import reports that the export ends
+    /// From a damaged directory, it reads each record type from both ends, up to a page that cannot be decoded and
+    /// without the record next to that. It cannot start if the page with the schema is damaged. It also compares the
+    /// checksum. With damage, it names the file and exits with 1, and an import reports that the export ends
     /// early. With `--csv`, it prints nothing. `get`, `query` and `count` do not detect a changed value.
     ///
     /// With a damaged or missing `eventual.journal`, it prints the eventually consistent records as they were before
     /// the first lost write, and then fails in the same way. Up to 4 MiB of writes and removals are missing.
-    ///
-    /// To save more, export the other record types by name, and read the damaged one from its end with
-    /// `query TYPE --reverse --json`. Both read in batches, and lose the whole batch with the damaged page. They cannot
-    /// start if the page with the schema is damaged.
     Export {
         /// Only these record types
         types: Vec<String>,

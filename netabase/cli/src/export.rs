@@ -14,14 +14,13 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use indicatif::ProgressBar;
-use netabase::{JsonEntry, JsonQuery, JsonRecords, JsonType};
+use netabase::{Error, JsonEntry, JsonQuery, JsonRecords, JsonType};
 use serde_json::json;
 
 use self::table::export_csv;
 use crate::export_line::{END, Line};
 use crate::failure::{Failure, Result};
 use crate::output::{print_json, print_text, progress};
-use crate::records::read_pages;
 use crate::session::Session;
 
 pub(crate) enum Format {
@@ -57,6 +56,7 @@ impl Session<'_> {
             self.inspector.check_all_are_shown(&types).await.map_err(Failure::PartialExport)?;
             return export_csv(records, &types, has_marks, &progress).await;
         }
+        let mut damage = None;
         for name in &types {
             let print = |page: Vec<JsonEntry>| {
                 progress.inc(page.len() as u64);
@@ -66,7 +66,13 @@ impl Session<'_> {
                     record: entry.record,
                 }))
             };
-            read_pages(records, name, &all, None, print).await.map_err(Failure::in_export)?;
+            if let Some(error) = read_until_damage(records, name, &all, print).await? {
+                damage.get_or_insert(error);
+                read_until_damage(records, name, &all.clone().reverse(), print).await?;
+            }
+        }
+        if let Some(error) = damage {
+            return Err(Failure::DamagedExport(error));
         }
         self.inspector.check_directory(&types).await.map_err(Failure::DamagedExport)?;
         self.inspector.check_all_are_shown(&types).await.map_err(Failure::PartialExport)?;
@@ -79,6 +85,30 @@ impl Session<'_> {
             return print_text(END);
         }
         print_json([json!({"end": true, "last_numbers": last_numbers})])
+    }
+}
+
+/// Passes the records to `each`, up to the end or to a damaged page. Returns the error of such a page.
+async fn read_until_damage(
+    records: &JsonRecords,
+    record_type: &str,
+    query: &JsonQuery,
+    each: impl Fn(Vec<JsonEntry>) -> Result,
+) -> Result<Option<Error>> {
+    let mut limit = usize::MAX;
+    let mut token = None;
+    loop {
+        match records.page(record_type, &query.clone().limit(limit), token.as_ref()).await {
+            Ok(page) => {
+                each(page.records)?;
+                let Some(next) = page.next else { return Ok(None) };
+                token = Some(next);
+            }
+            // A batch fails as a whole, so its first records may be intact.
+            Err(Error::DataDirectory { .. }) if limit > 1 => limit = 1,
+            Err(error @ Error::DataDirectory { .. }) => return Ok(Some(error)),
+            Err(error) => return Err(error.into()),
+        }
     }
 }
 

@@ -12,10 +12,7 @@ pub(crate) enum Failure {
     Database(#[from] Error),
     #[error("{0}\nAdd --stale to read the records as they are.")]
     Stale(Error),
-    #[error(
-        "{0}\nThe export is incomplete: it may lack records, or have wrong ones. To save more, export the other record types by \
-         name, and read this one from its end with `query TYPE --reverse --json`."
-    )]
+    #[error("{0}\nThe export is incomplete: it may lack records, or have wrong ones. Prefer a backup or another node.")]
     DamagedExport(Error),
     #[error("{0}\nThe export is incomplete. A backup has all records.")]
     PartialExport(Error),
@@ -43,13 +40,6 @@ pub(crate) enum Failure {
 impl Failure {
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Failure {
         |source| Failure::Io { what: what.into(), source }
-    }
-
-    pub(crate) fn in_export(self) -> Failure {
-        match self {
-            Failure::Database(error @ Error::DataDirectory { .. }) => Failure::DamagedExport(error),
-            other => other,
-        }
     }
 
     /// `--help` lists the codes.

@@ -242,7 +242,7 @@ impl LockedDirectory {
 }
 
 fn open_read_only(path: &Path, encryption: &Encryption) -> Result<Arc<dyn Engine>, StoreError> {
-    Ok(Arc::new(RedbEngine::open_backend(ReadOnlyFile::open(path, encryption)?, encryption)?))
+    Ok(Arc::new(RedbEngine::open_read_only(ReadOnlyFile::open(path, encryption)?, encryption)?))
 }
 
 #[derive(Debug)]

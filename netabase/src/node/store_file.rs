@@ -96,7 +96,7 @@ impl StoreFile {
                     path.display()
                 )));
             }
-            RedbEngine::open_backend(ReadOnlyFile::not_empty(Arc::clone(&stored), encryption)?, encryption)
+            RedbEngine::open_read_only(ReadOnlyFile::not_empty(Arc::clone(&stored), encryption)?, encryption)
         };
         let engine = open().map_err(|error| NamedFile::of_standalone(path).open_error(error))?;
         StoreFile::checked(path, Arc::new(engine), Files::Redb { stored, encryption: encryption.clone() })

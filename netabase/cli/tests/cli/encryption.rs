@@ -44,3 +44,33 @@ async fn a_directory_is_encrypted_read_backed_up_and_restored() -> Result {
     assert_eq!(stopped.text("count account").await?, "10");
     Ok(db.shutdown().await?)
 }
+
+/// Regression test: after one changed byte, redb read no further page, and the export lost a batch of 256 records and all later ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_loses_only_the_records_near_a_changed_byte() -> Result {
+    const ACCOUNTS: u64 = 2_000;
+    let root = tempfile::tempdir()?;
+    let [path, key] = ["store", "key"].map(|name| root.path().join(name));
+    std::fs::write(&key, [2; 32])?;
+    let store =
+        netabase::store::Store::<Account>::options().encryption_key([2; 32]).open(&path, netabase::StoreKind::Redb)?;
+    store.put_records((0..ACCOUNTS).map(|id| Account { city: "x".repeat(200), ..account(id) }))?;
+    drop(store);
+
+    let intact = std::fs::read(&path)?;
+    let mut saved_counts = Vec::new();
+    for at in (0..intact.len()).step_by(intact.len() / 24).skip(1) {
+        let mut bytes = intact.clone();
+        bytes[at] ^= 1;
+        std::fs::write(&path, bytes)?;
+
+        let export = Cli::in_dir(&path).run(&format!("export --encryption-key-file {}", key.display()), "").await?;
+        let saved = export.output.matches("@example.org").count() as u64;
+        if (1..ACCOUNTS).contains(&saved) {
+            export.assert_failure(1, "The export is incomplete");
+            saved_counts.push(saved);
+        }
+    }
+    assert!(!saved_counts.is_empty() && saved_counts.iter().all(|saved| ACCOUNTS - saved < 100), "{saved_counts:?}");
+    Ok(())
+}

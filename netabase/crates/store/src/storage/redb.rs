@@ -30,6 +30,7 @@ use super::catch_panic::{catch_page_panic, catch_panic};
 use super::disk_full::OverflowFile;
 use super::engine::{Engine, NewRow, Snapshot, StoreError, Usage};
 use super::file_lock::{lock_file, lock_until_closed};
+use super::read_only::ReadOnlyFile;
 use super::sealed::{Contents, change_key, read_start};
 use crate::memory::{LOG_CACHE_BYTES, Memory, SMALL_CACHE_BYTES};
 use crate::sealing::{Encryption, Head};
@@ -53,6 +54,15 @@ pub(super) enum Commit {
     /// Also stores the free pages, which takes a second fsync. Reading a large file instead would take seconds to minutes, during
     /// which the cluster lacks a voter.
     WithQuickRepair,
+}
+
+/// What a read returns for a changed part of an encrypted file, once redb has repaired that file.
+#[derive(Clone, Copy, PartialEq)]
+enum ChangedPart {
+    /// redb then refuses each further access.
+    Error,
+    /// redb fails at such a page, but reads the others.
+    Zeros,
 }
 
 /// Rows in a redb database.
@@ -81,7 +91,7 @@ pub fn open_database(backend: impl StorageBackend, encryption: &Encryption) -> R
     // With the default policy, writes to a full disk fail. The wrapper only tells them from failed syncs.
     let file: Arc<dyn StorageBackend> = Arc::new(OverflowFile::new(backend, Arc::default()).paced());
     catch_page_panic(|| {
-        open_contents(&file, encryption, |contents| {
+        open_contents(&file, encryption, ChangedPart::Error, |contents| {
             let mut builder = Builder::new();
             builder.set_cache_size(LOG_CACHE_BYTES).set_check_integrity_on_open(true);
             builder.create_with_backend(contents)
@@ -89,10 +99,11 @@ pub fn open_database(backend: impl StorageBackend, encryption: &Encryption) -> R
     })
 }
 
-/// Passes the contents of a file to redb. Once that has repaired them, a changed byte of an encrypted file is an error.
+/// Passes the contents of a file to redb.
 fn open_contents(
     file: &Arc<dyn StorageBackend>,
     encryption: &Encryption,
+    changed_part: ChangedPart,
     open: impl FnOnce(SharedFile) -> Result<Database, DatabaseError>,
 ) -> Result<Database, StoreError> {
     let contents = Contents::open_intact(Arc::clone(file), encryption)?;
@@ -107,7 +118,9 @@ fn open_contents(
         StoreError::Foreign(what) if encryption.is_on() => StoreError::Damaged(what),
         other => other,
     })?;
-    contents.make_strict();
+    if changed_part == ChangedPart::Error {
+        contents.make_strict();
+    }
     if encryption.is_on() {
         // Only now, since redb has locked the file.
         change_key(&**file, encryption)?;
@@ -134,9 +147,24 @@ impl RedbEngine {
         memory: &Memory,
         encryption: &Encryption,
     ) -> Result<Self, StoreError> {
+        Self::open(Arc::new(backend), cache_bytes, memory, encryption, ChangedPart::Error)
+    }
+
+    /// Opens a file for the tools. A damaged page does not keep them from the other pages.
+    pub fn open_read_only(file: ReadOnlyFile, encryption: &Encryption) -> Result<Self, StoreError> {
+        let memory = Memory::default();
+        Self::open(Arc::new(file), memory.budget().cache_bytes(), &memory, encryption, ChangedPart::Zeros)
+    }
+
+    fn open(
+        file: Arc<dyn StorageBackend>,
+        cache_bytes: usize,
+        memory: &Memory,
+        encryption: &Encryption,
+        changed_part: ChangedPart,
+    ) -> Result<Self, StoreError> {
         catch_page_panic(|| {
-            let file: Arc<dyn StorageBackend> = Arc::new(backend);
-            let database = open_contents(&file, encryption, |contents| {
+            let database = open_contents(&file, encryption, changed_part, |contents| {
                 Builder::new().set_cache_size(cache_bytes).create_with_backend(MeteredFile::new(
                     contents,
                     cache_bytes,
