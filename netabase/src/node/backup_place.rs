@@ -2,16 +2,18 @@
 //!
 //! ```text
 //! .series/5c1f0e7a9b3d2c48.json                  the cluster of a series, and from which one it was restored
+//! .series/running.json                           the claim of a node that restores itself
 //! netabase-5c1f0e7a9b3d2c48-000017-….backup      all rows
 //! netabase-5c1f0e7a9b3d2c48-000018-….increment   the rows that have changed
 //! ```
 //! Invariants:
-//! - An object is complete when it has its name, and never changes.
+//! - An object is complete when it has its name, and only the claim ever changes.
 //! - The names and the notes are plain. So a node needs no key to find its last backup, and no state of its own.
 
 #[cfg(feature = "s3")]
 mod bucket;
 mod choice;
+mod claim;
 mod folder;
 mod inventory;
 mod name;
@@ -23,6 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) use self::choice::{Choice, Wanted};
+pub(crate) use self::claim::{HeldClaim, NewClaim};
 use self::folder::Folder;
 pub(crate) use self::inventory::{Inventory, Object, Series};
 pub(crate) use self::name::{Kind, Name};

@@ -30,6 +30,7 @@ use self::phase::{Phase, Phases};
 use self::progress::Progress;
 use self::schedule::Schedule;
 pub(crate) use self::source::BackedUpNode;
+use super::backup_place::HeldClaim;
 use crate::clock;
 use crate::cluster::BackupStatus;
 use crate::error::{Error, Result};
@@ -59,10 +60,11 @@ struct Running {
     ended: watch::Receiver<()>,
     lineage: Arc<Lineage>,
     continuous: Option<Arc<Continuous>>,
+    claim: Option<HeldClaim>,
 }
 
 impl ScheduledBackups {
-    pub(crate) async fn start(&self, plan: BackupPlan, node: BackedUpNode) -> Result<()> {
+    pub(crate) async fn start(&self, mut plan: BackupPlan, node: BackedUpNode) -> Result<()> {
         let lineage = Arc::new(Lineage::new(&plan, &node)?);
         let continuous = Continuous::new(&plan, &lineage, node.disk()?).map(Arc::new);
         let (progress, mut changes) = watch::channel(Progress::new(plan.interval));
@@ -73,6 +75,7 @@ impl ScheduledBackups {
             ended,
             lineage: Arc::clone(&lineage),
             continuous: continuous.clone(),
+            claim: plan.claim.take(),
         });
 
         let schedule =
@@ -117,11 +120,14 @@ impl ScheduledBackups {
     /// Uploads the last increments. Call it when the node has stopped without a failure. Missing writes are an error only for a node
     /// that restores itself, since any other one keeps its directory.
     pub(crate) async fn close(&self) -> Result<()> {
-        let Some(Running { ended, lineage, continuous: Some(continuous), .. }) = self.running.get() else {
+        let Some(Running { ended, lineage, continuous: Some(continuous), claim, .. }) = self.running.get() else {
             return Ok(());
         };
         self.enter(Phase::Closing, ended, SAVE_TIME_MAX).await;
         self.phase.send_replace(Phase::Closed);
+        if let Some(claim) = claim {
+            let _ = time::timeout(WAIT_MAX, claim.release()).await;
+        }
 
         let lag = continuous.status().0.lag;
         if lag.is_zero() {

@@ -236,3 +236,23 @@ async fn options_that_cannot_take_effect_are_refused() -> Result {
     assert!(matches!(tools::restore_with(file, site.path("node")).await, Err(Error::InvalidCall { .. })));
     Ok(())
 }
+
+/// The recipe of the guide: the peers would undo a restore, so the old records are written again at a running node.
+#[tokio::test]
+async fn a_mistake_in_a_private_network_is_undone_with_a_restored_node_without_peers() -> Result {
+    let site = Site::new()?;
+    let key = NetworkKey::generate()?;
+    let memo = |text: &str| Memo { id: 1, text: text.into() };
+    let running = site.start::<Memo>("node").private_network(key.clone()).await?;
+    running.put_record(memo("right")).await?;
+    saved(&running).await;
+    let mistake = mark(&running, &site).await?;
+    running.put_record(memo("wrong")).await?;
+    saved(&running).await;
+
+    tools::restore_with(site.newest().before(mistake), site.path("earlier")).await?;
+    let earlier = Netabase::<Memo>::start().data_dir(site.path("earlier")).private_network(key).await?;
+    running.put_records(earlier.query(Memo::all()).await?).await?;
+    assert_eq!(running.query(Memo::all()).await?, [memo("right")]);
+    Ok(())
+}

@@ -109,9 +109,12 @@ impl<S: Schema> Start<S> {
     /// If the place has no backup, the node starts without records. A directory with only an `identity.key` counts as empty. Each restore
     /// begins a new cluster, so clients need new invites.
     ///
-    /// The node needs the place for itself, and **only one such node may run at a time**: stop the old container before you start the new
-    /// one. If both run, each reports a failure in [`Status::backups`] within about a minute of the other's backup or its own next write.
-    /// So does a node whose restore had [warnings](crate::Restored::warnings), until it restarts.
+    /// The node needs the place for itself, and **only one such node runs at a time**: stop the old container before you start the new
+    /// one. For that, it reads a small object there twice per delay. After a kill, the next start waits one delay for an answer.
+    ///
+    /// If both run nevertheless, because the old one could not reach the place or both have their directories, each reports a failure in
+    /// [`Status::backups`] within about a minute of the other's backup or its own next write. So does a node whose restore had
+    /// [warnings](crate::Restored::warnings), until it restarts.
     ///
     /// The interval and `keep` also count the backups of its predecessors. It deletes such a series when all of it has expired and is two days
     /// old, unless that has writes from after it was replaced.
@@ -123,6 +126,7 @@ impl<S: Schema> Start<S> {
     /// - [`Error::Storage`] if the directory is empty, and the bucket cannot be reached or the folder does not exist.
     /// - [`Error::Configuration`] without `backups` and `continuous_backup`, with another store than redb, with other founders, `join`, `new_cluster` or the
     ///   `peers` of a cluster, or if it cannot read its own backups for lack of a `backup_identity`.
+    /// - [`Error::Configuration`] if the directory is empty, and another such node runs.
     /// - The errors of [`Netabase::restore_with`].
     pub fn restore_if_empty(mut self) -> Self {
         self.options.backups.restores_itself = true;

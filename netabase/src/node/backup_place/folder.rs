@@ -104,7 +104,7 @@ impl Objects for Folder {
     fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         let path = self.path(name);
         if path.exists() {
-            // An earlier attempt has failed after the rename, perhaps at the sync. Or this replaces a damaged note.
+            // An earlier attempt has failed after the rename, perhaps at the sync. Or this replaces a damaged note, or a claim.
             delete(&path)?;
         }
         create_private_directories(path.parent().unwrap_or(&self.path)).map_err(|error| self.unusable(error))?;

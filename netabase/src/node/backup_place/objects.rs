@@ -43,7 +43,7 @@ pub(crate) trait Objects: Debug + Send + Sync {
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Option<RandomAccessFile>>;
 
-    /// May be repeated with the same bytes.
+    /// Replaces an object with this name.
     fn put(&self, name: &str, bytes: Bytes) -> Result<()>;
 
     /// Returns the size of the object.

@@ -9,7 +9,7 @@ use crate::directory::{EVENTUAL, LOG, REDB};
 use crate::error::{Error, Result};
 use crate::node::Options;
 use crate::node::backup::Increment;
-use crate::node::backup_place::Inventory;
+use crate::node::backup_place::{Inventory, NewClaim};
 use crate::node::options::parse_peers;
 use crate::node::scheduled_backups::{BackupPlan, describe};
 use crate::node::volume::{METADATA_COPY, METADATA_FILE};
@@ -28,14 +28,28 @@ pub(crate) async fn restore_if_empty(
     // At each start, and not only on the day when the directory is lost.
     check_alone(options)?;
     check_identity(&plan.encryption, options.backups.identity.as_ref())?;
+    let claim = NewClaim::new(plan.place.clone(), plan.delay);
     if is_used(&options.data_dir) && !is_half_restored(&options.data_dir, &options.encryption) {
+        plan.claim = Some(claim.hold()?);
         return Ok(());
     }
 
-    let inventory = plan.place.run(Inventory::load).await.map_err(|error| Error::Storage {
+    let out_of_reach = |error| Error::Storage {
         reason: format!("the data directory is empty, and its backups are out of reach: {}", describe(error)),
         source: None,
-    })?;
+    };
+    // The claim would create a folder that is not mounted.
+    plan.place.run(|objects| objects.list("")).await.map_err(out_of_reach)?;
+    if claim.is_contested().await.map_err(out_of_reach)? {
+        return Err(invalid(&format!(
+            "another node runs with the backups in `{}`, and this one would lack its next writes: stop that node first. In \
+             Kubernetes, use the strategy `Recreate`",
+            plan.place.path("").display()
+        )));
+    }
+    plan.claim = Some(claim.hold()?);
+
+    let inventory = plan.place.run(Inventory::load).await.map_err(out_of_reach)?;
     if !inventory.has_objects() {
         tracing::warn!(place = %plan.place.path("").display(), "there is no backup to restore, so the node starts without records");
         return Ok(());

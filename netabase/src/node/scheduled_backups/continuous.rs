@@ -151,8 +151,11 @@ impl Continuous {
 
     /// Returns whether some writes are in no increment, so that only a full backup can save them.
     pub(super) fn has_gap(&self) -> bool {
-        let has_dropped_rows = self.collectors.each(|collected| collected.before).iter().any(Option::is_none);
-        has_dropped_rows || self.state.borrow().chain.has_gap()
+        self.has_dropped_rows() || self.state.borrow().chain.has_gap()
+    }
+
+    fn has_dropped_rows(&self) -> bool {
+        self.collectors.each(|collected| collected.before).iter().any(Option::is_none)
     }
 
     pub(super) fn needs_full_backup(&self) -> bool {
@@ -181,7 +184,7 @@ impl Continuous {
 
     /// Lets the collectors begin again after a gap. The next full backup has the rows that this drops.
     pub(super) fn restart_if_broken(&self) {
-        let has_dropped_rows = self.collectors.each(|collected| collected.before).iter().any(Option::is_none);
+        let has_dropped_rows = self.has_dropped_rows();
         self.state.send_modify(|state| {
             if has_dropped_rows || !state.chain.is_linked() {
                 state.chain.on_gap(self.collectors.first_write().unwrap_or_else(time::now));

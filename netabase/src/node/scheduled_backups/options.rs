@@ -8,7 +8,7 @@ use super::continuous::Collectors;
 use crate::backup_encryption::{BackupEncryption, BackupIdentity, MUST_CHOOSE};
 use crate::error::{Error, Result};
 use crate::node::Restored;
-use crate::node::backup_place::{BackupPlace, Origin, Place, invalid};
+use crate::node::backup_place::{BackupPlace, HeldClaim, Origin, Place, invalid};
 use crate::storage::RowObserver;
 
 /// The names of the files have whole seconds.
@@ -40,9 +40,11 @@ pub(crate) struct BackupPlan {
     pub(in crate::node) restores_itself: bool,
     /// What this start has restored.
     pub(in crate::node) restored: Option<Restored>,
+    /// That of a node that restores itself.
+    pub(in crate::node) claim: Option<HeldClaim>,
     /// `None` unless the backup is continuous.
     pub(super) collectors: Option<Arc<Collectors>>,
-    pub(super) delay: Duration,
+    pub(in crate::node) delay: Duration,
 }
 
 /// What the stores of a node report their rounds to.
@@ -89,6 +91,7 @@ impl BackupOptions {
             encryption,
             restores_itself: self.restores_itself,
             restored: None,
+            claim: None,
             collectors: self.is_continuous.then(|| Arc::new(Collectors::default())),
             delay,
         }))

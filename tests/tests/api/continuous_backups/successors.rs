@@ -92,10 +92,29 @@ async fn a_node_does_not_start_empty_while_its_backups_are_out_of_reach() -> Res
     Ok(site.start::<Note>("running").restore_if_empty().await?.shutdown().await?)
 }
 
+/// Regression test: in a rolling deployment, both containers ran, and the new one lacked the last writes of the old one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_does_not_restore_itself_while_its_predecessor_runs() -> Result {
+    let site = Site::new()?;
+    let start = |node| site.start::<Note>(node).tuning(Tuning::default()).restore_if_empty();
+    let old = start("old").await?;
+    let refused = start("new").await.err().ok_or("both run")?.to_string();
+    assert!(refused.contains("stop that node first") && !site.path("new").exists(), "{refused}");
+
+    old.put_record(Note::of(0)).await?;
+    old.shutdown().await?;
+    assert!(!site.folder().join(".series/running.json").exists());
+    let new = start("new").await?;
+    assert_eq!(new.query(Note::all()).await?, notes(1));
+    assert_eq!(backups(&new).await.failure, None);
+    Ok(new.shutdown().await?)
+}
+
+/// The first node has no claim, like one that cannot reach the place while the second one starts.
 #[tokio::test]
 async fn a_second_node_that_restores_itself_is_noticed() -> Result {
     let site = Site::new()?;
-    let first = site.start::<Note>("first").restore_if_empty().await?;
+    let first = site.start::<Note>("first").await?;
     saved(&first).await;
     let second = site.start::<Note>("second").restore_if_empty().await?;
     saved(&second).await;
@@ -145,7 +164,8 @@ async fn a_node_reports_the_writes_of_its_predecessor_during_a_rolling_deploymen
         return Ok(());
     }
     let site = Site::new()?;
-    let old = site.start::<Note>("old").restore_if_empty().await?;
+    // It has no claim, like a node that cannot reach the place while the new one starts.
+    let old = site.start::<Note>("old").await?;
     saved(&old).await;
     let series = tools::list_backups(site.folder()).await?.remove(0).id;
 
