@@ -34,7 +34,7 @@ fn try_open(
         }
         StoreKind::Memory => Arc::new(MemoryEngine::default()),
         #[cfg(feature = "sled")]
-        StoreKind::Sled => Arc::new(storage::SledEngine::open_directory(path, memory.budget().cache_bytes())?),
+        StoreKind::Sled => storage::SledEngine::open_checked(path, memory.budget().cache_bytes())?,
         #[cfg(feature = "fjall")]
         StoreKind::Fjall => Arc::new(storage::FjallEngine::open_directory(path, memory.budget().cache_bytes())?),
         other => unreachable!("each engine has a feature of this crate, but not {other:?}"),

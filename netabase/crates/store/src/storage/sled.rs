@@ -13,6 +13,7 @@
 //! sled's own threads: a panic there ends the thread, and then sled no longer cleans up its file. The module
 //! `directory` makes writes durable.
 
+mod closed_mark;
 mod directory;
 mod revision;
 
@@ -20,6 +21,7 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ::sled::{Batch, IVec};
@@ -31,6 +33,7 @@ use super::catch_panic::catch_panic;
 use super::disk_full::DiskFullPolicy;
 use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
 use super::select::as_slice;
+use super::{Store, Sum};
 use crate::sync::lock;
 
 /// Rows in a sled database.
@@ -62,6 +65,21 @@ impl SledEngine {
             now: RwLock::default(),
             disk_full_policy: Arc::default(),
         })
+    }
+
+    /// For a store without a log that could repair it. Unless it was closed properly, this compares all rows with their checksum.
+    pub fn open_checked(path: &Path, cache_bytes: usize) -> Result<Arc<dyn Engine>, StoreError> {
+        let engine = Arc::new(SledEngine::open_directory(path, cache_bytes)?);
+        let is_whole = &engine.directory.is_whole;
+        if !is_whole.load(Ordering::Relaxed) {
+            let unreadable = |error: crate::Error| StoreError::Explained(error.to_string());
+            let view = Store::open_for_reading(engine.clone()).map_err(unreadable)?.view();
+            if Sum::of_view(&view, &|| true).map_err(unreadable)? != view.sum() {
+                return Err(StoreError::Damaged("a part of a write is missing, as after a power cut".to_owned()));
+            }
+            is_whole.store(true, Ordering::Relaxed);
+        }
+        Ok(engine)
     }
 
     fn now(&self) -> Arc<Revision> {

@@ -9,12 +9,12 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use ::sled::{Config, Db, Tree};
 
-use super::from_sled;
+use super::{closed_mark, from_sled};
 use crate::storage::catch_panic::catch_panic;
 use crate::storage::engine::StoreError;
 use crate::storage::layout::ROWS_TABLE;
@@ -36,6 +36,8 @@ pub(super) struct SledDirectory {
     file: File,
     /// The name of a blob is its position in sled's log, which grows. All blobs up to this position are synced.
     blobs_synced: AtomicI64,
+    /// Whether it is known to have only whole batches. It then gets a mark when it is closed.
+    pub(super) is_whole: AtomicBool,
     directory: StoreDirectory,
 }
 
@@ -60,6 +62,8 @@ impl SledDirectory {
     /// Opens the store in the directory at `path`, or creates it.
     pub(super) fn open(path: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let directory = StoreDirectory::open(path, store_directory::SLED, |path| create(path, cache_bytes))?;
+        remove_unfinished_snapshots(directory.files())?;
+        let is_whole = closed_mark::take(directory.files())?;
         let open = catch_panic("opening the database", || {
             let database = opened(directory.files(), cache_bytes)?;
             if !database.tree_names().iter().any(|name| &name[..] == ROWS_TABLE.as_bytes()) {
@@ -70,7 +74,8 @@ impl SledDirectory {
         })?;
         let file = OpenOptions::new().read(true).write(true).open(directory.files().join("db"))?;
         sync_directory(directory.files())?;
-        Ok(SledDirectory { open: Some(open), file, blobs_synced: AtomicI64::new(i64::MIN), directory })
+        let blobs_synced = AtomicI64::new(i64::MIN);
+        Ok(SledDirectory { open: Some(open), file, blobs_synced, is_whole: AtomicBool::new(is_whole), directory })
     }
 
     pub(super) fn tree(&self) -> &Tree {
@@ -114,12 +119,28 @@ impl Drop for SledDirectory {
         let open = self.open.take();
         let closed = catch_panic("closing the database", || {
             drop(open);
+            if self.is_whole.load(Ordering::Relaxed) {
+                self.sync_blobs()?;
+                self.file.sync_all()?;
+                closed_mark::write(self.directory.files())?;
+            }
             Ok(())
         });
         if let Err(error) = closed {
             tracing::error!(target: LOG_TARGET, %error, "closing a sled store failed");
         }
     }
+}
+
+/// sled writes a snapshot at each start. After a kill or on a full disk, it would take the unfinished file for its newest one.
+fn remove_unfinished_snapshots(rows: &Path) -> Result<(), StoreError> {
+    for entry in fs::read_dir(rows)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "generating") {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
 fn open_sled(path: &Path, cache_bytes: usize) -> Result<Db, StoreError> {
