@@ -3,6 +3,7 @@
 //! An invalid item does not hide the others: it is reported, and parsing continues after the next comma.
 
 mod change;
+mod check;
 mod consistency;
 mod filter;
 mod index;
@@ -38,7 +39,7 @@ pub(crate) struct Item {
 enum Value {
     None,
     Assigned(Expr),
-    /// The value of `from`, `into` or `with`.
+    /// The value of `from`, `into`, `with` or `check`.
     Path(Path),
     /// The value of `key_type`.
     Type(Box<Type>),
@@ -64,6 +65,7 @@ pub(crate) struct Container {
     pub(crate) name: Option<LitStr>,
     pub(crate) runtime: Option<Path>,
     pub(crate) indexes: Vec<CompoundIndex>,
+    pub(crate) check: Option<Path>,
     pub(crate) version: Option<VersionNumber>,
     pub(crate) from: Option<PreviousStruct>,
     pub(crate) into: Option<PreviousStruct>,
@@ -140,6 +142,7 @@ pub(crate) fn container(attributes: &[Attribute], position: Position, mistakes: 
             keyword::INDEX | keyword::UNIQUE | keyword::FILTER => {
                 container.indexes.push(index::of_container(&item, mistakes))
             }
+            keyword::CHECK => once(&mut container.check, check::function(&item, mistakes), &item, mistakes),
             keyword::VERSION => once(&mut container.version, version::number(&item, mistakes), &item, mistakes),
             keyword::FROM => once(&mut container.from, version::other(&item, mistakes), &item, mistakes),
             keyword::INTO => once(&mut container.into, version::other(&item, mistakes), &item, mistakes),
@@ -345,7 +348,7 @@ fn value(word: &Ident, input: ParseStream<'_>) -> syn::Result<Value> {
     if word == keyword::KEY_TYPE && !input.peek(LitStr) {
         return Ok(Value::Type(input.parse()?));
     }
-    if word == keyword::FROM || word == keyword::INTO || word == keyword::WITH {
+    if [keyword::FROM, keyword::INTO, keyword::WITH, keyword::CHECK].iter().any(|known| word == known) {
         // Parse a type: as an expression, `Tagged<u64>` would be a comparison.
         let ahead = input.fork();
         if let Ok(path) = ahead.parse::<Path>()

@@ -180,6 +180,7 @@ impl<'a> History<'a> {
         let indexes_seen = Cell::new(0);
         let mut attributes = filtered(&self.input.attrs, NETABASE, |word, value| match word {
             keyword::VERSION | keyword::FROM | keyword::INTO | keyword::OLDEST => version == self.first,
+            keyword::CHECK => version == self.last,
             keyword::TTL => has_fields(value),
             keyword::INDEX | keyword::UNIQUE | keyword::FILTER => {
                 let index = self.container.indexes.get(indexes_seen.replace(indexes_seen.get() + 1));

@@ -5,6 +5,7 @@ pub(crate) const SERDE: &str = "serde";
 
 pub(crate) const BACK: &str = "back";
 pub(crate) const CASCADE: &str = "cascade";
+pub(crate) const CHECK: &str = "check";
 pub(crate) const CLEAR: &str = "clear";
 pub(crate) const CONSISTENCY: &str = "consistency";
 pub(crate) const CRATE: &str = "crate";
@@ -77,6 +78,7 @@ impl Position {
                 INDEX,
                 UNIQUE,
                 FILTER,
+                CHECK,
                 VERSION,
                 FROM,
                 INTO,
@@ -118,6 +120,7 @@ impl Position {
                  `#[netabase(renamed(2, from = \"…\"))]`"
             }
             "skip" | "ignore" | "transient" => "use `#[serde(skip)]` to leave out a field",
+            "validate" | "validator" | "constraint" => "use `#[netabase(check = function)]` on the struct",
             "default" => "use `#[serde(default)]`",
             "nullable" | "optional" | "null" => "use the field type `Option<…>`",
             "auto_increment" | "autoincrement" | "auto" | "serial" => "use `#[netabase(key, generated)]` on the field",

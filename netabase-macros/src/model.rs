@@ -46,6 +46,8 @@ pub(crate) struct Record {
     pub(crate) ttl: Option<Field>,
     pub(crate) consistency: Consistency,
     pub(crate) is_published: bool,
+    /// The function that accepts or refuses a record.
+    pub(crate) check: Option<Path>,
     /// The fields with `merge`.
     pub(crate) merged: Vec<Field>,
     /// With `merge_fields`, the other stored fields without the key, each with the name that it had first.

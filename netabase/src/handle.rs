@@ -17,6 +17,7 @@
 mod answer;
 pub(crate) mod backend;
 mod bulk;
+mod bulk_update;
 mod change;
 mod content_hash;
 mod create;
@@ -179,7 +180,7 @@ use crate::schema::Schema;
 ///   [`stream`](Self::stream) for results that do not fit into memory.
 /// - Write: [`put_record`](Self::put_record), [`insert_record`](Self::insert_record), [`create_record`](Self::create_record),
 ///   [`update_record`](Self::update_record), [`remove_record`](Self::remove_record), and
-///   [`put_records`](Self::put_records) and [`remove_records`](Self::remove_records) for many records.
+///   [`put_records`](Self::put_records), [`update_records`](Self::update_records) and [`remove_records`](Self::remove_records) for many records.
 /// - Read and write several records at one moment: [`transaction`](Self::transaction).
 /// - Read the latest writes of all nodes: [`linearizable`](Self::linearizable).
 /// - Repeat a write safely after an error: [`request_id`](Self::request_id).

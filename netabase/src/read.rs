@@ -6,12 +6,16 @@ mod load;
 pub(crate) mod long;
 mod page;
 pub(crate) mod typed;
+mod update_steps;
 
 pub use self::explain::QueryPlan;
 pub(crate) use self::load::{LoadPlan, LoadedValues};
 pub use self::load::{Loaded, Referenced};
 pub(crate) use self::page::PagePlan;
 pub use self::page::{Page, PageToken};
+#[cfg(feature = "handle")]
+pub(crate) use self::update_steps::UpdateStep;
+pub(crate) use self::update_steps::UpdateSteps;
 use crate::schema::{RecordId, RecordOf, RecordVtable, Schema};
 
 /// A record type without its Rust type: the id of its rows, and the functions for its stored values.

@@ -462,7 +462,10 @@ fn encode_update<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R, stored: O
     check_moved_fields(record, active, stored)?;
 
     // A store is open only after its switch, so it writes the newest versions.
-    within_limit(R::NAME, record.__encode()?.into())
+    let value = record.__encode()?;
+    let vtable = inner.catalog.record(RecordId::of_member::<S, R>()).unwrap_or(&R::__VTABLE);
+    vtable.check_value(&value)?;
+    within_limit(R::NAME, value.into())
 }
 
 fn within_limit(record: &str, value: Bytes) -> Result<Bytes> {

@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 
-use super::{index, index_keys, key, merge, retired, value, version};
+use super::{index, index_keys, key, merge, place, retired, value, version};
 use crate::check::send_sync_bounds;
 use crate::model::{Consistency, Field, Index, Key, Record};
 
@@ -47,6 +47,8 @@ pub(super) fn record(record: &Record) -> TokenStream {
     };
     let vtable = version::with_field_names(record, merge::vtable(record, vtable));
     let vtable = if record.is_published { quote!(#private::published(#vtable)) } else { vtable };
+    let check = check(record);
+    let vtable = if check.is_some() { quote!(#private::checked::<Self>(#vtable)) } else { vtable };
     let vtable = if record.has_generated_key { quote!(#private::generated(#vtable)) } else { vtable };
     let vtable = match record.key.fields().first().filter(|_| record.is_scoped) {
         Some(Field { ty, .. }) => quote!(#private::scoped::<Self, #ty>(#vtable)),
@@ -101,6 +103,7 @@ pub(super) fn record(record: &Record) -> TokenStream {
             ) -> #private::Result<Self, #private::Error> {
                 #decode
             }
+            #check
             #own_from
             #encode_as
             #visit_retired
@@ -115,6 +118,20 @@ pub(super) fn record(record: &Record) -> TokenStream {
 
         #agreed
     }
+}
+
+/// Calls the function of `check`. The compiler reports a wrong signature at its name.
+fn check(record: &Record) -> Option<TokenStream> {
+    let function = record.check.as_ref()?;
+    let private = record.runtime.private();
+    let here = record.runtime.private_at(place(function));
+    let argument = quote!(self);
+    let call = quote_spanned!(place(function)=> #here::run_check(#function, #argument));
+    Some(quote! {
+        fn __check(&self) -> #private::Result<(), #private::String> {
+            #call
+        }
+    })
 }
 
 /// Returns a check that the record is `Send + Sync + Unpin`, so that the compiler reports the error at the struct.

@@ -344,6 +344,13 @@ pub(crate) enum Inspect {
     /// The hash covers all record types. It can differ between two clusters for records with a `HashSet` or a `HashMap`, whose
     /// order is random.
     Verify,
+    /// List the stored records that the `check` of their type refuses
+    ///
+    /// It needs a running node, whose program has the checks. It exits with 6 if it finds such a record.
+    CheckRecords {
+        /// Only these record types
+        types: Vec<String>,
+    },
     /// Show what the new program of the nodes adds, converts and erases, and check that every record fits it
     CheckUpgrade,
     /// End the trial of a new program. The old one cannot return after that

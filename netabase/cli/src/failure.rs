@@ -50,6 +50,7 @@ impl Failure {
                 Error::NoQuorum | Error::Network { .. } | Error::Overloaded { .. } => 4,
                 Error::InvalidCall { .. }
                 | Error::Codec { .. }
+                | Error::CheckFailed { .. }
                 | Error::Configuration { .. }
                 | Error::EncryptionKey { .. }
                 | Error::UniqueViolation { .. }

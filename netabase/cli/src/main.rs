@@ -3,6 +3,7 @@
 mod arguments;
 mod backups;
 mod cell;
+mod check_records;
 mod cluster;
 mod export;
 mod export_line;
@@ -159,6 +160,7 @@ impl Session<'_> {
                 self.export(types, Format::Csv { has_marks: !no_apostrophes }).await
             }
             Inspect::Import(import) => self.import(&import).await,
+            Inspect::CheckRecords { types } => self.check_records(types).await,
             Inspect::CheckUpgrade => self.check_upgrade().await,
             Inspect::FinishUpgrade => {
                 self.inspector.finish_upgrade().await?;

@@ -37,6 +37,7 @@ export interface NetabaseError extends Error {
     /**
      * - `InvalidCall`, `InvalidRecord`, `TooLarge`: the message names the wrong argument or field.
      * - `AlreadyExists`, `UniqueViolation`, `MissingReference`, `StillReferenced`, `NotAuthorized`: the write is refused.
+     * - `CheckFailed`: the message is the error of the `check` of the record type.
      * - `LoginRefused`, `InvalidInvite`: the page needs a new token, or a new invite.
      * - `Unavailable`, `UpgradePending`, `ShutDown`: nothing was written, and a later call can succeed.
      * - `OutcomeUnknown`, `NotDurable`: the write may still take effect.
@@ -49,7 +50,8 @@ export interface NetabaseError extends Error {
     code:
         | "InvalidCall" | "InvalidRecord" | "TooLarge" | "AlreadyExists" | "UniqueViolation" | "MissingReference" | "StillReferenced"
         | "NotAuthorized" | "LoginRefused" | "InvalidInvite" | "Unavailable" | "UpgradePending" | "ShutDown" | "OutcomeUnknown"
-        | "NotDurable" | "Storage" | "WrongKey" | "NotEncrypted" | "SchemaMismatch" | "OtherTab" | "Outdated" | "Closed" | "Failed";
+        | "NotDurable" | "Storage" | "WrongKey" | "NotEncrypted" | "SchemaMismatch" | "OtherTab" | "Outdated" | "Closed" | "Failed"
+        | "CheckFailed";
 }
 
 /** A live query or a watch continues by itself after a lost connection, and after an expired token is replaced. */

@@ -44,6 +44,7 @@ fn message_of(error: &Error) -> String {
         Error::AlreadyExists { record } => {
             format!("the `{record}` with this key already exists: use another key to keep both, or `put` to change it")
         }
+        Error::CheckFailed { reason, .. } => reason.clone(),
         Error::Compacted { oldest } => {
             format!("changes before round {oldest} were discarded: call `watch` without a cursor")
         }
@@ -75,6 +76,7 @@ fn code_of(error: &Error) -> &'static str {
         Error::Batch { source, .. } => code_of(source),
         Error::InvalidCall { .. } | Error::Configuration { .. } => "InvalidCall",
         Error::Codec { .. } => "InvalidRecord",
+        Error::CheckFailed { .. } => "CheckFailed",
         Error::RecordTooLarge { .. } | Error::TransactionTooLarge { .. } | Error::CascadeTooLarge { .. } => "TooLarge",
         Error::AlreadyExists { .. } => "AlreadyExists",
         Error::UniqueViolation { .. } => "UniqueViolation",

@@ -21,6 +21,14 @@ impl Shared {
         self.read(|| Request::Tool(ToolRequest::Example { record, version })).await
     }
 
+    #[cfg(feature = "tools")]
+    pub(crate) async fn has_check(&self, record: RecordId) -> Result<bool> {
+        if !self.member_supports(crate::level::Level::SIXTH) {
+            return Ok(false);
+        }
+        self.read(|| Request::Tool(ToolRequest::HasCheck { record })).await
+    }
+
     /// Returns the records that the current member cannot convert. One of an earlier release, or with rules for this client, names none.
     #[cfg(feature = "tools")]
     pub(crate) async fn stuck_at_member(&self) -> Result<Vec<crate::cluster::tool_message::StuckRecords>> {
@@ -46,6 +54,7 @@ impl Shared {
             let request = |values| match question {
                 Question::Key => ToolRequest::Keys { record, values },
                 Question::Complete => ToolRequest::Complete { record, values },
+                Question::Check => ToolRequest::Check { record, values },
             };
             let mut weight = 0;
             let fits = |value: &&Bytes| {

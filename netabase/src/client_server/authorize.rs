@@ -58,12 +58,16 @@ impl Authorizer<'_> {
 
         let has_owner = self.name_owner(&mut command);
         let record = command.writes().first().map_or(RecordId(0), Write::record);
-        let authorized = if client.access.is_unlimited() && !command.writes().iter().any(|write| self.may_change(write))
-        {
-            Ok(if has_owner { command.encode() } else { encoded })
-        } else {
-            self.authorize(command)?.map(|command| command.encode())
-        };
+        let stays = client.access.is_unlimited() && !command.writes().iter().any(|write| self.may_change(write));
+        let authorized = if stays { Ok(command) } else { self.authorize(command)? };
+        // Only now, since the write of an older client has got the stored fields that it lacks.
+        let authorized = authorized.and_then(|command| {
+            match command.writes().iter().find_map(|write| Refusal::of_check(write, &self.parts.catalog)) {
+                Some(refusal) => Err(refusal),
+                None if stays && !has_owner => Ok(encoded),
+                None => Ok(command.encode()),
+            }
+        });
 
         let with_owner = if self.has_owners() { bytes_max + size_of::<Login>() } else { bytes_max };
         if authorized.as_ref().is_ok_and(|command| is_too_large(command, with_owner)) {

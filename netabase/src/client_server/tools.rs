@@ -24,7 +24,7 @@ use crate::cluster::{BackupStatus, FullBackups, Round, Stall};
 use crate::error::{Error, Result};
 use crate::machine::verify_while;
 use crate::network::{PeerConnection, Reply};
-use crate::schema::{Plan, Question, RecordId};
+use crate::schema::{Plan, Question, RecordId, RecordVtable};
 use crate::storage::ChangePosition;
 use crate::tasks;
 
@@ -54,9 +54,17 @@ impl Tools {
             }
             ToolRequest::HistoryStart { record } => send(reply, self.history_start(client, record).await),
             ToolRequest::Describe => send(reply, Ok(self.describe())),
-            ToolRequest::Keys { record, values } => send(reply, self.answers(client, record, Question::Key, &values)),
+            ToolRequest::Keys { record, values } => {
+                send(reply, self.answers(client, record, Question::Key, values).await)
+            }
             ToolRequest::Complete { record, values } => {
-                send(reply, self.answers(client, record, Question::Complete, &values))
+                send(reply, self.answers(client, record, Question::Complete, values).await)
+            }
+            ToolRequest::HasCheck { record } => {
+                send(reply, record_vtable(&self.parts.catalog, record).map(|vtable| vtable.check.is_some()))
+            }
+            ToolRequest::Check { record, values } => {
+                send(reply, self.answers(client, record, Question::Check, values).await)
             }
             ToolRequest::Example { record, version } => {
                 send(reply, record_vtable(&self.parts.catalog, record).map(|vtable| vtable.example(version)))
@@ -188,25 +196,18 @@ impl Tools {
         }
     }
 
-    fn answers(
+    async fn answers(
         &self,
         client: &Client,
         record: RecordId,
         question: Question,
-        values: &[Bytes],
+        values: Vec<Bytes>,
     ) -> Result<Vec<Result<Bytes, String>>, ServerError> {
         client.permission.check_write()?;
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        let (mut answers, mut bytes) = (Vec::new(), 0);
-        for value in values {
-            let answer = vtable.answer(question, value);
-            bytes += size_of_val(&answer) + answer.as_ref().map_or_else(String::len, Bytes::len);
-            answers.push(answer);
-            if bytes >= PAGE_BYTES {
-                break;
-            }
-        }
-        Ok(answers)
+
+        // A large value can take seconds. If this thread answered no greeting meanwhile, all clients would leave the member.
+        Ok(tasks::spawn_blocking(move || page_of_answers(vtable, question, &values)).await?)
     }
 
     async fn entries(&self, client: &Client, seen: Round, plan: Plan) -> Result<Entries, ServerError> {
@@ -273,6 +274,21 @@ impl Tools {
         let damage = move || stores.iter().find_map(|(view, catalog)| verify_while(view, catalog, &is_awaited).err());
         Ok(tasks::spawn_blocking(damage).await?.map(|damage| damage.to_string()))
     }
+}
+
+/// Answers for the first values, at least one. The client asks again for the others.
+fn page_of_answers(vtable: &RecordVtable, question: Question, values: &[Bytes]) -> Vec<Result<Bytes, String>> {
+    let mut answers = Vec::new();
+    let mut bytes = 0;
+    for value in values {
+        let answer = vtable.answer(question, value);
+        bytes += size_of_val(&answer) + answer.as_ref().map_or_else(String::len, Bytes::len);
+        answers.push(answer);
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    answers
 }
 
 fn admin_error(error: Error) -> ServerError {

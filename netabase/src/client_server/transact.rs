@@ -97,6 +97,13 @@ impl Transactions {
                     continue;
                 }
             };
+            if let Some(refusal) = Refusal::of_check(&write, &self.parts.catalog) {
+                // The message may quote a stored field that an older client lacks, so the rules come first.
+                let vtable = record_vtable(&self.parts.catalog, write.record())?;
+                let forbidden = run.open_transaction.forbidden(&self.parts.write_rules, vtable, &write)?;
+                run.refusals.push(Some(forbidden.map_or(refusal, |record| Refusal::NotAllowed { record })));
+                continue;
+            }
             let written = run.open_transaction.write(&self.parts.write_rules, &self.parts.catalog, &write)?;
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));

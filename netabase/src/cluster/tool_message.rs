@@ -61,6 +61,10 @@ pub(crate) enum ToolRequest {
     PauseWrites { id: u64, seconds: u8 },
     /// Like `Backups`, but `Vec<BackupStatus>`. From protocol level 6 on.
     AllBackups,
+    /// Whether the record type has a check: `bool`. From protocol level 6 on, like the next one.
+    HasCheck { record: RecordId },
+    /// Like `Keys`, but empty bytes for each value that the check accepts.
+    Check { record: RecordId, values: Vec<Bytes> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -166,7 +166,9 @@ impl Site {
 
 pub(super) fn status_of(error: &Error) -> StatusCode {
     match error {
-        Error::InvalidCall { .. } | Error::Codec { .. } | Error::RecordTooLarge { .. } => StatusCode::BAD_REQUEST,
+        Error::InvalidCall { .. } | Error::Codec { .. } | Error::CheckFailed { .. } | Error::RecordTooLarge { .. } => {
+            StatusCode::BAD_REQUEST
+        }
         Error::UniqueViolation { .. } | Error::MissingReference { .. } | Error::StillReferenced { .. } => {
             StatusCode::CONFLICT
         }

@@ -20,6 +20,8 @@ pub(super) async fn submit(
     request: Option<&Request>,
     write: Write,
 ) -> Result<Receipt> {
+    write.check(origin.catalog()?)?;
+
     // The rarer ways are in boxes, so that the future of a plain put stays small.
     let submit = |write| async move {
         match request {
@@ -47,6 +49,8 @@ pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writ
     if origin.level().ok()? < Level::SIXTH {
         return None;
     }
+    let catalog = origin.catalog().ok()?;
+    writes.iter().try_for_each(|write| write.check(catalog)).ok()?;
     if vtable.generated
         && let Write::Put { record, .. } = writes.first()?
     {

@@ -207,6 +207,29 @@ impl<S: Schema> Tx<S> {
         Ok(Some(record))
     }
 
+    /// Changes the records that a query selects, and returns their number. Unlike [`Netabase::update_records`](crate::Netabase::update_records),
+    /// it has the limits of a transaction.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the transaction gets no write from it.
+    ///
+    /// # Errors
+    /// As for [`Tx::query`] and [`Tx::update_record`]. The records before a refused one stay changed, so return the error from the closure.
+    pub async fn update_records<R: RecordOf<S> + Agreed>(
+        &self,
+        query: Query<R>,
+        mut change: impl FnMut(&mut R),
+    ) -> Result<u64> {
+        self.run.note_write_call();
+        let selected = self.run.query(query.for_removal().plan::<S>(), &R::__VTABLE).await?;
+        for stored in &selected {
+            let record = apply_change(R::__decode(stored)?, &mut change)?;
+            let value = encode_update::<S, R>(&self.run.origin, &record, Some(stored))?;
+            self.run.write(Write::Put { record: RecordId::of_member::<S, R>(), value })?;
+        }
+        Ok(selected.len() as u64)
+    }
+
     /// Stores a record. Replaces the record with the same key, if there is one.
     ///
     /// # Errors

@@ -92,6 +92,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Nothing was written:
     /// - [`Error::UniqueViolation`] if another record has the same value in a unique index.
+    /// - [`Error::CheckFailed`] if the `check` of its type refuses it.
     /// - [`Error::MissingReference`] if it refers to a record that does not exist.
     /// - [`Error::RecordTooLarge`] or [`Error::Codec`] if the record cannot be stored.
     /// - [`Error::UpgradePending`] if some member of the cluster cannot read this record type or its new version yet.

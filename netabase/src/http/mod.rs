@@ -73,7 +73,7 @@
 //! | 410 | `missed_changes` |
 //! | 412 | `condition_failed` |
 //! | 413 | `too_large` |
-//! | 422 | `invalid_record`, `reused_idempotency_key` |
+//! | 422 | `invalid_record`, `check_failed` with the message of the app as its `detail`, `reused_idempotency_key` |
 //! | 500, 503 | `failed`, `unavailable`: try another node |
 //!
 //! # The document `openapi.json`

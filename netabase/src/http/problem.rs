@@ -68,6 +68,9 @@ impl Problem {
                     "the watch has missed changes: start it again with `current=true`, and without `Last-Event-ID`";
                 return Problem::new(StatusCode::GONE, "missed_changes", detail);
             }
+            Error::CheckFailed { reason, .. } => {
+                return Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "check_failed", reason);
+            }
             Error::InvalidCall { reason, .. } => return Problem::invalid(reason),
             Error::NotAuthorized { reason } if reason == LOGIN_REFUSED => return Problem::invalid_token(),
             Error::Network { reason } if reason == LOGIN_FAILED => {

@@ -3,9 +3,11 @@
 use super::{Inner, Store, Writer, encode};
 use crate::batch_size::batch_size;
 use crate::command::Write;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorInternal as _, Result};
+use crate::read::UpdateSteps;
 use crate::receipt::Receipt;
-use crate::schema::{Query, RecordId, RecordOf, Schema};
+use crate::schema::{Query, QueryInternal as _, RecordId, RecordOf, Schema};
+use crate::storage::Pages;
 
 /// The most records in one part. The memory budget limits its size.
 const PART_RECORDS: usize = 16_384;
@@ -36,6 +38,53 @@ impl<S: Schema> Store<S> {
             }
         }
         Ok(all.receipt)
+    }
+
+    /// Changes the records that a query selects, however many they are, and returns their number.
+    ///
+    /// The call works in steps of thousands of records. Each one is a transaction that checks the query again, so other threads can
+    /// write in between. Each record is changed at most once. With a limit, an offset or a start, the call holds all keys in memory.
+    ///
+    /// # Errors
+    /// As for [`Store::update_record`]. If earlier steps have changed records, [`Error::Batch`] has the error and their number.
+    pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, mut change: impl FnMut(&mut R)) -> Result<u64> {
+        let mut steps = UpdateSteps::of(query.for_removal().plan::<S>());
+        let bytes_max = self.view().memory().budget().batch_bytes();
+        let mut changed = 0;
+        let mut has_ended = false;
+        while !has_ended {
+            let mut records = 0;
+            let part = self.transaction(|tx| {
+                let mut bytes = 0;
+                while records < batch_size(PART_RECORDS) as u64 && bytes < bytes_max {
+                    while let Some(plan) = steps.needed_page() {
+                        steps.add_page(Pages::of(plan).read_keys(&self.view(), &R::__VTABLE)?);
+                    }
+                    let Some(step) = steps.next_step() else {
+                        has_ended = true;
+                        break;
+                    };
+                    let updated = tx.update_selected(&step.plan_for(&step.keys), &mut change)?;
+                    records += updated.records;
+                    bytes += updated.bytes;
+                }
+                Ok(())
+            });
+
+            match part {
+                Ok(()) => changed += records,
+                Err(error) if error.may_have_happened() => {
+                    return Err(Error::Batch {
+                        applied: changed,
+                        index: changed,
+                        unknown: records,
+                        source: Box::new(error),
+                    });
+                }
+                Err(error) => return Err(error.after_writes(changed)),
+            }
+        }
+        Ok(changed)
     }
 
     /// Removes the records that a query selects, and returns their number, without those of cascades.

@@ -14,8 +14,8 @@ use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
 use crate::read::{Loaded, Page, PageToken, typed};
 use crate::schema::{
-    Generated, Generator, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals, TotalsPlan,
-    apply_change, evolution, with_key,
+    Generated, Generator, IntoKey, Key, Plan, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
+    TotalsPlan, apply_change, evolution, with_key,
 };
 use crate::storage::{Draft, RowsExt};
 
@@ -25,6 +25,12 @@ pub struct StoreTx<'s, S: Schema> {
     draft: RefCell<Draft<'s>>,
     round: u64,
     schema: PhantomData<fn() -> S>,
+}
+
+#[derive(Default)]
+pub(super) struct Updated {
+    pub(super) records: u64,
+    pub(super) bytes: usize,
 }
 
 impl<S: Schema> Store<S> {
@@ -171,12 +177,40 @@ impl<S: Schema> StoreTx<'_, S> {
         let id = RecordId::of_member::<S, R>();
         let key = key.into_key().to_bytes();
         let Some((_, stored)) = self.draft.borrow().record(id, &R::__VTABLE, &key)? else { return Ok(None) };
-        let record = apply_change(R::__decode(&stored)?, change)?;
+        self.replace(&stored, change).map(|(record, _)| Some(record))
+    }
 
-        let value = encode_update::<S, R>(self.inner, &record, Some(&stored))?;
-        let value = evolution::complete_update(&R::__VTABLE, value, &stored);
-        self.write(&Write::Put { record: id, value: within_limit(R::NAME, value)? })?;
-        Ok(Some(record))
+    /// Changes the records that a query selects, and returns their number.
+    ///
+    /// # Errors
+    /// As for [`Store::update_record`]. The records before a refused one stay changed, so return the error from the closure.
+    pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, change: impl FnMut(&mut R)) -> Result<u64> {
+        self.update_selected(&query.for_removal().plan::<S>(), change).map(|updated| updated.records)
+    }
+
+    pub(super) fn update_selected<R: RecordOf<S>>(
+        &self,
+        plan: &Plan,
+        mut change: impl FnMut(&mut R),
+    ) -> Result<Updated> {
+        let selected: Vec<_> =
+            self.draft.borrow().select(plan, &R::__VTABLE)?.map(|row| Ok(row?.value)).collect::<Result<_>>()?;
+        let mut updated = Updated::default();
+        for stored in &selected {
+            updated.bytes += self.replace(stored, &mut change)?.1.max(stored.len());
+            updated.records += 1;
+        }
+        Ok(updated)
+    }
+
+    /// Returns the new record, and the size of its value.
+    fn replace<R: RecordOf<S>>(&self, stored: &[u8], change: impl FnOnce(&mut R)) -> Result<(R, usize)> {
+        let record = apply_change(R::__decode(stored)?, change)?;
+        let value = encode_update::<S, R>(self.inner, &record, Some(stored))?;
+        let value = within_limit(R::NAME, evolution::complete_update(&R::__VTABLE, value, stored))?;
+        let bytes = value.len();
+        self.write(&Write::Put { record: RecordId::of_member::<S, R>(), value })?;
+        Ok((record, bytes))
     }
 
     /// Stores a record and replaces the record with the same key, if there is one.

@@ -12,6 +12,11 @@ pub(crate) type Key = Vec<u64>;
 
 /// The field that the next release adds. A row of the model has it only with a value, so most rows are equal in both releases.
 pub(crate) const BARRED: &str = "barred";
+/// The checks refuse an issue whose title has this word, and a task or a note with this priority.
+pub(crate) const INVALID_WORD: &str = "spam";
+pub(crate) const INVALID_PRIORITY: u64 = 9;
+/// Their message. A tool below protocol level 6 gets it as that of an undecodable record.
+pub(crate) const INVALID_REASON: &str = "the app refuses this";
 
 /// Returns a result of the library in the form of the model.
 pub(crate) fn plain(value: impl Serialize) -> Value {
@@ -153,6 +158,8 @@ pub(crate) enum Op {
     PutAll(Vec<Row>),
     Import(Vec<Row>),
     RemoveAll(Select),
+    /// In JSON, the edit sets a field.
+    UpdateAll(Select, Edit),
     SkipNumbers(u64),
 
     Transaction(Transaction),
@@ -166,6 +173,7 @@ impl Op {
             Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
             Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
             Op::Patch(..) | Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_) => true,
+            Op::UpdateAll(..) => true,
             Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::SkipNumbers(_) | Op::Operations(_) => true,
             _ => false,
         }
@@ -353,6 +361,7 @@ pub(crate) enum Refusal {
     MissingReference,
     StillReferenced,
     CascadeTooLarge,
+    CheckFailed,
     NotAllowed,
     InvalidRequest,
     ConditionFailed,

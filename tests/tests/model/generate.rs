@@ -3,9 +3,10 @@
 mod values;
 
 use netabase::testing::Random;
+use serde_json::Value;
 
 use self::values::Values;
-use crate::call::{Call, Edit, Op, Row, Select, Table, Transaction};
+use crate::call::{Call, Edit, INVALID_PRIORITY, INVALID_WORD, Op, Row, Select, Table, Transaction};
 use crate::reference::{Caller, Model, RowId};
 
 /// An [`Op`] without its arguments.
@@ -40,6 +41,7 @@ pub(crate) enum Kind {
     PutAll,
     Import,
     RemoveAll,
+    UpdateAll,
     SkipNumbers,
     Transaction,
     Operations,
@@ -81,6 +83,29 @@ pub(crate) fn agreed_table(random: &mut Random) -> Table {
     pick(random, &[Member, Project, Project, Project, Issue, Issue, Issue, Issue, Claim, Claim])
 }
 
+fn as_patch(edit: Edit) -> (String, Value) {
+    match edit {
+        Edit::Set(field, value) => (field, value),
+        Edit::Raise => ("priority".to_owned(), 1.into()),
+        Edit::Like => ("likes".to_owned(), 7.into()),
+    }
+}
+
+/// Gives a single write a value that the check of its table refuses, if that has one.
+fn make_invalid(table: Table, op: &mut Op) {
+    let (field, value) = match table {
+        Table::Issue => ("title".to_owned(), Value::from(INVALID_WORD)),
+        Table::Task | Table::Note => ("priority".to_owned(), Value::from(INVALID_PRIORITY)),
+        Table::Member | Table::Project | Table::Claim => return,
+    };
+    match op {
+        Op::Put(row) | Op::PutChanged(row) | Op::Insert(row) | Op::Create(row) => row[field] = value,
+        Op::Update(_, edit) | Op::SaveChanges(_, edit) | Op::UpdateAll(_, edit) => *edit = Edit::Set(field, value),
+        Op::Patch(key, ..) => *op = Op::Patch(key.clone(), field, value),
+        _ => {}
+    }
+}
+
 pub(crate) struct Generator<'g> {
     random: &'g mut Random,
     /// Includes the earlier writes of the call that is being drawn.
@@ -116,7 +141,7 @@ impl<'g> Generator<'g> {
 
     pub(crate) fn call(&mut self, kind: Kind, table: Table) -> Call {
         let mut values = self.values();
-        let op = match kind {
+        let mut op = match kind {
             Kind::Get => Op::Get(values.key(table)),
             Kind::GetAll => Op::GetAll((0..values.random.below(6)).map(|_| values.key(table)).collect()),
             Kind::Query => Op::Query(values.select(table)),
@@ -140,11 +165,10 @@ impl<'g> Generator<'g> {
             Kind::Insert => Op::Insert(values.row(table)),
             Kind::Create => Op::Create(values.row(table)),
             Kind::Update => Op::Update(values.key(table), values.edit(table)),
-            Kind::Patch => match values.edit(table) {
-                Edit::Set(field, value) => Op::Patch(values.key(table), field, value),
-                Edit::Raise => Op::Patch(values.key(table), "priority".to_owned(), 1.into()),
-                Edit::Like => Op::Patch(values.key(table), "likes".to_owned(), 7.into()),
-            },
+            Kind::Patch => {
+                let (field, value) = as_patch(values.edit(table));
+                Op::Patch(values.key(table), field, value)
+            }
             Kind::Remove => Op::Remove(values.key(table)),
             Kind::SaveChanges => Op::SaveChanges(values.key(table), values.edit(table)),
             Kind::Take => Op::Take(values.key(table)),
@@ -156,14 +180,18 @@ impl<'g> Generator<'g> {
             }
             Kind::ImportMissing => Op::ImportMissing(values.row(table)),
             Kind::RemoveAll => Op::RemoveAll(values.select(table)),
+            Kind::UpdateAll => self.update_all(table),
             Kind::HasUsedNumber => Op::HasUsedNumber(self.model.highest_number(table)),
             Kind::SkipNumbers => Op::SkipNumbers(self.model.highest_number(table) + 100),
             Kind::PutAll => Op::PutAll(self.independent_rows(table)),
             Kind::Import => Op::Import(self.independent_rows(table)),
             Kind::Transaction => {
                 let count = 1 + self.random.index(5);
-                let calls =
-                    self.calls(count, table, &[Kind::READS, &[Kind::Load], Kind::WRITES, Kind::WRITES].concat());
+                let calls = self.calls(
+                    count,
+                    table,
+                    &[Kind::READS, &[Kind::Load, Kind::UpdateAll], Kind::WRITES, Kind::WRITES].concat(),
+                );
                 let aborts = self.random.happens(150);
                 Op::Transaction(Transaction { calls, aborts, uses_try: self.random.happens(500) })
             }
@@ -172,7 +200,29 @@ impl<'g> Generator<'g> {
                 Op::Operations(self.calls(count, table, &[Kind::Put, Kind::Create, Kind::Remove]))
             }
         };
+        if self.random.happens(50) {
+            make_invalid(table, &mut op);
+        }
         Call { table, op }
+    }
+
+    /// The model cannot tell which records a call changes before a refused one, or how its steps affect a reference in its query. So
+    /// such a call gets at most one record.
+    fn update_all(&mut self, table: Table) -> Op {
+        let mut select = self.values().select(table);
+        let mut edit = self.values().edit(table);
+        if self.caller.uses_json {
+            let (field, value) = as_patch(edit);
+            edit = Edit::Set(field, value);
+        }
+
+        let selections = [Some(select.by), select.and, select.and_not, select.or];
+        let crosses_reference = selections.into_iter().flatten().any(|selection| selection.bounds.crosses_reference());
+        let call = Call { table, op: Op::UpdateAll(select.clone(), edit.clone()) };
+        if crosses_reference || self.model.effect(self.caller, &call).is_refused() {
+            select.limit = Some(1);
+        }
+        Op::UpdateAll(select, edit)
     }
 
     /// Returns a transaction with this many calls of one kind for each table.
@@ -197,7 +247,11 @@ impl<'g> Generator<'g> {
     fn next_in_transaction(&mut self, kind: Kind, table: Table) -> Call {
         // A refused transaction over HTTP does not show its numbers, so the model could not tell what such a key names.
         self.may_name_next_number &= !(self.caller.uses_json && kind == Kind::Create);
-        let call = self.call(kind, table);
+        let mut call = self.call(kind, table);
+        // A new record or the other call of a race could make it stop halfway.
+        if let Op::UpdateAll(select, _) = &mut call.op {
+            select.limit = Some(1);
+        }
         // The number of a new record is not known yet.
         if call.op.writes() && kind != Kind::Create {
             let effect = self.model.effect(self.caller, &call);

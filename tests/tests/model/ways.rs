@@ -10,7 +10,7 @@ use axum::Router;
 use netabase::store::Store;
 use netabase::{Error, JsonRecords, QueryPlan, Result, SortDirection};
 
-use crate::call::{Call, Op, Outcome, Refusal, Select, Table};
+use crate::call::{Call, INVALID_REASON, Op, Outcome, Refusal, Select, Table};
 use crate::generate::Kind;
 use crate::reference::{Caller, NewField};
 use crate::schema::{Handle, StoreApp};
@@ -83,6 +83,9 @@ impl Way {
         };
         let is_plain_handle =
             matches!(self.interface, Interface::Typed(_) | Interface::Json(_)) && self.request_id.is_none();
+        if is_plain_handle || matches!((&self.interface, self.request_id), (Interface::Store(_), None)) {
+            kinds.extend([UpdateAll; 2]);
+        }
         if is_plain_handle && table.is_eventual() {
             kinds.extend([SaveChanges, Take, ImportMissing].repeat(2));
             // At an earlier level, an old client does not get the new field for its token.
@@ -166,6 +169,8 @@ fn refusal(error: Error) -> Refusal {
         Error::MissingReference { .. } => Refusal::MissingReference,
         Error::StillReferenced { .. } => Refusal::StillReferenced,
         Error::CascadeTooLarge { .. } => Refusal::CascadeTooLarge,
+        Error::CheckFailed { .. } => Refusal::CheckFailed,
+        Error::Codec { reason, .. } if reason == INVALID_REASON => Refusal::CheckFailed,
         Error::NotAuthorized { .. } => Refusal::NotAllowed,
         Error::InvalidCall { .. } => Refusal::InvalidRequest,
         Error::Aborted(_) => Refusal::Aborted,

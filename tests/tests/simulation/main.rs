@@ -1,6 +1,7 @@
 //! Random calls and faults from a seed, and exhaustive models, in this process.
 
 mod backups;
+mod checks;
 mod contention;
 mod copy_edits;
 mod corrected_functions;

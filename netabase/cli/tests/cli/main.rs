@@ -2,6 +2,7 @@
 
 mod addresses;
 mod backups;
+mod checks;
 mod conditions;
 mod doctor;
 mod encryption;

@@ -93,6 +93,15 @@ pub enum Error {
         record: String,
     },
 
+    /// The function of `#[netabase(check = …)]` has refused the record. Nothing was written.
+    #[error("this `{record}` is not valid: {reason}")]
+    CheckFailed {
+        /// The stored name of the record type.
+        record: String,
+        /// The error of the function, up to 1,024 bytes.
+        reason: String,
+    },
+
     /// A field with `references` names a record that does not exist. Nothing was written.
     #[error("the `{index}` of this `{record}` refers to a record that does not exist: store that record first")]
     MissingReference {
@@ -163,7 +172,7 @@ pub enum Error {
     },
 
     /// `put_records` failed at a record. All earlier records were written. Some of the later ones may have been
-    /// written, too.
+    /// written, too. `update_records` and `remove_records` have no input, so their `index` equals `applied`.
     #[error(
         "record {index} of the batch failed, and {} {} written{}: {source}",
         counted(*applied, "record"),

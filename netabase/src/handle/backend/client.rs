@@ -146,7 +146,10 @@ impl Running for ClientBackend {
         if shared.stores(write.record()) {
             return Box::pin(write_to_copy(self, request, basis, write));
         }
-        Box::pin(shared.write(request, basis, write))
+        Box::pin(async move {
+            write.check(self.catalog())?;
+            shared.write(request, basis, write).await
+        })
     }
 
     fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> BoxFuture<'_, Result<TextRead>> {

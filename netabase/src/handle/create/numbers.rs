@@ -66,7 +66,9 @@ pub(super) async fn insert_predicted(
     let Some(prediction) = numbers.predict(record).filter(|_| is_supported) else { return Ok(Predicted::Missed(None)) };
     let number = prediction.number;
 
-    let writes = vec![insert(&number.to_be_bytes())?];
+    let write = insert(&number.to_be_bytes())?;
+    write.check(origin.catalog()?)?;
+    let writes = vec![write];
     let transaction =
         Transaction { reads: vec![Read::NextNumber { record, number }], writes, ..Transaction::default() };
     match origin.submit(Action::Transact(Arc::new(transaction))).await {

@@ -337,6 +337,7 @@ impl<'c> TransactionCall<'c> {
                 | Err(Error::SchemaMismatch { .. }
                     | Error::UpgradePending { .. }
                     | Error::Codec { .. }
+                    | Error::CheckFailed { .. }
                     | Error::NotAuthorized { .. })
         );
         is_refusal && lock(&self.earlier_runs).refusals.on_refused_commit()

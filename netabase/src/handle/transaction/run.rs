@@ -118,6 +118,7 @@ impl Run {
     /// Adds a write, which later reads of the closure see. Returns the refusal that the write would get now.
     pub(in crate::handle) fn write(&self, write: Write) -> Result<()> {
         self.note_write_call();
+        write.check(self.origin.catalog()?)?;
         let bytes = write.payload_bytes();
         check_size(&self.origin, self.write_bytes.load(Ordering::Relaxed) + bytes)?;
         let record = write.record();

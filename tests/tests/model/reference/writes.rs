@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::reads::index_values;
 use super::{Caller, Effect, Model, NewField, RowId};
-use crate::call::{BARRED, Call, Edit, Op, Refusal, Row, Table, elements, number};
+use crate::call::{BARRED, Call, Edit, INVALID_PRIORITY, INVALID_WORD, Op, Refusal, Row, Table, elements, number};
 
 #[derive(Clone, Copy, PartialEq)]
 enum OnRemoval {
@@ -98,6 +98,18 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
             let selected = rows.iter().map(|row| (table, table.key_of(row))).collect();
             Effect { value: json!(rows.len()), ..remove(model, user, selected) }
         }
+        Op::UpdateAll(select, edit) => {
+            let rows = model.query(user, table, select);
+            let mut all = Effect { value: json!(rows.len()), ..Effect::default() };
+            let mut after = model.clone();
+            for row in rows {
+                let one = put(&after, user, table, edit.apply(row.clone()));
+                one.refusals.iter().for_each(|refusal| all.refuse_if(true, refusal.clone()));
+                all.changes.extend(one.changes.clone());
+                after.apply(one);
+            }
+            all
+        }
         Op::SkipNumbers(last) => {
             let mut effect = Effect { value: json!(last), skipped: Some((table, *last)), ..Effect::default() };
             effect.refuse_if(user.is_some(), Refusal::NotAllowed);
@@ -132,6 +144,8 @@ fn put(model: &Model, user: Option<u64>, table: Table, row: Row) -> Effect {
     let mut effect = Effect { value: json!(model.rows.contains_key(&id)), ..Effect::default() };
     effect.may_have_existed = model.expired.contains(&id);
     effect.refuse_if(!model.may_write(user, &id, Some(&row)), Refusal::NotAllowed);
+    let has_invalid_title = row["title"].as_str().is_some_and(|title| title.contains(INVALID_WORD));
+    effect.refuse_if(has_invalid_title || row["priority"] == INVALID_PRIORITY, Refusal::CheckFailed);
 
     for (_, index) in UNIQUE_INDEXES.iter().filter(|unique| unique.0 == table) {
         let value = index_values(table, Some(index), &row);

@@ -25,6 +25,7 @@ macro_rules! records {
         #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
         #[netabase(index(name = "by_board", fields(project, priority)))]
         #[netabase(index(name = "by_rank", with = rank, key_type = u64))]
+        #[netabase(check = check_issue)]
         $(#[$mistake])?
         pub(crate) struct Issue {
             #[netabase(key, generated)]
@@ -49,6 +50,18 @@ macro_rules! records {
             $(#[netabase(since = 2, index)] $barred: Option<u64>,)?
         }
 
+        fn check_issue(issue: &Issue) -> Result<(), String> {
+            if issue.title.contains(INVALID_WORD) { Err(INVALID_REASON.to_owned()) } else { Ok(()) }
+        }
+
+        fn check_task(task: &Task) -> Result<(), &'static str> {
+            if task.priority == INVALID_PRIORITY { Err(INVALID_REASON) } else { Ok(()) }
+        }
+
+        fn check_note(note: &Note) -> Result<(), &'static str> {
+            if note.priority == INVALID_PRIORITY { Err(INVALID_REASON) } else { Ok(()) }
+        }
+
         fn rank(issue: &Issue) -> Option<u64> {
             (issue.priority > 0).then(|| 3 - issue.priority)
         }
@@ -70,7 +83,7 @@ macro_rules! records {
         }
 
         #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase(consistency = "eventual")]
+        #[netabase(consistency = "eventual", check = check_task)]
         pub(crate) struct Task {
             #[netabase(key)]
             id: u64,
@@ -82,7 +95,7 @@ macro_rules! records {
         }
 
         #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase(consistency = "eventual", merge_fields)]
+        #[netabase(consistency = "eventual", merge_fields, check = check_note)]
         pub(crate) struct Note {
             #[netabase(key, scope)]
             team: u64,

@@ -10,7 +10,7 @@ use tower::ServiceExt as _;
 
 use super::Way;
 use super::json::{json_key, selection};
-use crate::call::{Bounds, Call, Edit, Op, Outcome, Refusal, Row, Select, Table, elements, number};
+use crate::call::{Bounds, Call, Edit, INVALID_REASON, Op, Outcome, Refusal, Row, Select, Table, elements, number};
 use crate::coverage;
 
 /// Has all rights of the handle.
@@ -156,6 +156,8 @@ impl<'c> Client<'c> {
             Ok(Answer { body, etag: head.headers.remove("etag") })
         } else if body["code"] == "not_found" {
             Ok(Answer { body: Value::Null, etag: None })
+        } else if body["code"] == "invalid_record" && body.to_string().contains(INVALID_REASON) {
+            Err(Refusal::CheckFailed)
         } else {
             Err(Refusal::deserialize(&body["code"]).unwrap_or_else(|_| Refusal::Other(body.to_string())))
         }

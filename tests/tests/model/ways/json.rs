@@ -4,7 +4,7 @@ use netabase::{JsonQuery, JsonRecords, Result};
 use serde_json::{Value, json};
 
 use super::{Way, direction, plan_outcome};
-use crate::call::{BARRED, Bounds, Call, Op, Outcome, Select, Selection, Table, plain};
+use crate::call::{BARRED, Bounds, Call, Edit, Op, Outcome, Select, Selection, Table, plain};
 use crate::coverage::covered;
 use crate::reference::{NewField, is_expired};
 
@@ -92,6 +92,9 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
             Outcome::of(removed.as_ref().map(|removed| removed.record()))
         }
         Op::ImportMissing(row) => Outcome::of(covered!(place, db.import_records(name, vec![row.clone()])).await?),
+        Op::UpdateAll(select, Edit::Set(field, value)) => {
+            Outcome::of(covered!(place, db.update_records(name, &query(select), &json!({ field: value }))).await?)
+        }
         Op::RemoveAll(select) => Outcome::of(covered!(place, db.remove_records(name, &query(select))).await?),
         Op::PutAll(rows) => Outcome::of(covered!(place, db.put_records(name, rows.clone())).await?.existed()),
         Op::Import(rows) => {

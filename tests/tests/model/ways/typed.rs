@@ -82,6 +82,9 @@ macro_rules! in_transaction {
                     Outcome::of(covered!($place, $tx.update_record::<R>(R::key_from(key), change(edit)))$(.$wait)??)
                 }
                 Op::RemoveAll(select) => Outcome::of(covered!($place, $tx.remove_records(R::query(select)))$(.$wait)??),
+                Op::UpdateAll(select, edit) => {
+                    Outcome::of(covered!($place, $tx.update_records(R::query(select), change(edit)))$(.$wait)??)
+                }
                 op => read!($place, $tx, op $(, $wait)?),
             }),
         }
@@ -185,6 +188,9 @@ async fn other_on_handle<S: Schema, R: Typed + RecordOf<S>>(
             let records: Vec<_> = rows.iter().map(R::from_row).collect();
             Outcome::of(covered!(place, db.put_records(records)).await?.existed())
         }
+        Op::UpdateAll(select, edit) => {
+            Outcome::of(covered!(place, db.update_records(R::query(select), change(edit))).await?)
+        }
         Op::RemoveAll(select) => Outcome::of(covered!(place, db.remove_records(R::query(select))).await?),
         Op::Stream(select) => Outcome::of(covered!(place, db.stream(R::query(select))).try_collect::<Vec<_>>().await?),
         Op::Explain(select) => {
@@ -260,6 +266,9 @@ fn other_on_store<R: Typed + RecordOf<StoreApp>>(store: &Store<StoreApp>, op: &O
             Outcome::of(covered!(place, store.update_record::<R>(R::key_from(key), change(edit)))?)
         }
         Op::PutAll(rows) => Outcome::of(covered!(place, store.put_records(rows.iter().map(R::from_row)))?.existed()),
+        Op::UpdateAll(select, edit) => {
+            Outcome::of(covered!(place, store.update_records(R::query(select), change(edit)))?)
+        }
         Op::RemoveAll(select) => Outcome::of(covered!(place, store.remove_records(R::query(select)))?),
         Op::Stream(select) => Outcome::of(covered!(place, store.stream(R::query(select))).collect::<Result<Vec<_>>>()?),
         Op::Explain(select) => plan_outcome(select, &covered!(place, store.explain(R::query(select)))?),

@@ -14,6 +14,8 @@ pub enum Question {
     Key,
     /// The stored value for a draft, which may lack its keys, omit fields with defaults, and spell its values in any way.
     Complete,
+    /// Whether the check accepts a stored value. The answer is empty.
+    Check,
 }
 
 impl RecordVtable {
@@ -21,6 +23,7 @@ impl RecordVtable {
         match question {
             Question::Key => (self.rows)(value).map(|rows| rows.key.into()),
             Question::Complete => self.complete(value).map(Bytes::from),
+            Question::Check => self.failed_check(value).map_or(Ok(Bytes::new()), Err),
         }
     }
 

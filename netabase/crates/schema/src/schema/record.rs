@@ -1,12 +1,15 @@
 //! Record types: the typed side for users, and the vtable through which the byte-level core works with them.
 
 mod build;
+mod check;
 
 use std::fmt::Debug;
 use std::hash::Hash;
 
 pub(super) use self::build::{all_rows, reason};
 pub use self::build::{eventual, filters, generated, merged, named, published, retired, visit_texts, vtable};
+use self::check::ValueCheck;
+pub use self::check::{checked, run_check};
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
 use super::index::{IndexKeys, IndexVtable};
@@ -72,6 +75,18 @@ use crate::schema::ValueVersion;
 ///   keep theirs.
 /// - Clients need the new program, too. Restore an earlier backup with `netabase restore`, or with the earlier program.
 /// - A node with a learner is a cluster, and must declare each change. So must one with `StoreKind::Memory`.
+///
+/// # Checks
+/// `#[netabase(check = function)]` on the struct names a `fn(&Record) -> Result<(), E>`, with any `E` that has `Display`. Each put, insert
+/// and update runs it, also in a transaction, a migration step, JSON, HTTP and an import. They then fail with `Error::CheckFailed`.
+///
+/// - A member checks the writes of its clients again. A device gets such a write back as a refused one.
+/// - The function sees merged fields as empty. Limit those with a write rule.
+/// - It is no part of the schema, so you can change it in any release. Stored records stay readable, and an update must make them
+///   valid. `netabase check-records` lists those that fail.
+/// - It does not run for a conversion, a restored backup or a cleared reference, nor for an eventually consistent write of another node
+///   or of a full copy. With `merge_fields`, two valid writes at different nodes can give an invalid record.
+/// - It may run several times for a write, so it must have no side effects.
 ///
 /// # Indexes and references
 /// Only the writer runs the function of a computed index, which sees merged fields as empty. The keys are stored with the
@@ -178,6 +193,12 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
     #[doc(hidden)]
     fn __decode(bytes: &[u8]) -> Result<Self, Error>;
 
+    /// Runs the function of `check`.
+    #[doc(hidden)]
+    fn __check(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Returns the keys in each index, in declaration order. Those of computed indexes are left empty.
     #[doc(hidden)]
     fn __index_keys(&self) -> Vec<IndexKeys>;
@@ -238,6 +259,7 @@ pub struct RecordVtable {
     pub filters: &'static [IndexVtable],
     /// Decodes a stored value of this version or an earlier one, and returns its keys in each filter.
     pub filter_keys: fn(value: &[u8]) -> Result<Vec<IndexKeys>, String>,
+    pub check: Option<ValueCheck>,
     /// Whether the key is declared `generated`.
     pub generated: bool,
     /// Decodes a stored value of this version or an earlier one, and encodes it in this version.
@@ -292,6 +314,7 @@ impl RecordVtable {
             converted_keys: |_| Err(NO_TYPES.into()),
             filters: &[],
             filter_keys: |_| Err(NO_TYPES.into()),
+            check: None,
             generated: false,
             convert: |_| Err(NO_TYPES.into()),
             convert_back: |_, _| None,

@@ -100,13 +100,13 @@ impl Search {
         )
     }
 
-    /// Reads ignore the limit of a condition, as released programs expect. A removal would then take more than its caller has meant.
+    /// Reads ignore the limit of a condition, as released programs expect. A removal or an update would then take more than its caller has meant.
     #[must_use]
     pub fn for_removal(self) -> Search {
         if !self.ignores_limit {
             return self;
         }
-        self.refused("in a removal, a query in `and`, `and_not` or `or` cannot have a limit: run it first, and pass its keys to `any_of`")
+        self.refused("in a removal or an update, a query in `and`, `and_not` or `or` cannot have a limit: run it first, and pass its keys to `any_of`")
     }
 
     /// Selects the records without a key in this index. They have no rows, so this scans.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Write;
 use crate::level::Level;
 use crate::schema::{IndexId, RecordId};
 use crate::{Error, schema::Catalog};
@@ -116,6 +117,8 @@ pub enum Refusal {
     MigrationFailed { step: String },
     /// The write builds on changes to merged fields that the copy lacks. Only a stamp causes this, so from protocol level 5 on.
     UnknownRead { record: RecordId },
+    /// The check of the app refuses the value. A member or a copy decides this, not the log. From protocol level 6 on.
+    CheckFailed { record: RecordId, reason: String },
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -154,6 +157,13 @@ impl Refusal {
         Refusal::Undecodable { record, reason: truncate_reason(reason) }
     }
 
+    /// Returns the refusal of a put or an insert by the check of this program.
+    pub fn of_check(write: &Write, catalog: &Catalog) -> Option<Self> {
+        let (Write::Put { record, value } | Write::Insert { record, value }) = write else { return None };
+        let reason = catalog.record(*record)?.failed_check(value)?;
+        Some(Refusal::CheckFailed { record: *record, reason })
+    }
+
     /// Returns the error for the caller of the write.
     pub fn into_error(self, catalog: &Catalog) -> Error {
         let name =
@@ -185,6 +195,7 @@ impl Refusal {
                 Error::UpgradePending { record: name(record), active: Some(active) }
             }
             Refusal::Undecodable { record, reason } => Error::Codec { record: name(record), reason },
+            Refusal::CheckFailed { record, reason } => Error::CheckFailed { record: name(record), reason },
             Refusal::Conflict | Refusal::Locked | Refusal::Held => Error::Conflict,
             Refusal::TooLarge { bytes_max, .. } => Error::TransactionTooLarge {
                 reason: format!(
@@ -241,6 +252,7 @@ impl Refusal {
             Refusal::OtherCall | Refusal::MigrationFailed { .. } if level < Level::FIFTH => {
                 Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
             }
+            Refusal::CheckFailed { record, reason } if level < Level::SIXTH => Refusal::undecodable(record, reason),
             Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,
             _ => self,
         }

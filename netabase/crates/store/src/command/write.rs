@@ -33,6 +33,11 @@ pub enum Write {
 pub struct RequestId(pub [u8; 16]);
 
 impl Write {
+    /// Fails if the check of this program refuses the record.
+    pub fn check(&self, catalog: &Catalog) -> Result<(), crate::Error> {
+        super::Refusal::of_check(self, catalog).map_or(Ok(()), |refusal| Err(refusal.into_error(catalog)))
+    }
+
     pub fn remove_all(record: RecordId, keys: &[impl AsRef<[u8]>]) -> Write {
         let mut joined = Vec::new();
         for key in keys.iter().map(AsRef::as_ref) {

@@ -30,7 +30,7 @@ impl JsonQuery {
     ) -> Result<Plan> {
         if let Some(name) = self.find_null() {
             return Err(invalid(format!(
-                "`{name}` is null, so it would keep no record from the removal: give it a value, or leave it out"
+                "`{name}` is null, so it would keep no record from the removal or the update: give it a value, or leave it out"
             )));
         }
         self.arranged(self.search(records, record_type, version)?.for_removal(), record_type, version)

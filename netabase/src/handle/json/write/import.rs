@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::check::Checked;
 use super::second_level::with_meanings;
 use crate::command::{Action, Transaction, Write};
 use crate::error::{Error, Result};
@@ -13,7 +14,7 @@ use crate::handle::Receipt;
 use crate::handle::bulk::write_all;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
-use crate::schema::ValueType;
+use crate::schema::{Question, ValueType};
 use crate::sync::lock;
 
 /// A record that its Rust type accepts. Returned by [`JsonRecords::check_records`].
@@ -97,17 +98,34 @@ impl JsonRecords {
     /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
-    /// For each record, [`Error::Codec`] or [`Error::RecordTooLarge`]. For the call, those of [`example`](Self::example).
+    /// For each record, [`Error::Codec`], [`Error::CheckFailed`] or [`Error::RecordTooLarge`]. For the call, those of [`example`](Self::example).
     pub async fn check_records(&self, record_type: &str, records: &[Value]) -> Result<Vec<Result<CheckedRecord>>> {
         let record_type = self.record_type(record_type)?;
         let is_merged = record_type.newest()?.has_merged_fields();
-        let checked =
-            self.check_all(record_type, records, None).await?.into_iter().zip(records).map(|(checked, record)| {
-                let ((key, value), record) = (checked?, if is_merged { record.clone() } else { Value::Null });
-                let json_key = record_type.key_to_json(&key)?;
-                Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, value, record })
-            });
+        let mut checked = self.check_all(record_type, records, None).await?;
+        self.run_check(record_type, &mut checked).await?;
+
+        let checked = checked.into_iter().zip(records).map(|(checked, record)| {
+            let ((key, value), record) = (checked?, if is_merged { record.clone() } else { Value::Null });
+            let json_key = record_type.key_to_json(&key)?;
+            Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, value, record })
+        });
         Ok(checked.collect())
+    }
+
+    /// Replaces each record that the function of `check` refuses by its error.
+    async fn run_check(&self, record_type: RecordType<'_>, records: &mut [Result<Checked>]) -> Result<()> {
+        if !self.rust_types()?.has_check(record_type.stored_type()).await? {
+            return Ok(());
+        }
+        let values = Vec::from_iter(records.iter().flatten().map(|(_, value)| value.clone()));
+        let answers = self.ask(record_type, Question::Check, &values).await?;
+        for (record, answer) in records.iter_mut().filter(|record| record.is_ok()).zip(answers) {
+            if let Err(reason) = answer {
+                *record = Err(Error::CheckFailed { record: record_type.vtable.name.to_owned(), reason });
+            }
+        }
+        Ok(())
     }
 
     /// Stores records as [`put_records`](Self::put_records) does, and returns the outcome of each. It sends no further record after

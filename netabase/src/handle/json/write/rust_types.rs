@@ -17,6 +17,9 @@ pub(super) trait RustTypes: Sync {
     #[cfg(feature = "tools")]
     fn describes_fields(&self) -> bool;
 
+    #[cfg(feature = "tools")]
+    fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>>;
+
     /// Returns a made-up value that the type accepts.
     fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>>;
 
@@ -53,6 +56,11 @@ impl RustTypes for ThisProgram {
         true
     }
 
+    #[cfg(feature = "tools")]
+    fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move { Ok(record.vtable.check.is_some()) })
+    }
+
     fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>> {
         Box::pin(async move { Ok(record.vtable.example(version)) })
     }
@@ -76,6 +84,11 @@ impl RustTypes for crate::client::Client {
     #[cfg(feature = "tools")]
     fn describes_fields(&self) -> bool {
         self.shared.member_supports(crate::level::Level::THIRD)
+    }
+
+    #[cfg(feature = "tools")]
+    fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(self.shared.has_check(record.id))
     }
 
     fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>> {

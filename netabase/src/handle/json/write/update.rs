@@ -11,10 +11,11 @@ use crate::command::{Applied, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
 use crate::handle::Receipt;
-use crate::handle::json::{JsonRecords, RecordType, invalid};
+use crate::handle::bulk_update::update_all;
+use crate::handle::json::{JsonQuery, JsonRecords, RecordType, invalid};
 use crate::handle::save::{Change, Target, explain_replaced, save};
 use crate::schema::merge::{EditedFields, Stamp, has_read_part, record_hash};
-use crate::schema::{evolution, unreadable_value};
+use crate::schema::{Question, evolution, unreadable_value};
 
 impl JsonRecords {
     /// Changes the fields that `patch` names, in one step, as [`Netabase::update_record`] does. Returns `None` if there is no record.
@@ -54,6 +55,26 @@ impl JsonRecords {
         }
 
         Ok(self.update_eventual(self, record_type, &key, patch).await?.map(Receipt::local))
+    }
+
+    /// Applies a patch to each record that a query selects, as [`Netabase::update_records`] does. A request id has no effect on this call.
+    ///
+    /// # Cancel safety
+    /// As for [`Netabase::update_records`].
+    ///
+    /// # Errors
+    /// Those of [`Netabase::update_records`], of [`update_record`](Self::update_record) and of [`query`](Self::query).
+    pub async fn update_records(&self, record_type: &str, query: &JsonQuery, patch: &Value) -> Result<u64> {
+        let record_type = self.record_type(record_type)?;
+        let plan = query.removal_plan(self, record_type, self.read_version(record_type)?)?;
+        let new_value = |stored: Bytes| {
+            Box::pin(async move {
+                let key = self.ask(record_type, Question::Key, std::slice::from_ref(&stored)).await?.pop();
+                let key = key.expect("each value has an answer").map_err(|reason| record_type.codec_error(reason))?;
+                Ok(self.patched(record_type, &key, &stored, patch).await?.payload().clone())
+            }) as _
+        };
+        update_all(&self.origin()?, record_type.stored_type(), plan, &new_value).await
     }
 
     #[cfg(feature = "client")]

@@ -186,6 +186,7 @@ impl StepBatch {
         if value.len() > bytes_max {
             return Err(Error::RecordTooLarge { record: vtable.name.to_owned(), bytes: value.len(), bytes_max });
         }
+        vtable.check_value(&value)?;
         self.require_pause(record, vtable.version);
 
         let mut write = StepWrite::Record(if may_replace {

@@ -100,6 +100,11 @@ impl<'c> Batch<'c> {
     }
 
     pub(in crate::eventual) fn write(&mut self, basis: &Basis, write: &Write) -> Result<Outcome> {
+        if let Some(refusal) = Refusal::of_check(write, self.parts.draft.program().catalog()) {
+            // The message may quote a stored field that an older client lacks, so the rules come first.
+            let is_allowed = self.user.may_write(&self.parts.draft, write)?;
+            return Ok(Err(if is_allowed { refusal } else { Refusal::NotAllowed { record: write.record() } }));
+        }
         noting_edits(&mut self.parts, write, |parts| own_writes::write(parts, &self.user, basis, write))
     }
 

@@ -218,6 +218,12 @@ fn accept(
     } else if !is_allowed() {
         return Err(WriteRefusal::NotAllowed.into());
     }
+    // The check sees no merged fields, so a change of only those passes.
+    if accepted.write.is_some()
+        && let Some((vtable, value)) = program.catalog().record(record).zip(after.value.as_ref())
+    {
+        vtable.check_value(value).map_err(invalid)?;
+    }
 
     if accepted.write.as_ref().is_some_and(|row| row.content == Content::Removal && row.field_times.is_some())
         && let Some(version) = rules.older_versions.get(&record)

@@ -1,0 +1,81 @@
+//! The function of `#[netabase(check = …)]`.
+//!
+//! Invariant: only a writer runs it, or the member that takes the write of a client or a device. The log and the copies of other
+//! nodes store each accepted value, so programs with different checks keep the same records.
+
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::{Record, RecordVtable};
+use crate::error::Error;
+
+/// The message may quote a large field, and a member sends one for each refused write.
+const REASON_BYTES_MAX: usize = 1_024;
+
+/// Decodes a stored value of this version or an earlier one, and runs the function. May panic.
+pub(super) type ValueCheck = fn(value: &[u8]) -> Result<(), String>;
+
+/// The signature of a check. The lifetime lets its error borrow from the record.
+#[diagnostic::on_unimplemented(
+    message = "this function cannot check `{R}`",
+    label = "write it as `fn(record: &{R}) -> Result<(), String>`",
+    note = "return `Ok(())` to accept the record. The error can have any type with `Display`"
+)]
+pub trait CheckFunction<'r, R> {
+    #[doc(hidden)]
+    fn run(self, record: &'r R) -> Result<(), String>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<'r, R: 'r, F: FnOnce(&'r R) -> V, V: Verdict> CheckFunction<'r, R> for F {
+    fn run(self, record: &'r R) -> Result<(), String> {
+        self(record).into_result()
+    }
+}
+
+/// With a `Result` in the bound above, the compiler would report a mismatch of types instead of our message.
+pub trait Verdict {
+    fn into_result(self) -> Result<(), String>;
+}
+
+impl<E: Display> Verdict for Result<(), E> {
+    fn into_result(self) -> Result<(), String> {
+        self.map_err(|error| error.to_string())
+    }
+}
+
+#[doc(hidden)]
+pub fn run_check<'r, R>(function: impl CheckFunction<'r, R>, record: &'r R) -> Result<(), String> {
+    function.run(record)
+}
+
+/// Adds the check to the vtable of a record type.
+#[doc(hidden)]
+#[must_use]
+pub const fn checked<R: Record>(vtable: RecordVtable) -> RecordVtable {
+    RecordVtable { check: Some(|value| R::__decode(value).map_or(Ok(()), |record| record.__check())), ..vtable }
+}
+
+impl RecordVtable {
+    /// Returns why the check refuses a stored value of any version. One that this program cannot decode is left to the write.
+    pub fn failed_check(&self, value: &[u8]) -> Option<String> {
+        let check = self.check?;
+        // A write has only the changes to its merged fields, so the check gets them empty.
+        let value = self.decodable(self.plain(value))?;
+        let verdict = catch_unwind(AssertUnwindSafe(|| check(&value)));
+
+        let mut reason =
+            verdict.unwrap_or_else(|_| Err("its check has panicked: correct that function".to_owned())).err()?;
+        let end = (0..=REASON_BYTES_MAX.min(reason.len())).rfind(|at| reason.is_char_boundary(*at));
+        reason.truncate(end.unwrap_or(0));
+        Some(reason)
+    }
+
+    /// The same as an error.
+    pub fn check_value(&self, value: &[u8]) -> Result<(), Error> {
+        match self.failed_check(value) {
+            Some(reason) => Err(Error::CheckFailed { record: self.name.to_owned(), reason }),
+            None => Ok(()),
+        }
+    }
+}
