@@ -75,6 +75,9 @@ impl Session<'_> {
             return sqlite::import(path, records, import, self.options).await;
         }
 
+        if !import.time_units.is_empty() {
+            return Err(Failure::Usage("`--time-unit` applies only to a SQLite file: omit it".into()));
+        }
         if import.dry_run {
             self.catch_up().await?;
         }
@@ -202,8 +205,8 @@ impl Importer<'_> {
                     }
                     continue;
                 }
-                Ok((Err(Error::Codec { reason, .. }), _)) | Err(reason) => reason,
-                Ok((Err(error), _)) => error.to_string(),
+                Ok((Err(error), _)) => check_reason(error),
+                Err(reason) => reason,
             };
             self.report.refuse(place, &text, &reason)?;
             if self.report.is_strict() {
@@ -269,8 +272,17 @@ fn is_refusal(error: &Error) -> bool {
         Error::UniqueViolation { .. }
             | Error::MissingReference { .. }
             | Error::Codec { .. }
+            | Error::CheckFailed { .. }
             | Error::RecordTooLarge { .. }
     )
+}
+
+/// Returns why a record has not passed `check_records`, without the name of its type.
+fn check_reason(error: Error) -> String {
+    match error {
+        Error::Codec { reason, .. } | Error::CheckFailed { reason, .. } => reason,
+        other => other.to_string(),
+    }
 }
 
 /// Returns the message of a refused write, with the values that have caused it.

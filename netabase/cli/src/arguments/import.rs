@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
 
+use crate::sqlite::TimeUnit;
 use crate::utc_offset::parse_offset;
 
 #[derive(Args)]
@@ -15,9 +16,9 @@ pub(crate) struct Import {
     /// are in UTC. An instant can also be Unix seconds or milliseconds, a UUID a blob, and a list or a struct JSON text.
     /// Only NULL becomes `None`, unless you add `--null`.
     ///
-    /// The checks of a SQLite file need room in TMPDIR. Access rules, concurrent writes and indexes whose fields match no
-    /// column, such as computed ones, can still refuse a row later. Rows in a cycle arrive if one of its references is an
-    /// `Option`.
+    /// A private copy of a SQLite file and its checks need room in TMPDIR. Outside of WAL mode, your app cannot commit while
+    /// the file is copied. Access rules, concurrent writes and indexes whose fields match no column, such as computed ones, can
+    /// still refuse a row later. Rows in a cycle arrive if one of its references is an `Option`.
     pub(crate) file: Option<PathBuf>,
     /// The type of the records. An export does not need it. In a SQLite file, it selects one table
     #[arg(long = "type", value_name = "TYPE")]
@@ -41,10 +42,23 @@ pub(crate) struct Import {
     /// Generate the key of each row. A second import then stores the rows again, and a dry run uses up numbers
     #[arg(long, requires = "record_type")]
     pub(crate) generate_keys: bool,
+    /// The unit of the Unix times in a column of a SQLite file, as in post.created=milliseconds. Repeat it for more columns
+    ///
+    /// UNIT is seconds, milliseconds, microseconds or nanoseconds. Without this option, the numbers of a column must be clearly
+    /// seconds or clearly milliseconds.
+    #[arg(long = "time-unit", value_name = "TABLE.COLUMN=UNIT", value_parser = column_unit)]
+    pub(crate) time_units: Vec<ColumnUnit>,
     #[command(flatten)]
     pub(crate) dialect: Dialect,
     #[command(flatten)]
     pub(crate) spellings: Spellings,
+}
+
+#[derive(Clone)]
+pub(crate) struct ColumnUnit {
+    /// With its table: `post.created`.
+    pub(crate) column: String,
+    pub(crate) unit: TimeUnit,
 }
 
 #[derive(Args, Clone)]
@@ -85,6 +99,12 @@ pub(crate) enum DecimalMark {
 pub(crate) enum DateOrder {
     Dmy,
     Mdy,
+}
+
+fn column_unit(text: &str) -> Result<ColumnUnit, &'static str> {
+    let (column, unit) = text.rsplit_once('=').ok_or("name the column, as in post.created=milliseconds")?;
+    let unit = TimeUnit::from_str(unit, true).map_err(|_| "use seconds, milliseconds, microseconds or nanoseconds")?;
+    Ok(ColumnUnit { column: column.to_owned(), unit })
 }
 
 fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {

@@ -11,14 +11,15 @@ mod mapping;
 mod order;
 mod reader;
 mod staging;
+mod times;
 mod value;
 mod writer;
 
 use std::path::Path;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use netabase::JsonRecords;
 use netabase::tools::CheckedRecord;
-use netabase::{Error, JsonRecords};
 use serde_json::json;
 
 use self::mapping::Mapping;
@@ -26,7 +27,7 @@ use self::reader::{Reader, Row};
 use self::staging::Staging;
 use self::writer::Writer;
 use super::report::Report;
-use super::skip_numbers;
+use super::{check_reason, skip_numbers};
 use crate::arguments::{Import, Options, Spellings};
 use crate::export_line::END;
 use crate::failure::{Failure, Result};
@@ -35,6 +36,10 @@ use crate::sqlite::Database;
 
 /// The member checks some batches while the next one is read.
 const CHECKS_IN_FLIGHT: usize = 3;
+
+/// Only a draft of such a row is refused, so the reason alone would not match its values.
+const DRAFT_REFUSED: &str =
+    "a row in a cycle is first stored without its optional references, and its type must accept that: ";
 
 struct Importer<'i> {
     records: &'i JsonRecords,
@@ -111,7 +116,7 @@ impl Importer<'_> {
     async fn stage(&self, mapping: &Mapping, report: &Report<'_>) -> Result {
         let mut statement = self.reader.select(mapping)?;
         let batches = self.reader.batches(&mut statement, mapping, |_| Ok(true));
-        let check = |rows: Result<Vec<Row>>| async { self.check(mapping, rows?).await };
+        let check = |rows: Result<Vec<Row>>| async { self.check(mapping, rows?, "").await };
         let mut batches = stream::iter(batches).map(check).buffered(CHECKS_IN_FLIGHT);
 
         let mut count = 0;
@@ -146,15 +151,15 @@ impl Importer<'_> {
             for constraint in mapping.constraints.iter().filter(|it| it.leads_into(group)) {
                 rows.iter_mut().for_each(|row| constraint.clear(&mut row.record));
             }
-            for (row, checked) in self.check(mapping, rows).await? {
+            for (row, checked) in self.check(mapping, rows, DRAFT_REFUSED).await? {
                 self.staging.set_draft(row.id, checked.encoded())?;
             }
         }
         Ok(())
     }
 
-    /// Returns the rows that their Rust type accepts, and refuses the others.
-    async fn check(&self, mapping: &Mapping, mut rows: Vec<Row>) -> Result<Vec<(Row, CheckedRecord)>> {
+    /// Returns the rows that their Rust type accepts, and refuses the others. `context` precedes the reason.
+    async fn check(&self, mapping: &Mapping, mut rows: Vec<Row>, context: &str) -> Result<Vec<(Row, CheckedRecord)>> {
         for row in &rows {
             if let Some(reason) = &row.refusal {
                 self.staging.refuse(row.id, reason)?;
@@ -169,8 +174,7 @@ impl Importer<'_> {
         for ((row, record), outcome) in rows.into_iter().zip(records).zip(outcomes) {
             match outcome {
                 Ok(checked) => accepted.push((Row { record, ..row }, checked)),
-                Err(Error::Codec { reason, .. }) => self.staging.refuse(row.id, &reason)?,
-                Err(error) => self.staging.refuse(row.id, &error.to_string())?,
+                Err(error) => self.staging.refuse(row.id, &format!("{context}{}", check_reason(error)))?,
             }
         }
         Ok(accepted)

@@ -2,11 +2,15 @@
 
 use rusqlite::{Connection, Params, Result, Row};
 
+use super::definition::Definition;
 use super::names::{Names, quoted};
-use super::table::{Column, ForeignKey, Index, IndexPart, KEY_FIELDS_MAX, Table};
+use super::table::{Collation, Column, ForeignKey, Index, IndexPart, KEY_FIELDS_MAX, Table};
 
 /// In a table with a column of one of these names, that name no longer selects the rowid.
 const ROWID_NAMES: [&str; 3] = ["rowid", "_rowid_", "oid"];
+
+/// A full-text table stores its texts under its name with this suffix.
+const CONTENT_SUFFIX: &str = "_content";
 
 /// Each entry of `left_out` and `skipped_tables` is one line, with its names escaped: `the view "Sales"`.
 #[derive(Default)]
@@ -52,15 +56,27 @@ impl Reader<'_> {
         self.connection.prepare(&format!("SELECT {expression} FROM {}", quoted(table_name))).is_ok()
     }
 
+    /// The index of a constraint has an empty definition.
+    fn definition(&self, kind: &str, name: &str) -> Result<Definition> {
+        let sql = "SELECT ifnull(max(sql), '') FROM sqlite_schema WHERE type = ? AND name = ? COLLATE NOCASE";
+        self.connection.query_row(sql, [kind, name], |row| row.get(0)).map(Definition::new)
+    }
+
     fn read_objects(&mut self) -> Result<()> {
-        let objects: Vec<(String, String)> = self.rows(
+        let mut objects: Vec<(String, String)> = self.rows(
             "SELECT type, name FROM pragma_table_list WHERE name NOT GLOB 'sqlite_*'
              UNION ALL SELECT type, name FROM sqlite_schema WHERE type = 'trigger' ORDER BY name",
             [],
         )?;
-        let stores_texts =
-            |table: &str| objects.iter().any(|(kind, name)| kind == "shadow" && *name == format!("{table}_content"));
+        for (kind, name) in &mut objects {
+            if kind == "shadow" && self.only_looks_internal(name)? {
+                *kind = "table".into();
+            }
+        }
 
+        let stores_texts = |table: &str| {
+            objects.iter().any(|(kind, name)| kind == "shadow" && *name == format!("{table}{CONTENT_SUFFIX}"))
+        };
         for (kind, name) in &objects {
             match kind.as_str() {
                 "table" => self.read_table(name)?,
@@ -77,30 +93,38 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// SQLite calls `page_content` a shadow table of `page` only because of its name, also if the app has created it.
+    fn only_looks_internal(&self, name: &str) -> Result<bool> {
+        let lowercase = name.to_ascii_lowercase();
+        let Some(owner) = lowercase.strip_suffix(CONTENT_SUFFIX) else { return Ok(false) };
+        Ok(self.definition("table", owner)?.has_external_content())
+    }
+
     fn read_table(&mut self, name: &str) -> Result<()> {
+        let definition = self.definition("table", name)?;
         let mut fields = Names::default();
         let mut table = Table {
             name: name.to_owned(),
             record_name: self.record_names.assign(name, "table"),
-            columns: self.columns(name, &mut fields)?,
+            columns: self.columns(name, &definition, &mut fields)?,
             key: Vec::new(),
             has_generated_key: false,
             sequence: self.sequence(name)?,
             indexes: Vec::new(),
+            other_uniques: Vec::new(),
             foreign_keys: Vec::new(),
+            checks: Vec::new(),
+            resolves_conflicts: definition.resolves_conflicts(),
         };
+
+        table.checks = definition.checks(&table);
         self.read_key(&mut table, &mut fields)?;
         self.read_indexes(&mut table)?;
-
-        let sql = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?";
-        if has_check(&self.connection.query_row(sql, [name], |row| row.get::<_, String>(0))?) {
-            self.catalog.left_out.push(format!("the checks of {name:?}"));
-        }
         self.catalog.tables.push(table);
         Ok(())
     }
 
-    fn columns(&mut self, table_name: &str, fields: &mut Names) -> Result<Vec<Column>> {
+    fn columns(&mut self, table_name: &str, definition: &Definition, fields: &mut Names) -> Result<Vec<Column>> {
         let declared: Vec<(String, String, bool, bool, bool)> = self.rows(
             "SELECT name, upper(type), NOT `notnull`, upper(ifnull(dflt_value, 'NULL')) <> 'NULL', hidden > 1
              FROM pragma_table_xinfo(?) WHERE hidden <> 1 ORDER BY cid",
@@ -122,7 +146,8 @@ impl Reader<'_> {
                 with_default.push(format!("{name:?}"));
             }
             let field = fields.assign(&name, "column");
-            columns.push(Column { name, sql, field, declared_type, is_nullable, is_added: false });
+            let collation = definition.collation(&name);
+            columns.push(Column { name, sql, field, declared_type, is_nullable, collation, is_added: false });
         }
 
         if !with_default.is_empty() {
@@ -160,7 +185,10 @@ impl Reader<'_> {
             }
         }
         if is_usable {
-            table.key.iter().for_each(|&position| table.columns[position].is_nullable = false);
+            // SQLite replaces NULL in a rowid with the next number.
+            if table.has_generated_key {
+                table.columns[table.key[0]].is_nullable = false;
+            }
             return Ok(());
         }
 
@@ -174,6 +202,7 @@ impl Reader<'_> {
             field: fields.assign("rowid", "column"),
             declared_type: "INTEGER".into(),
             is_nullable: false,
+            collation: Collation::Binary,
             is_added: true,
         });
         Ok(())
@@ -184,30 +213,40 @@ impl Reader<'_> {
             self.rows("SELECT name, `unique`, partial FROM pragma_index_list(?) ORDER BY name", [&table.name])?;
 
         for (name, is_unique, is_partial) in indexes {
-            let columns: Vec<(Option<String>, String)> =
-                self.rows("SELECT name, upper(coll) FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno", [&name])?;
-            let part = |(column, collation): &(Option<String>, String)| {
-                Some(IndexPart { column: table.position(column.as_ref()?)?, ignores_case: collation == "NOCASE" })
-            };
-            let parts: Option<Vec<_>> = columns.iter().map(part).collect();
+            let definition = self.definition("index", &name)?;
+            let described = format!("index {name:?} of {:?}", table.name);
+            let parts = self.index_parts(table, &name, &definition)?;
 
-            let index = format!("{}index {name:?} of {:?}", if is_unique { "unique " } else { "" }, table.name);
             let left_out = &mut self.catalog.left_out;
             match parts {
-                _ if is_partial => left_out.push(format!("the partial {index}")),
-                None => left_out.push(format!("the {index}: it has an expression")),
-                Some(parts) if parts.len() > KEY_FIELDS_MAX => {
-                    left_out.push(format!("the {index}: it has more than {KEY_FIELDS_MAX} columns"));
-                }
-                Some(parts) => {
-                    if columns.iter().any(|(_, collation)| collation != "BINARY" && collation != "NOCASE") {
-                        left_out.push(format!("the collation of the {index}"));
+                _ if is_partial && !is_unique => left_out.push(format!("the partial {described}")),
+                Some(parts) if parts.len() <= KEY_FIELDS_MAX => {
+                    let index = Index { name, parts, is_unique, filter: definition.filter(table) };
+                    if !is_unique && (index.has(Collation::RTrim) || index.has(Collation::Own)) {
+                        left_out.push(format!("the collation of the {described}"));
                     }
-                    table.indexes.push(Index { parts, is_unique });
+                    table.indexes.push(index);
                 }
+                _ if is_unique => table.other_uniques.push(name),
+                Some(_) => left_out.push(format!("the {described}: it has more than {KEY_FIELDS_MAX} columns")),
+                None => left_out.push(format!("the {described}: it has an expression")),
             }
         }
         Ok(())
+    }
+
+    /// `None` if it has an expression other than `lower` or `upper` of a column.
+    fn index_parts(&self, table: &Table, name: &str, definition: &Definition) -> Result<Option<Vec<IndexPart>>> {
+        let columns: Vec<(Option<String>, String)> =
+            self.rows("SELECT name, coll FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno", [name])?;
+
+        let part = |(position, (column, collation)): (usize, (Option<String>, String))| {
+            Some(match column {
+                Some(name) => IndexPart { column: table.position(&name)?, collation: Collation::named(&collation) },
+                None => IndexPart { column: definition.folded_column(position, table)?, collation: Collation::NoCase },
+            })
+        };
+        Ok(columns.into_iter().enumerate().map(part).collect())
     }
 
     fn read_foreign_keys(&mut self, position: usize) -> Result<()> {
@@ -247,11 +286,4 @@ impl Reader<'_> {
         let is_complete = columns.len() == pairs.len() && target_columns.len() == pairs.len();
         Ok(is_complete.then_some(ForeignKey { columns, target, target_columns, on_delete }))
     }
-}
-
-/// No pragma lists the checks, so this looks for the word before a parenthesis.
-fn has_check(definition: &str) -> bool {
-    let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
-    let mut last_words = definition.split('(').filter_map(|piece| piece.trim_end().rsplit(is_separator).next());
-    last_words.any(|word| word.eq_ignore_ascii_case("check"))
 }

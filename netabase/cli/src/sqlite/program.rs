@@ -1,11 +1,14 @@
 //! `netabase schema FILE`: writes a Rust program with a struct for each table.
 //!
 //! ```text
-//! catalog, values -> fields and their types -> references -> indexes -> names of the structs -> text
+//! catalog, values -> fields and their types -> references -> indexes, checks -> names of the structs -> text
 //! ```
 
+mod checks;
 mod field_type;
+mod functions;
 mod indexes;
+mod logic;
 mod record;
 mod references;
 mod text;
@@ -15,6 +18,7 @@ use std::path::Path;
 use rusqlite::Connection;
 
 use self::record::Record;
+use super::names::Names;
 use super::{Database, Table};
 use crate::failure::{Failure, Result};
 
@@ -34,22 +38,21 @@ pub(crate) fn program(path: &Path) -> Result<String> {
         )));
     }
 
-    let mut left_out = [catalog.skipped_tables, catalog.left_out].concat();
-    let records =
-        records(database.connection(), &catalog.tables, &mut left_out).map_err(|error| database.failure(&error))?;
+    let left_out = [catalog.skipped_tables, catalog.left_out].concat();
+    let records = records(database.connection(), &catalog.tables).map_err(|error| database.failure(&error))?;
     Ok(text::Program { records, left_out }.to_string())
 }
 
-fn records<'a>(
-    connection: &Connection,
-    tables: &'a [Table],
-    left_out: &mut Vec<String>,
-) -> rusqlite::Result<Vec<Record<'a>>> {
+fn records<'a>(connection: &Connection, tables: &'a [Table]) -> rusqlite::Result<Vec<Record<'a>>> {
     let mut records = tables.iter().map(|table| Record::read(connection, table)).collect::<Result<Vec<_>, _>>()?;
-    references::add(connection, &mut records, left_out)?;
+    references::add(connection, &mut records)?;
+
+    let mut functions = Names::default();
     for record in &mut records {
-        indexes::add(connection, record, left_out)?;
+        indexes::add(connection, record, &mut functions)?;
+        checks::add(connection, record, &mut functions)?;
     }
+
     record::make_names_distinct(&mut records);
     Ok(records)
 }

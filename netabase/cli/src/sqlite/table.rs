@@ -1,6 +1,6 @@
 //! A table of a SQLite file. Keys and indexes refer to its columns by their positions.
 
-use super::names::quoted;
+use super::condition::{Condition, Operand};
 
 /// The maximum number of fields in a key or an index of Netabase.
 pub(super) const KEY_FIELDS_MAX: usize = 6;
@@ -16,23 +16,16 @@ pub(crate) struct Table {
     pub(crate) has_generated_key: bool,
     /// The highest number that `AUTOINCREMENT` has assigned, also to a row that was deleted.
     pub(crate) sequence: Option<i64>,
-    pub(crate) indexes: Vec<Index>,
+    pub(super) indexes: Vec<Index>,
+    /// The names of the unique indexes that have an expression or too many columns.
+    pub(super) other_uniques: Vec<String>,
     pub(crate) foreign_keys: Vec<ForeignKey>,
+    pub(super) checks: Vec<Rule>,
+    /// Whether it has `ON CONFLICT REPLACE` or `IGNORE`.
+    pub(super) resolves_conflicts: bool,
 }
 
 impl Table {
-    /// Returns the statement that reads all columns in their order.
-    pub(crate) fn select(&self) -> String {
-        let columns: Vec<_> = self.columns.iter().map(|column| column.sql.as_str()).collect();
-        format!("SELECT {} FROM {}", columns.join(", "), quoted(&self.name))
-    }
-
-    /// Returns `"Track" ("Name", "Album")`, with the names escaped.
-    pub(super) fn describe(&self, columns: impl Iterator<Item = usize>) -> String {
-        let names: Vec<_> = columns.map(|column| format!("{:?}", self.columns[column].name)).collect();
-        format!("{:?} ({})", self.name, names.join(", "))
-    }
-
     pub(super) fn position(&self, column_name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name.eq_ignore_ascii_case(column_name))
     }
@@ -47,25 +40,75 @@ pub(crate) struct Column {
     /// In upper case, and empty if there is none.
     pub(crate) declared_type: String,
     pub(crate) is_nullable: bool,
+    pub(super) collation: Collation,
     /// Whether it stands in for a primary key, and is no column of the file.
     pub(crate) is_added: bool,
 }
 
-pub(crate) struct Index {
-    pub(crate) parts: Vec<IndexPart>,
-    pub(crate) is_unique: bool,
+/// How SQLite compares texts.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Collation {
+    Binary,
+    /// Ignores the case of ASCII letters.
+    NoCase,
+    /// Ignores spaces at the end.
+    RTrim,
+    /// A function of the app.
+    Own,
+}
+
+impl Collation {
+    pub(super) fn named(name: &str) -> Collation {
+        match name.to_ascii_uppercase().as_str() {
+            "BINARY" => Collation::Binary,
+            "NOCASE" => Collation::NoCase,
+            "RTRIM" => Collation::RTrim,
+            _ => Collation::Own,
+        }
+    }
+}
+
+/// The condition of a check or of a partial index.
+#[derive(Clone, PartialEq)]
+pub(super) struct Rule {
+    /// Without comments.
+    pub(super) sql: String,
+    /// The columns that it mentions, in the order of its text.
+    pub(super) columns: Vec<usize>,
+    /// `None` if it is not simple.
+    pub(super) condition: Option<Condition>,
+}
+
+impl Rule {
+    /// Whether it is `column IS NOT NULL`.
+    pub(super) fn only_skips_null(&self, column: usize) -> bool {
+        self.condition == Some(Condition::IsNull(Operand::Column(column)).negated())
+    }
+}
+
+pub(super) struct Index {
+    pub(super) name: String,
+    pub(super) parts: Vec<IndexPart>,
+    pub(super) is_unique: bool,
+    /// Only a unique index has one. Other partial indexes are left out.
+    pub(super) filter: Option<Rule>,
 }
 
 impl Index {
     pub(super) fn columns(&self) -> impl Iterator<Item = usize> {
         self.parts.iter().map(|part| part.column)
     }
+
+    pub(super) fn has(&self, collation: Collation) -> bool {
+        self.parts.iter().any(|part| part.collation == collation)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) struct IndexPart {
-    pub(crate) column: usize,
-    pub(crate) ignores_case: bool,
+pub(super) struct IndexPart {
+    pub(super) column: usize,
+    /// `lower(email)` counts as `email COLLATE NOCASE`.
+    pub(super) collation: Collation,
 }
 
 pub(crate) struct ForeignKey {

@@ -2,7 +2,7 @@
 
 mod refusals;
 // This is the unchanged output of `netabase schema`, with the `main` of a program.
-#[allow(dead_code, unreachable_pub)]
+#[allow(dead_code, unreachable_pub, clippy::all)]
 #[rustfmt::skip]
 mod shop;
 mod values;
@@ -49,7 +49,7 @@ async fn the_printed_schema_is_the_one_that_these_tests_compile() -> Result {
     let printed = Cli::default().text(&format!("schema {}", create_shop(root.path())?.display())).await?;
     assert!(printed == include_str!("from_sqlite/shop.rs").trim_end(), "`shop.rs` differs from:\n{printed}");
 
-    for left_out in ["paid_orders", "log_removal", "one_unpaid_order", "checks"] {
+    for left_out in ["paid_orders", "log_removal"] {
         assert!(printed.contains(left_out), "the schema does not mention `{left_out}`");
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! Imports of files as people have them, and exports to CSV. This file has the records that the tests share.
 
+mod checks;
 mod exactness;
 mod output;
 mod refusals;

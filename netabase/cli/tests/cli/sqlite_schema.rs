@@ -1,9 +1,17 @@
 //! `netabase schema` for names, values and constraints that cannot be taken over as they are.
 
 // This is the unchanged output for `corners.sql`, with the `main` of a program.
-#[allow(dead_code, unreachable_pub)]
+#[allow(dead_code, unreachable_pub, clippy::all)]
 #[rustfmt::skip]
 mod corners;
+mod differences;
+mod random_rows;
+// The same for `rules.sql`.
+#[allow(dead_code, unreachable_pub, clippy::all)]
+#[rustfmt::skip]
+mod rules;
+#[cfg(unix)]
+mod sigterm;
 
 use rusqlite::Connection;
 
@@ -32,6 +40,8 @@ async fn the_printed_structs_start_and_accept_the_rows() -> Result {
     assert_eq!(db.count(corners::Role::by_api(1)).await?, 2);
     assert_eq!(db.count(corners::Store::by_manager(1)).await?, 1);
     assert_eq!(db.query(corners::Notes::all()).await?[0].body.as_deref(), Some("hello"));
+
+    assert_eq!(db.query(corners::PageContent::all()).await?[0].author.as_deref(), Some("Ann"));
 
     let log = db.get_record::<corners::Log2024>(1).await?.ok_or("no log")?;
     assert_eq!(log.prisma, chrono::DateTime::from_timestamp_millis(1_709_208_000_123));

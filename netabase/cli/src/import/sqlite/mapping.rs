@@ -1,25 +1,23 @@
 //! Finds the record type of each table, and the field of each column.
 
 use netabase::tools::ValueType;
-use netabase::{JsonRecords, JsonType};
+use netabase::{Error, JsonRecords, JsonType};
 use serde_json::json;
 
 use super::constraint::Constraint;
+use super::times::TimeColumns;
 use super::value::Field;
 use crate::arguments::Import;
 use crate::failure::{Failure, Result};
 use crate::import::report::Report;
 use crate::import::spelling::{field_list, find_name};
-use crate::sqlite::{Column, Database, Table, quoted};
-
-/// Both are in 1973. Smaller numbers, such as 20260131, are probably no Unix times.
-const UNIX_SECONDS_MIN: u64 = 100_000_000;
-const UNIX_MILLISECONDS_MIN: u64 = UNIX_SECONDS_MIN * 1_000;
+use crate::sqlite::{Column, Database, Scan, Table, quoted};
 
 pub(super) struct Mapping {
     /// Among the imported tables.
     pub(super) position: usize,
     pub(super) table: Table,
+    pub(super) scan: Scan,
     pub(super) record_type: JsonType,
     pub(super) fields: Vec<Field>,
     pub(super) constraints: Vec<Constraint>,
@@ -46,15 +44,18 @@ pub(super) async fn map_tables(
     let pairs = mapper.pair_tables()?;
     let names: Vec<_> = pairs.iter().map(|(_, record_type)| record_type.name.clone()).collect();
 
+    let mut time_columns = TimeColumns::new(database, import, report);
     let mut mappings = Vec::new();
-    for (position, (mut table, record_type)) in pairs.into_iter().enumerate() {
-        let fields = mapper.fields(&table, &record_type.name).await?;
-        for field in fields.iter().filter(|field| field.value_type == ValueType::Instant) {
-            mapper.select_unix_times(&mut table, field.column)?;
+    for (position, (table, record_type)) in pairs.into_iter().enumerate() {
+        let mut fields = mapper.fields(&table, &record_type.name).await?;
+        for field in fields.iter_mut().filter(|field| field.value_type == ValueType::Instant) {
+            field.times = Some(time_columns.find_unit(&table, &table.columns[field.column])?);
         }
+
+        let scan = Scan::new(database.connection(), &table).map_err(|error| database.failure(&error))?;
         let constraints = Constraint::all(&record_type, &fields, &names);
         let last_number = mapper.last_number(&table, &record_type.name, &fields)?;
-        mappings.push(Mapping { position, table, record_type, fields, constraints, last_number });
+        mappings.push(Mapping { position, table, scan, record_type, fields, constraints, last_number });
     }
 
     if !mapper.unknown.is_empty() {
@@ -62,6 +63,7 @@ pub(super) async fn map_tables(
             "Nothing is stored. `netabase schema FILE` prints matching structs, and `--ignore-unknown` skips these.";
         return Err(Failure::Usage(format!("{}\n{advice}", mapper.unknown.join("\n"))));
     }
+    time_columns.finish()?;
     Ok(mappings)
 }
 
@@ -151,22 +153,11 @@ impl Mapper<'_> {
             probe[&field.name] = json!(vec![number; length]);
             probe
         });
-        Ok(matches!(self.records.check_records(record_type, &probes).await?[..], [Ok(_), Err(_)]))
-    }
 
-    /// Lets SQLite format the integers of a column as times. They all have one unit, or dates near 1970 would be misread.
-    fn select_unix_times(&self, table: &mut Table, column: usize) -> Result {
-        let (unit, per_second) = match self.greatest_integer(table, column)?.map(i64::unsigned_abs) {
-            Some(UNIX_MILLISECONDS_MIN..) => ("milliseconds", 1_000),
-            Some(UNIX_SECONDS_MIN..) => ("seconds", 1),
-            _ => return Ok(()),
-        };
-
-        let Column { field, sql, .. } = &mut table.columns[column];
-        self.report.notice(&format!("The numbers in `{}.{field}` are read as {unit} since 1970.", table.record_name));
-        let time = format!("strftime('%Y-%m-%dT%H:%M:%fZ', {sql} / {per_second}.0, 'unixepoch')");
-        *sql = format!("iif(typeof({sql}) = 'integer', ifnull({time}, {sql}), {sql})");
-        Ok(())
+        // The check of the app may refuse a made-up record, but only after its type has accepted it.
+        let outcomes = self.records.check_records(record_type, &probes).await?;
+        let fits = outcomes.iter().map(|outcome| matches!(outcome, Ok(_) | Err(Error::CheckFailed { .. })));
+        Ok(fits.eq([true, false]))
     }
 
     /// Includes the rows that are deleted or refused.

@@ -3,8 +3,7 @@
 use std::cell::RefCell;
 
 use rusqlite::Statement;
-use rusqlite::types::ValueRef;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::mapping::Mapping;
 use super::staging::RowId;
@@ -12,7 +11,7 @@ use super::value::{Field, plain};
 use crate::arguments::{DecimalMark, Spellings};
 use crate::failure::Result;
 use crate::import::spelling::{Marks, Speller};
-use crate::sqlite::Database;
+use crate::sqlite::{Cell, Database};
 
 /// A batch ends with the row that reaches this size. As JSON, it can take 32 times as much memory.
 const BATCH_BYTES: usize = 256 << 10;
@@ -49,7 +48,7 @@ impl<'r> Reader<'r> {
     }
 
     pub(super) fn select(&self, mapping: &Mapping) -> Result<Statement<'r>> {
-        self.database.connection().prepare(&mapping.table.select()).map_err(|error| self.database.failure(&error))
+        self.database.connection().prepare(mapping.scan.sql()).map_err(|error| self.database.failure(&error))
     }
 
     pub(super) fn batches(
@@ -69,11 +68,9 @@ impl<'r> Reader<'r> {
             {
                 id = id.next();
                 if is_wanted(id)? {
-                    let values: rusqlite::Result<Vec<_>> =
-                        (0..mapping.table.columns.len()).map(|column| row.get_ref(column)).collect();
-                    let values = values.map_err(|error| self.database.failure(&error))?;
-                    bytes += values.iter().map(|value| VALUE_BYTES + length(*value)).sum::<usize>();
-                    batch.push(self.row(mapping, id, &values));
+                    let cells = mapping.scan.cells(row).map_err(|error| self.database.failure(&error))?;
+                    bytes += cells.iter().map(|cell| VALUE_BYTES + cell.bytes()).sum::<usize>();
+                    batch.push(self.row(mapping, id, &cells));
                 }
             }
             Ok((!batch.is_empty()).then_some(batch))
@@ -81,33 +78,35 @@ impl<'r> Reader<'r> {
         std::iter::from_fn(move || next_batch().transpose())
     }
 
-    fn row(&self, mapping: &Mapping, id: RowId, values: &[ValueRef<'_>]) -> Row {
+    fn row(&self, mapping: &Mapping, id: RowId, cells: &[Cell<'_>]) -> Row {
         let mut record = Map::new();
         let mut refusal = None;
         for field in &mapping.fields {
-            let stored = values[field.column];
-            let value = self.value(field, stored).unwrap_or_else(|reason| {
+            let cell = cells[field.column];
+            let value = self.value(field, cell).unwrap_or_else(|reason| {
                 refusal.get_or_insert(format!("`{}`: {reason}", field.name));
-                plain(stored)
+                shown(cell)
             });
             record.insert(field.name.clone(), value);
         }
 
         let key = match &mapping.table.key[..] {
-            [only] => plain(values[*only]),
-            several => several.iter().map(|column| plain(values[*column])).collect(),
+            [only] => shown(cells[*only]),
+            several => several.iter().map(|column| shown(cells[*column])).collect(),
         };
         Row { id, key, record: record.into(), refusal }
     }
 
-    fn value(&self, field: &Field, stored: ValueRef<'_>) -> Result<Value, String> {
-        let bytes = length(stored);
-        if bytes > self.record_bytes_max {
-            return Err(format!(
-                "the value has {bytes} bytes, but a record holds only {}: split it",
-                self.record_bytes_max
-            ));
-        }
+    fn value(&self, field: &Field, cell: Cell<'_>) -> Result<Value, String> {
+        let bytes = cell.bytes();
+        let stored = match cell {
+            Cell::Value(stored) if bytes <= self.record_bytes_max => stored,
+            _ => {
+                let bytes_max = self.record_bytes_max;
+                return Err(format!("the value has {bytes} bytes, but a record holds only {bytes_max}: split it"));
+            }
+        };
+
         if field.is_optional && self.null.is_some_and(|null| stored == null.into()) {
             return Ok(Value::Null);
         }
@@ -115,6 +114,11 @@ impl<'r> Reader<'r> {
     }
 }
 
-fn length(value: ValueRef<'_>) -> usize {
-    value.as_bytes().map_or(0, <[u8]>::len)
+/// Returns a cell for a message or for `--bad-rows`.
+fn shown(cell: Cell<'_>) -> Value {
+    match cell {
+        Cell::Value(value) => plain(value),
+        // No text or blob accepts an object. With `null`, an import of the bad rows would silently lose the value.
+        Cell::Oversized { bytes } => json!({"omitted_bytes": bytes}),
+    }
 }

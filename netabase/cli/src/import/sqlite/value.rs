@@ -6,6 +6,7 @@ use netabase::tools::ValueType;
 use rusqlite::types::ValueRef;
 use serde_json::Value;
 
+use super::times::TimeColumn;
 use crate::import::json::parse_cell;
 use crate::import::spelling::Speller;
 
@@ -20,13 +21,16 @@ pub(super) struct Field {
     pub(super) is_optional: bool,
     /// Whether it has bytes, which JSON shows as numbers.
     pub(super) is_byte_list: bool,
+    /// Set if it is an instant.
+    pub(super) times: Option<TimeColumn>,
 }
 
 impl Field {
     pub(super) fn new(column: usize, name: &str, declared: &ValueType) -> Field {
         let value_type = if let ValueType::Option(inner) = declared { inner } else { declared };
         let is_optional = value_type != declared;
-        Field { column, name: name.to_owned(), value_type: value_type.clone(), is_optional, is_byte_list: false }
+        let value_type = value_type.clone();
+        Field { column, name: name.to_owned(), value_type, is_optional, is_byte_list: false, times: None }
     }
 
     pub(super) fn is_list(&self) -> bool {
@@ -37,6 +41,10 @@ impl Field {
     pub(super) fn convert(&self, stored: ValueRef<'_>, speller: &Speller<'_>) -> Result<Value, String> {
         use ValueRef::{Blob, Integer, Null, Real, Text};
 
+        if let (Some(times), Integer(number)) = (&self.times, stored) {
+            return times.format(number).map(Value::from);
+        }
+
         let mut value = match (&self.value_type, stored) {
             (_, Null) => return Ok(Value::Null),
             _ if self.is_byte_list => return Ok(bytes(stored).as_ref().into()),
@@ -46,6 +54,9 @@ impl Field {
             (ValueType::Decimal, Real(number)) => return Ok(number.to_string().into()),
             (ValueType::Float, Integer(number)) if number as f64 as i128 != i128::from(number) => {
                 return Err(format!("a float would round {number}: use an integer or a `Decimal`"));
+            }
+            (ValueType::Date | ValueType::LocalTime, Integer(number)) => {
+                return Err(format!("{number} is a number: if it is a Unix time, make the field a `DateTime<Utc>`"));
             }
             (_, Integer(_) | Real(_)) => plain(stored),
             (ValueType::Uuid, Blob(blob)) if blob.len() == UUID_BYTES => with_dashes(&hex(blob)).into(),

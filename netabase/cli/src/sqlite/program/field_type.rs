@@ -1,13 +1,9 @@
 //! The Rust types of columns. SQLite stores any value in any column, so the declared type only proposes candidates.
 
-use std::ops::Range;
-
 use rusqlite::types::ValueRef;
 
-/// 1973 to 2286. A date such as 20240131 is outside.
-const UNIX_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
-/// 1979 to 2286, as Prisma writes them. A time such as 202401311200 is outside.
-const UNIX_MILLISECONDS: Range<i64> = 300_000_000_000..10_000_000_000_000;
+use crate::sqlite::{TimeUnit, UnitEvidence};
+
 const DECIMAL_DIGITS_MAX: usize = 28;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -53,9 +49,7 @@ impl FieldType {
             (Self::Decimal, ValueRef::Real(number)) => {
                 number.is_finite() && number.to_string().len() <= DECIMAL_DIGITS_MAX
             }
-            (Self::UtcTime, ValueRef::Integer(number)) => {
-                UNIX_SECONDS.contains(&number) || UNIX_MILLISECONDS.contains(&number)
-            }
+            (Self::UtcTime, ValueRef::Integer(number)) => TimeUnit::evident(number).is_some(),
             (Self::Text, ValueRef::Real(_)) => true,
             (_, ValueRef::Text(bytes)) => str::from_utf8(bytes).is_ok_and(|text| self.holds_text(text)),
             _ => false,
@@ -88,6 +82,10 @@ impl FieldType {
         }
     }
 
+    pub(super) fn is_copy(self) -> bool {
+        !matches!(self, Self::Text | Self::Bytes)
+    }
+
     /// Returns the name and the version of its crate. Netabase has a feature of the same name.
     pub(super) fn dependency(self) -> Option<(&'static str, &'static str)> {
         match self {
@@ -117,34 +115,55 @@ pub(super) struct TypeChoice {
     /// The types that hold all values so far, the best one first.
     candidates: Vec<FieldType>,
     has_value: bool,
-    has_number: bool,
+    pub(super) has_number: bool,
+    pub(super) has_text: bool,
+    time_units: UnitEvidence,
 }
 
 impl TypeChoice {
     pub(super) fn new(declared: &'static [FieldType]) -> TypeChoice {
         let candidates = [declared, &[FieldType::Integer, FieldType::Float, FieldType::Text]].concat();
-        TypeChoice { declared, candidates, has_value: false, has_number: false }
+        let time_units = UnitEvidence::default();
+        TypeChoice { declared, candidates, has_value: false, has_number: false, has_text: false, time_units }
     }
 
     pub(super) fn add(&mut self, value: ValueRef<'_>) {
         self.has_value |= value != ValueRef::Null;
         self.has_number |= matches!(value, ValueRef::Integer(_) | ValueRef::Real(_));
+        self.has_text |= matches!(value, ValueRef::Text(_));
+        if let ValueRef::Integer(number) = value {
+            self.time_units.add(number);
+        }
         self.candidates.retain(|candidate| candidate.holds(value));
     }
 
     pub(super) fn best(&self) -> FieldType {
-        if self.declared.is_empty() && !self.has_value {
-            return FieldType::Text;
+        match self.declared {
+            [] if !self.has_value => FieldType::Text,
+            // Later rows can have texts with or without a zone, or Unix times. Only this type takes all of them.
+            [FieldType::LocalTime, ..] if !self.has_value => FieldType::UtcTime,
+            _ => self.candidates.first().copied().unwrap_or(FieldType::Bytes),
         }
-        self.candidates.first().copied().unwrap_or(FieldType::Bytes)
     }
 
-    pub(super) fn turns_numbers_into_text(&self) -> bool {
-        self.has_number && matches!(self.best(), FieldType::Text | FieldType::Bytes)
-    }
+    /// Returns what the user must know about the best type.
+    pub(super) fn comments(&self) -> Vec<String> {
+        let best = self.best();
+        let mut comments = Vec::new();
+        match self.declared.first() {
+            _ if self.declared.contains(&best) => {}
+            Some(FieldType::Unsigned) => comments.push("Not `generated`, since some keys are negative.".into()),
+            Some(rejected) => comments.push(format!("Some values do not fit `{}`.", rejected.rust())),
+            None => {}
+        }
 
-    /// Returns the declared type if the values have ruled it out.
-    pub(super) fn rejected(&self) -> Option<FieldType> {
-        if self.declared.contains(&self.best()) { None } else { self.declared.first().copied() }
+        if self.has_number && matches!(best, FieldType::Text | FieldType::Bytes) {
+            comments.push("The numbers in this column become text.".into());
+        }
+        if best == FieldType::UtcTime && matches!(self.time_units, UnitEvidence::Mixed { .. }) {
+            comments
+                .push("The column mixes seconds and milliseconds. Convert them to one unit before the import.".into());
+        }
+        comments
     }
 }

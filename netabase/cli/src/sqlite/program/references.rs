@@ -1,4 +1,5 @@
-//! Turns foreign keys into references, as far as the rows can then be imported.
+//! Turns foreign keys into references, as far as the rows can then be imported. A comment on the field names each
+//! difference, with its remedy.
 
 use std::collections::HashSet;
 
@@ -6,9 +7,20 @@ use rusqlite::{Connection, Result};
 
 use super::field_type::FieldType;
 use super::record::{OnRemoval, Record, Reference};
-use crate::sqlite::{ForeignKey, Table, quoted};
+use crate::output::counted;
+use crate::sqlite::table::Collation;
+use crate::sqlite::{ForeignKey, quoted};
 
-pub(super) fn add(connection: &Connection, records: &mut [Record<'_>], left_out: &mut Vec<String>) -> Result<()> {
+const CHECK_IN_TRANSACTION: &str =
+    "To refuse the same rows, test it in each transaction that writes this record or removes its target.";
+
+/// Why a foreign key cannot be a reference.
+struct Obstacle {
+    cause: String,
+    remedy: String,
+}
+
+pub(super) fn add(connection: &Connection, records: &mut [Record<'_>]) -> Result<()> {
     let mut foreign_keys = Vec::new();
     for (source, record) in records.iter().enumerate() {
         foreign_keys.extend(record.table.foreign_keys.iter().map(|foreign_key| (source, foreign_key)));
@@ -16,31 +28,17 @@ pub(super) fn add(connection: &Connection, records: &mut [Record<'_>], left_out:
     // The last reference of a cycle becomes an `Option`, which a key field should not be. So those come first.
     foreign_keys.sort_by_key(|(source, foreign_key)| !records[*source].table.key.contains(&foreign_key.columns[0]));
 
+    // They are added last, since a reference clears the comments of its field.
+    let mut left_out = Vec::new();
     for (source, foreign_key) in foreign_keys {
-        let table = records[source].table;
-        let target = foreign_key.target;
-        let from = table.describe(foreign_key.columns.iter().copied());
-        let reference = format!("the reference from {from} to {:?}", records[target].table.name);
-        if let Some(obstacle) = obstacle(connection, records, source, foreign_key)? {
-            left_out.push(format!("{reference}: {obstacle}"));
-            continue;
+        match obstacle(connection, records, source, foreign_key)? {
+            Some(obstacle) => left_out.push((source, foreign_key, obstacle)),
+            None => add_reference(records, source, foreign_key),
         }
-
-        let on_removal = on_removal(table, foreign_key).unwrap_or_else(|| {
-            left_out.push(format!("ON DELETE {} of {reference}: such a removal fails", foreign_key.on_delete));
-            OnRemoval::Refuse
-        });
-        let closes_cycle = requires(records, target, source);
-        let field = &mut records[source].fields[foreign_key.columns[0]];
-        field.reference = Some(Reference { target, on_removal });
-        // They concern the type, which the target now decides.
-        field.comments.clear();
-        if closes_cycle && !field.is_optional {
-            field.is_optional = true;
-            field
-                .comments
-                .push("An `Option`, since the references form a cycle, and one record must come first.".into());
-        }
+    }
+    for (source, foreign_key, Obstacle { cause, remedy }) in left_out {
+        let difference = format!("Left out: the reference to {:?}. {cause}.", records[foreign_key.target].table.name);
+        records[source].fields[foreign_key.columns[0]].comments.extend([difference, remedy]);
     }
 
     for source in 0..records.len() {
@@ -51,47 +49,86 @@ pub(super) fn add(connection: &Connection, records: &mut [Record<'_>], left_out:
     Ok(())
 }
 
-/// Returns why the foreign key cannot be a reference.
+fn add_reference(records: &mut [Record<'_>], source: usize, foreign_key: &ForeignKey) {
+    let column = foreign_key.columns[0];
+    let target = foreign_key.target;
+    let mut comments = Vec::new();
+
+    let on_removal = on_removal(&records[source], foreign_key).unwrap_or_else(|| {
+        let rule = &foreign_key.on_delete;
+        comments.push(format!("Left out: ON DELETE {rule}. Such a removal fails, so change this field first."));
+        OnRemoval::Refuse
+    });
+    let is_checked = records[source].table.checks.iter().any(|check| check.columns.contains(&column));
+    if is_checked && matches!(on_removal, OnRemoval::Clear) {
+        comments.push("Unlike SET NULL, `clear` runs no check. If `None` can fail one, remove `clear`.".into());
+    }
+
+    let target_table = records[target].table;
+    if target_table.columns[target_table.key[0]].collation != Collation::Binary {
+        comments.push("Unlike SQLite, a reference ignores the collation of its target: write the exact key.".into());
+    }
+
+    let closes_cycle = requires(records, target, source);
+    let field = &mut records[source].fields[column];
+    if closes_cycle && !field.is_optional {
+        field.is_optional = true;
+        comments.push("An `Option`, since the references form a cycle, and one record must come first.".into());
+        comments.push("Unlike SQLite, it accepts `None`: fill it in the transaction that writes both records.".into());
+    }
+
+    field.reference = Some(Reference { target, on_removal });
+    // The earlier ones concern the type, which the target now decides.
+    field.comments = comments;
+}
+
 fn obstacle(
     connection: &Connection,
     records: &[Record<'_>],
     source: usize,
     foreign_key: &ForeignKey,
-) -> Result<Option<String>> {
+) -> Result<Option<Obstacle>> {
     let table = records[source].table;
     let target = records[foreign_key.target].table;
-    let [column] = foreign_key.columns[..] else { return Ok(Some("it has several columns".into())) };
+    let because = |cause: &str| Ok(Some(Obstacle { cause: cause.into(), remedy: CHECK_IN_TRANSACTION.into() }));
+
+    let [column] = foreign_key.columns[..] else { return because("It has several columns") };
     if foreign_key.target_columns != target.key {
-        return Ok(Some("it does not refer to the key".into()));
+        return because("It does not refer to the key");
     }
     if records[source].fields[column].reference.is_some() {
-        return Ok(Some("the column has another reference".into()));
+        return because("The column has another reference");
     }
     if table.key.contains(&column) && requires(records, foreign_key.target, source) {
-        return Ok(Some("the keys form a cycle".into()));
+        return because("The keys form a cycle");
     }
 
     // SQLite checks foreign keys only on request. With `+`, only the type of the key converts values, as in that check.
     let value = &table.columns[column].sql;
     let key = &target.columns[target.key[0]].sql;
-    let sql = format!(
-        "SELECT count(*) FROM {} WHERE {value} NOT NULL AND +{value} COLLATE BINARY NOT IN (SELECT {key} COLLATE BINARY FROM {})",
+    let orphans = format!(
+        "FROM {} WHERE {value} NOT NULL AND +{value} COLLATE BINARY NOT IN (SELECT {key} COLLATE BINARY FROM {})",
         quoted(&table.name),
         quoted(&target.name),
     );
-    let orphans: i64 = connection.query_row(&sql, [], |row| row.get(0))?;
-    Ok((orphans > 0).then(|| format!("the target is missing for {orphans} of the rows")))
+    let count: i64 = connection.query_row(&format!("SELECT count(*) {orphans}"), [], |row| row.get(0))?;
+    Ok((count > 0).then(|| Obstacle {
+        cause: format!("No key equals the value of {}", counted(count.unsigned_abs(), "row")),
+        remedy: format!("Correct such rows, and print the program again. To find them: SELECT * {orphans}"),
+    }))
 }
 
 /// `None` if Netabase has no such rule for this column.
-fn on_removal(table: &Table, foreign_key: &ForeignKey) -> Option<OnRemoval> {
+fn on_removal(record: &Record<'_>, foreign_key: &ForeignKey) -> Option<OnRemoval> {
     let column = foreign_key.columns[0];
-    let mut compound = table.indexes.iter().filter(|index| index.is_unique && index.parts.len() > 1);
-    let could_collide = compound.any(|index| index.columns().any(|indexed| indexed == column));
+    // `None` takes a record out of each unique index over this field, but can bring it into a partial one.
+    let mut filters = record.table.indexes.iter().filter_map(|index| index.filter.as_ref());
+    let could_collide = filters.any(|filter| filter.columns.contains(&column) && !filter.only_skips_null(column));
+
     match foreign_key.on_delete.as_str() {
         "NO ACTION" | "RESTRICT" => Some(OnRemoval::Refuse),
         "CASCADE" => Some(OnRemoval::Cascade),
-        "SET NULL" if table.columns[column].is_nullable && !could_collide => Some(OnRemoval::Clear),
+        "SET NULL" if record.fields[column].is_optional && !could_collide => Some(OnRemoval::Clear),
         _ => None,
     }
 }

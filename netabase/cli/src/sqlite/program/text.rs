@@ -1,15 +1,12 @@
-//! Prints the program. A name from the file appears only as an identifier from `Names`, or escaped with `{:?}` in a comment.
+//! Prints the program. A name from the file appears only as an identifier from `Names`, or escaped in a comment or a string.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Formatter, Result};
 
 use super::field_type::FieldType;
+use super::functions;
 use super::record::{NamedIndex, OnRemoval, Record};
-use crate::sqlite::table::{Index, IndexPart};
-
-const KEYWORDS: &str = "abstract as async await become box break const continue do dyn else enum extern false final fn for \
-    gen if impl in let loop macro match mod move mut override priv pub ref return static struct trait true try type typeof \
-    unsafe unsized use virtual where while yield";
+use crate::sqlite::table::{Collation, Index, IndexPart};
 
 /// A larger row can exceed the default limit of 1 MiB, since JSON takes up to four bytes for each byte of a blob.
 const SMALL_ROW_BYTES_MAX: usize = 250_000;
@@ -25,6 +22,7 @@ impl Display for Program<'_> {
         writeln!(f, "\nuse netabase::prelude::*;\nuse serde::{{Deserialize, Serialize}};")?;
         for record in &self.records {
             self.write_struct(f, record)?;
+            functions::write_all(f, record)?;
         }
 
         writeln!(f, "\n#[derive(NetabaseSchema)]\npub enum Tables {{")?;
@@ -53,6 +51,10 @@ impl Program<'_> {
         writeln!(f, r#"//   serde = {{ version = "1", features = ["derive"] }}"#)?;
         writeln!(f, r#"//   tokio = {{ version = "1", features = ["macros", "rt-multi-thread", "signal"] }}"#)?;
 
+        writeln!(
+            f,
+            "//\n// Unlike a column, a field refuses values of other types, such as a negative `u64`. Review the types."
+        )?;
         if !self.left_out.is_empty() {
             writeln!(f, "//\n// Left out:")?;
         }
@@ -65,12 +67,19 @@ impl Program<'_> {
         if is_renamed(&table.name, &record.name) {
             writeln!(f, "// The table {:?}.", table.name)?;
         }
+        for comment in &record.comments {
+            write_comment(f, "", comment)?;
+        }
+
         writeln!(f, "#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]")?;
         if !record.implies_stored_name() {
             writeln!(f, "#[netabase(name = {:?})]", table.record_name)?;
         }
         for index in &record.indexes {
             write_index(f, record, index)?;
+        }
+        if let Some(check) = &record.check {
+            writeln!(f, "#[netabase(check = {})]", check.function)?;
         }
 
         writeln!(f, "pub struct {} {{", record.name)?;
@@ -89,7 +98,7 @@ impl Program<'_> {
             writeln!(f, "    // The column {:?}.", column.name)?;
         }
         for comment in &field.comments {
-            writeln!(f, "    // {comment}")?;
+            write_comment(f, "    ", comment)?;
         }
 
         let attributes = self.attributes(record, position);
@@ -97,7 +106,7 @@ impl Program<'_> {
             writeln!(f, "    #[netabase({})]", attributes.join(", "))?;
         }
 
-        let name = identifier(&column.field);
+        let name = record.identifier(position);
         let rust = field.field_type.rust();
         if field.is_optional {
             writeln!(f, "    pub {name}: Option<{rust}>,")
@@ -116,7 +125,11 @@ impl Program<'_> {
             }
         }
         if let Some(index) = &field.index {
-            attributes.push(format!("{}{}", kind(index), if index.parts[0].ignores_case { "(lowercase)" } else { "" }));
+            attributes.push(format!(
+                "{}{}",
+                kind(index),
+                if index.has(Collation::NoCase) { "(lowercase)" } else { "" }
+            ));
         }
         if let Some(reference) = field.reference {
             let rule = match reference.on_removal {
@@ -140,42 +153,61 @@ impl Program<'_> {
             f,
             r#"
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {{
+pub async fn main() -> Result<(), Box<dyn std::error::Error>> {{
     let start = Netabase::<Tables>::start().data_dir("netabase-data");{limits}
     let db = start.listen("/ip4/127.0.0.1/tcp/0").await?;
+
+    // `kill`, systemd and Docker stop a program with SIGTERM. A backup of the directory needs a clean shutdown.
+    #[cfg(unix)]
+    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = tokio::signal::windows::ctrl_close()?;
 
     // The invite gives full access for a day. Keep this directory out of version control.
     let invite = db.shared_invite(netabase::Role::Admin, std::time::Duration::from_secs(86_400)).await?;
     std::fs::write("netabase-data/admin.invite", invite.to_string())?;
     println!("The node is running. In another terminal, run: netabase --invite netabase-data/admin.invite import FILE");
 
-    tokio::signal::ctrl_c().await?;
+    tokio::select! {{
+        _ = terminate.recv() => {{}}
+        interrupted = tokio::signal::ctrl_c() => interrupted?,
+    }}
     Ok(db.shutdown().await?)
 }}"#
         )
     }
 }
 
-fn write_index(f: &mut Formatter<'_>, record: &Record<'_>, NamedIndex { name, index }: &NamedIndex) -> Result {
-    let has_option = index.columns().any(|column| record.fields[column].is_optional);
-    if index.is_unique && index.parts.len() > 1 && has_option {
-        writeln!(f, "// Unlike NULL, `None` counts as a value in this index.")?;
+/// A comment can quote SQL. A line break in that would end the comment, and turn the rest into code.
+pub(super) fn write_comment(f: &mut Formatter<'_>, indent: &str, comment: &str) -> Result {
+    write!(f, "{indent}// ")?;
+    for letter in comment.chars() {
+        match letter {
+            '"' | '\'' | '\\' => write!(f, "{letter}")?,
+            _ => write!(f, "{}", letter.escape_debug())?,
+        }
     }
+    writeln!(f)
+}
 
+fn write_index(
+    f: &mut Formatter<'_>,
+    record: &Record<'_>,
+    NamedIndex { name, index, function }: &NamedIndex,
+) -> Result {
     let part = |part: &IndexPart| {
-        let field = identifier(&record.table.columns[part.column].field);
-        if part.ignores_case { format!("lowercase({field})") } else { field }
+        let field = record.identifier(part.column);
+        if part.collation == Collation::NoCase { format!("lowercase({field})") } else { field }
     };
-    let parts: Vec<_> = index.parts.iter().map(part).collect();
-    writeln!(f, r#"#[netabase({}(name = "by_{name}", fields({})))]"#, kind(index), parts.join(", "))
+    let keys = match function {
+        Some(function) => format!("with = {}, key_type = {}", function.name, functions::key_type(record, index)),
+        None => format!("fields({})", index.parts.iter().map(part).collect::<Vec<_>>().join(", ")),
+    };
+    writeln!(f, r#"#[netabase({}(name = "by_{name}", {keys}))]"#, kind(index))
 }
 
 fn kind(index: &Index) -> &'static str {
     if index.is_unique { "unique" } else { "index" }
-}
-
-fn identifier(field: &str) -> String {
-    if KEYWORDS.split(' ').any(|keyword| keyword == field) { format!("r#{field}") } else { field.to_owned() }
 }
 
 /// Whether the names differ in more than their case, spaces and underscores.

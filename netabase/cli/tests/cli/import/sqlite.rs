@@ -1,8 +1,12 @@
 //! Imports of SQLite files into structs that were written by hand.
 
+mod files;
+mod times;
+
 use rusqlite::Connection;
 use uuid::Uuid;
 
+use self::files::Memo;
 use super::*;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
@@ -50,8 +54,17 @@ fn last_digit(ticket: &Ticket) -> Option<u64> {
     Some(ticket.id % 10)
 }
 
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+struct Visit {
+    #[netabase(key, generated)]
+    id: u64,
+    at: DateTime<Utc>,
+}
+
 #[derive(NetabaseSchema)]
 enum App {
+    Memo(Memo),
+    Visit(Visit),
     User(User),
     Delivery(Delivery),
     Folder(Folder),
@@ -103,7 +116,7 @@ async fn the_names_and_values_of_frameworks_arrive() -> Result {
         CREATE TABLE deliveries (at, isPaid, price, weight, photo, sizes, legacy);
         INSERT INTO deliveries VALUES
             (1700000000123, 't', 0.99, 0.1, x'00ff', '[1, 300]', 0),
-            (200000000, 0, 5, '', '[1]', '[]', 0),
+            (20000000, 0, 5, '', '[1]', '[]', 0),
             ('2026-01-31 12:00:00', 1, '1.50', 9007199254740993, x'', '[]', 0);
         CREATE TABLE Post (id, likes);
         INSERT INTO Post VALUES (1, 4);";
@@ -122,7 +135,7 @@ async fn the_names_and_values_of_frameworks_arrive() -> Result {
     };
     let expected = [
         "1 2023-11-14T22:13:20.123Z true 0.99 Some(0.1) [0, 255] [1, 300]",
-        "2 1970-01-03T07:33:20Z false 5 None [91, 49, 93] []",
+        "2 1970-01-01T05:33:20Z false 5 None [91, 49, 93] []",
         "3 2026-01-31T12:00:00Z true 1.50 Some(2.0) [] []",
     ];
     assert_eq!(stored.iter().map(shown).collect::<Vec<_>>(), expected);

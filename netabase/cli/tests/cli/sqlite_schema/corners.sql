@@ -38,3 +38,23 @@ INSERT INTO log_2024 VALUES
 CREATE VIRTUAL TABLE notes USING fts5 (body);
 CREATE VIRTUAL TABLE api_search USING fts5 (line1, content = api);
 INSERT INTO notes VALUES ('hello');
+
+-- SQLite lists the first one as a shadow table of the second one.
+CREATE TABLE page_content (id INTEGER PRIMARY KEY, body TEXT, author TEXT);
+CREATE VIRTUAL TABLE page USING fts5 (body, content = 'page_content', content_rowid = 'id');
+INSERT INTO page_content VALUES (1, 'hello', 'Ann');
+
+-- Rules that differ, and texts in rules that must not become code.
+CREATE TABLE zone (
+    code TEXT COLLATE NOCASE PRIMARY KEY ON CONFLICT REPLACE,
+    parent TEXT REFERENCES zone ON DELETE SET NULL CHECK (parent <> '"); }
+fn injected() {'),
+    pattern TEXT CHECK (pattern GLOB '*
+fn injected() {'),
+    map BLOB CHECK (length(map) < 100),
+    opens DATE,
+    closes DATE CHECK (opens <= closes)
+);
+CREATE UNIQUE INDEX by_prefix ON zone (substr(code, 1, 2));
+CREATE UNIQUE INDEX current ON zone (pattern) WHERE closes > '2030';
+CREATE UNIQUE INDEX maps ON zone (map, opens);
