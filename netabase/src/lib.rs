@@ -227,8 +227,8 @@ pub mod requirement {
     #[allow(deprecated)]
     pub use crate::deprecated::{MadeFrom, RecordThreads, WrittenAs};
     pub use crate::schema::{
-        ComputedKeys, DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync, RecordSerialize,
-        RefersTo, RetypedFrom, SameKeyAs, Texts, UpgradeFrom,
+        CheckFunction, ComputedKeys, DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync,
+        RecordSerialize, RefersTo, RetypedFrom, SameKeyAs, Texts, UpgradeFrom,
     };
 }
 

@@ -126,7 +126,7 @@ fn check(record: &Record) -> Option<TokenStream> {
     let private = record.runtime.private();
     let here = record.runtime.private_at(place(function));
     let argument = quote!(self);
-    let call = quote_spanned!(place(function)=> #here::run_check(#function, #argument));
+    let call = quote_spanned!(place(function)=> #here::CheckFunction::<Self, _>::run(#function, #argument));
     Some(quote! {
         fn __check(&self) -> #private::Result<(), #private::String> {
             #call

@@ -99,8 +99,8 @@ pub use self::query::{EncodedGroups, Query, QueryInternal, TotalsPlan};
 pub use self::question::Question;
 pub use self::ranges::Ranges;
 pub use self::record::{
-    Record, RecordFor, RecordVtable, apply_change, checked, eventual, filters, generated, is_unused_name, is_version,
-    merged, named, published, retired, run_check, visit_texts, vtable,
+    CheckFunction, Record, RecordFor, RecordVtable, apply_change, checked, eventual, filters, generated,
+    is_unused_name, is_version, merged, named, published, retired, visit_texts, vtable,
 };
 pub use self::record_traits::{RecordClone, RecordSendSync, RecordSendSyncFor};
 pub use self::reference::{ClearElements, Link, OnRemoval, RefersTo, change_value};

@@ -9,7 +9,7 @@ use std::hash::Hash;
 pub(super) use self::build::{all_rows, reason};
 pub use self::build::{eventual, filters, generated, merged, named, published, retired, visit_texts, vtable};
 use self::check::ValueCheck;
-pub use self::check::{checked, run_check};
+pub use self::check::{CheckFunction, checked};
 use super::descriptor::RecordDescriptor;
 use super::ids::IndexId;
 use super::index::{IndexKeys, IndexVtable};
@@ -86,6 +86,7 @@ use crate::schema::ValueVersion;
 ///   valid. `netabase check-records` lists those that fail.
 /// - It does not run for a conversion, a restored backup or a cleared reference, nor for an eventually consistent write of another node
 ///   or of a full copy. With `merge_fields`, two valid writes at different nodes can give an invalid record.
+/// - A migration step may leave a record invalid that was so before. `restore_record` refuses such a record: correct it, and insert it.
 /// - It may run several times for a write, so it must have no side effects.
 ///
 /// # Indexes and references

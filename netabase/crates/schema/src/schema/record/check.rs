@@ -3,6 +3,7 @@
 //! Invariant: only a writer runs it, or the member that takes the write of a client or a device. The log and the copies of other
 //! nodes store each accepted value, so programs with different checks keep the same records.
 
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -21,32 +22,24 @@ pub(super) type ValueCheck = fn(value: &[u8]) -> Result<(), String>;
     label = "write it as `fn(record: &{R}) -> Result<(), String>`",
     note = "return `Ok(())` to accept the record. The error can have any type with `Display`"
 )]
-pub trait CheckFunction<'r, R> {
+pub trait CheckFunction<'r, R, Kind> {
     #[doc(hidden)]
     fn run(self, record: &'r R) -> Result<(), String>;
 }
 
 #[diagnostic::do_not_recommend]
-impl<'r, R: 'r, F: FnOnce(&'r R) -> V, V: Verdict> CheckFunction<'r, R> for F {
+impl<'r, R: 'r, F: FnOnce(&'r R) -> Result<(), E>, E: Display> CheckFunction<'r, R, ()> for F {
     fn run(self, record: &'r R) -> Result<(), String> {
-        self(record).into_result()
+        self(record).map_err(|error| error.to_string())
     }
 }
 
-/// With a `Result` in the bound above, the compiler would report a mismatch of types instead of our message.
-pub trait Verdict {
-    fn into_result(self) -> Result<(), String>;
-}
-
-impl<E: Display> Verdict for Result<(), E> {
-    fn into_result(self) -> Result<(), String> {
-        self.map_err(|error| error.to_string())
+/// With only one `impl`, the compiler would explain the mismatch instead, and advise a closure or another wrong argument.
+#[diagnostic::do_not_recommend]
+impl<R, F: AsRef<Infallible>> CheckFunction<'_, R, Infallible> for F {
+    fn run(self, _: &R) -> Result<(), String> {
+        match *self.as_ref() {}
     }
-}
-
-#[doc(hidden)]
-pub fn run_check<'r, R>(function: impl CheckFunction<'r, R>, record: &'r R) -> Result<(), String> {
-    function.run(record)
 }
 
 /// Adds the check to the vtable of a record type.
