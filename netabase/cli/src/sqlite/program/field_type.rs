@@ -62,7 +62,9 @@ impl FieldType {
             Self::Date => is_time(&format!("{text} 00:00:00")),
             Self::LocalTime => is_time(text),
             // Another offset would be lost.
-            Self::UtcTime => is_time(text.strip_suffix('Z').or(text.strip_suffix("+00:00")).unwrap_or(text)),
+            Self::UtcTime => {
+                is_time(["Z", " +00:00", "+00:00"].iter().find_map(|zone| text.strip_suffix(zone)).unwrap_or(text))
+            }
             _ => false,
         }
     }
@@ -157,6 +159,12 @@ impl TypeChoice {
             None => {}
         }
 
+        if self.declared.first() == Some(&FieldType::LocalTime) && !self.declared.contains(&best) {
+            comments.push(match best {
+                FieldType::Integer => "For Unix times, write `chrono::DateTime<chrono::Utc>`, and import with `--time-unit`.",
+                _ => "For times with an offset, write `chrono::DateTime<chrono::FixedOffset>`. The import names each misfit.",
+            }.into());
+        }
         if self.has_number && matches!(best, FieldType::Text | FieldType::Bytes) {
             comments.push("The numbers in this column become text.".into());
         }

@@ -99,7 +99,12 @@ pub(super) enum OnRemoval {
 impl<'a> Record<'a> {
     /// Reads all rows to choose the types.
     pub(super) fn read(connection: &Connection, table: &'a Table) -> Result<Record<'a>> {
-        let declared = table.columns.iter().map(|column| FieldType::declared(&column.declared_type));
+        // Core Data counts its seconds from 2001, so as Unix times they would be 31 years early.
+        let is_core_data = table.columns.iter().any(|column| column.name == "Z_PK");
+        let declared = table.columns.iter().map(|column| match column.declared_type.as_str() {
+            "TIMESTAMP" if is_core_data => &[FieldType::Float],
+            declared_type => FieldType::declared(declared_type),
+        });
         let mut choices: Vec<_> = declared.map(TypeChoice::new).collect();
         if table.has_generated_key {
             choices[table.key[0]] = TypeChoice::new(&[FieldType::Unsigned]);

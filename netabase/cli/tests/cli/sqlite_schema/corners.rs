@@ -73,6 +73,7 @@ pub struct Log2024 {
     // Some values do not fit `chrono::NaiveDate`.
     pub no_day: Option<String>,
     // Some values do not fit `chrono::NaiveDateTime`.
+    // For times with an offset, write `chrono::DateTime<chrono::FixedOffset>`. The import names each misfit.
     pub zoned: Option<String>,
     pub price: Option<rust_decimal::Decimal>,
     // Some values do not fit `rust_decimal::Decimal`.

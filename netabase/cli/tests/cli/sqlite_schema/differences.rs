@@ -74,3 +74,20 @@ async fn an_empty_time_column_follows_its_table_or_takes_any_time() -> Result {
     assert!(program.contains("pub deleted: Option<chrono::NaiveDateTime>,"), "{program}");
     Ok(())
 }
+
+#[tokio::test]
+async fn times_of_common_libraries_get_a_time_type_or_a_remedy() -> Result {
+    let root = tempfile::tempdir()?;
+    let sql = "
+        CREATE TABLE post (id INTEGER PRIMARY KEY, sequelize DATETIME NOT NULL, go DATETIME NOT NULL, never DATETIME NOT NULL);
+        INSERT INTO post VALUES (1, '2023-05-01 10:00:00.000 +00:00', '2023-05-01 10:00:00+02:00', 0);
+        CREATE TABLE ZNOTE (Z_PK INTEGER PRIMARY KEY, ZCREATED TIMESTAMP NOT NULL);
+        INSERT INTO ZNOTE VALUES (1, 700000000);";
+
+    let program = print(&create(&root, sql)?).await?;
+    for part in ["pub sequelize: chrono::DateTime<chrono::Utc>,", "chrono::FixedOffset", "--time-unit", "created: f64,"]
+    {
+        assert!(program.contains(part), "{part}: {program}");
+    }
+    Ok(())
+}
