@@ -6,6 +6,7 @@ mod load;
 pub(crate) mod long;
 mod page;
 pub(crate) mod typed;
+mod update_progress;
 mod update_steps;
 
 pub use self::explain::QueryPlan;
@@ -13,6 +14,7 @@ pub(crate) use self::load::{LoadPlan, LoadedValues};
 pub use self::load::{Loaded, Referenced};
 pub(crate) use self::page::PagePlan;
 pub use self::page::{Page, PageToken};
+pub(crate) use self::update_progress::UpdateProgress;
 #[cfg(feature = "handle")]
 pub(crate) use self::update_steps::UpdateStep;
 pub(crate) use self::update_steps::UpdateSteps;

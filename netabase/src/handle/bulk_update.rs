@@ -12,14 +12,17 @@ mod agreed;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::oneshot;
 
 use super::encode::encode_update;
 use super::origin::Origin;
 use super::save::{Change, save};
 use super::{Answer, Netabase};
-use crate::error::{Error, ErrorInternal as _, Result};
-use crate::read::{StoredType, UpdateStep, UpdateSteps};
-use crate::schema::{Plan, Query, QueryInternal as _, RecordOf, Schema, apply_change, merge};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
+use crate::read::{StoredType, UpdateProgress, UpdateStep, UpdateSteps};
+use crate::schema::{Key as _, KeyForm, Plan, Query, QueryInternal as _, RecordOf, Schema, apply_change, merge};
 
 /// While the log syncs and applies some steps, the closure runs for the next one.
 const RUNNING_STEPS_MAX: usize = 4;
@@ -52,14 +55,18 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// The order of the query only decides which records a limit, an offset or a start selects. With one of those, the call holds all
-    /// keys in memory. A record with `consistency = "eventual"` is a step of its own, and changes as in [`update_record`](Self::update_record).
+    /// keys in memory. If other writers take some of them out of the query, further records fill the limit.
+    ///
+    /// A record with `consistency = "eventual"` is a step of its own, and changes as in [`update_record`](Self::update_record).
     ///
     /// # Cancel safety
     /// If you drop the future, no further step begins. To continue later, use a query that excludes the changed records.
     ///
     /// # Errors
-    /// As for [`query`](Self::query) and [`update_record`](Self::update_record). If the call has changed records before the failure,
-    /// [`Error::Batch`] has the error and their number. They need not be the first ones of the query.
+    /// As for [`query`](Self::query) and [`update_record`](Self::update_record). If a record is refused, or others have changed by then,
+    /// [`Error::UpdateFailed`] has the error, its key and their number. They need not be the first ones of the query.
+    ///
+    /// [`Error::InvalidCall`] if a `matching` or a `referred_by` leads to the changed type, and the records need several steps.
     pub fn update_records<R: RecordOf<S>>(
         &self,
         query: Query<R>,
@@ -69,92 +76,104 @@ impl<S: Schema> Netabase<S> {
             let encode = |record: &R| encode_update::<S, R>(origin, record, Some(stored));
             Ok(merge::update(stored, |record| apply_change(record, &change), encode)?.value)
         };
-        update_of(self.origin.clone(), StoredType::of::<S, R>(), query.for_removal().plan::<S>(), Box::new(new_value))
+        let plan = query.for_removal().plan::<S>();
+        update_of(self.origin.clone(), StoredType::of::<S, R>(), R::Key::form(), plan, Box::new(new_value))
     }
 }
 
 type TypedChange = Box<dyn Fn(&Origin, &Bytes) -> Result<Bytes> + Send + Sync>;
 
 /// The box of the answer keeps the code of the future in this crate.
-fn update_of(origin: Origin, record: StoredType, plan: Plan, change: TypedChange) -> Answer<u64> {
+fn update_of(origin: Origin, record: StoredType, key_form: KeyForm, plan: Plan, change: TypedChange) -> Answer<u64> {
     Answer::pending(async move {
         let new_value = |stored| Box::pin(std::future::ready(change(&origin, &stored))) as _;
-        update_all(&origin, record, plan, &new_value).await
+        Update { origin: &origin, record, new_value: &new_value }.run(plan, &key_form).await
     })
 }
 
-pub(super) async fn update_all(
-    origin: &Origin,
-    record: StoredType,
-    plan: Plan,
-    new_value: &NewValue<'_>,
-) -> Result<u64> {
-    plan.check_parts()?;
-    #[cfg(feature = "client")]
-    if !record.vtable.eventual {
-        // On a node that lags, the pages would lack records.
-        origin.confirm_reads().await?;
-    }
-
-    let update = Update { origin, record, new_value };
-    let mut steps = UpdateSteps::of(plan);
-    let mut running = FuturesUnordered::new();
-    let mut progress = Progress::default();
-    while progress.error.is_none() {
-        if running.len() == RUNNING_STEPS_MAX {
-            progress.add(running.next().await.unwrap_or_default());
-            continue;
-        }
-        // A running transaction must not stand still during this read.
-        let mut next = std::pin::pin!(update.next_step(&mut steps));
-        let next = loop {
-            tokio::select! {
-                biased;
-                Some(ended) = running.next() => progress.add(ended),
-                next = &mut next => break next,
-            }
-        };
-        match next {
-            Ok(Some(step)) if progress.error.is_none() => running.push(update.run(step)),
-            Ok(_) => break,
-            Err(error) => progress.add(Progress::failed(error, 0)),
-        }
-    }
-
-    while let Some(ended) = running.next().await {
-        progress.add(ended);
-    }
-    progress.into_result()
+pub(super) struct Update<'u, 'c> {
+    pub(super) origin: &'u Origin,
+    pub(super) record: StoredType,
+    pub(super) new_value: &'u NewValue<'c>,
 }
 
-struct Update<'u, 'c> {
-    origin: &'u Origin,
-    record: StoredType,
-    new_value: &'u NewValue<'c>,
-}
+/// Completes when the previous step has ended, which drops its sender.
+type PreviousStep = oneshot::Receiver<()>;
 
 impl Update<'_, '_> {
+    pub(super) async fn run(&self, plan: Plan, key_form: &KeyForm) -> Result<u64> {
+        plan.check_parts()?;
+        #[cfg(feature = "client")]
+        if !self.record.vtable.eventual {
+            // On a node that lags, the pages would lack records.
+            self.origin.confirm_reads().await?;
+        }
+
+        let mut steps = UpdateSteps::of(plan);
+        let mut progress = UpdateProgress::default();
+        loop {
+            self.run_steps(&mut steps, &mut progress).await;
+            if progress.has_failed() || !steps.refill(progress.changed) {
+                return progress.into_result(key_form);
+            }
+        }
+    }
+
+    async fn run_steps(&self, steps: &mut UpdateSteps, progress: &mut UpdateProgress) {
+        let mut running = FuturesUnordered::new();
+        let mut last_step = oneshot::channel().1;
+        while !progress.has_failed() {
+            if running.len() == RUNNING_STEPS_MAX {
+                progress.add(running.next().await.unwrap_or_default());
+                continue;
+            }
+            // A running transaction must not stand still during this read.
+            let mut next = std::pin::pin!(self.next_step(steps));
+            let next = loop {
+                tokio::select! {
+                    biased;
+                    Some(ended) = running.next() => progress.add(ended),
+                    next = &mut next => break next,
+                }
+            };
+            match next {
+                Ok(Some(step)) if !progress.has_failed() => {
+                    let (ending, ended) = oneshot::channel();
+                    running.push(self.run_step(step, std::mem::replace(&mut last_step, ended), ending));
+                }
+                Ok(_) => break,
+                Err(error) => progress.fail(error, 0, None),
+            }
+        }
+
+        while let Some(ended) = running.next().await {
+            progress.add(ended);
+        }
+    }
+
     async fn next_step(&self, steps: &mut UpdateSteps) -> Result<Option<UpdateStep>> {
         let vtable = self.record.vtable;
         while let Some(plan) = steps.needed_page() {
             // A page without records never waits.
             tokio::task::coop::consume_budget().await;
-            steps.add_page(self.origin.records(vtable).keys(plan, vtable).await?);
+            steps.add_page(self.origin.records(vtable).keys(plan, vtable).await?)?;
         }
         Ok(steps.next_step())
     }
 
-    async fn run(&self, step: UpdateStep) -> Progress {
+    #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "all records are eventually consistent"))]
+    async fn run_step(&self, step: UpdateStep, previous: PreviousStep, _ending: oneshot::Sender<()>) -> UpdateProgress {
         #[cfg(feature = "client")]
         if !self.record.vtable.eventual {
-            return agreed::run(self, &step).await;
+            return agreed::run(self, &step, previous).await;
         }
 
-        let mut progress = Progress::default();
-        for outcome in join_all(step.keys.iter().map(|key| self.update_eventual(&step, key))).await {
+        let mut progress = UpdateProgress::default();
+        let outcomes = join_all(step.keys.iter().map(|key| self.update_eventual(&step, key))).await;
+        for (key, outcome) in step.keys.iter().zip(outcomes) {
             match outcome {
                 Ok(is_changed) => progress.changed += u64::from(is_changed),
-                Err(error) => progress.add(Progress::failed(error, 1)),
+                Err(error) => progress.fail(error, 1, Some(key.clone())),
             }
         }
         progress
@@ -171,36 +190,5 @@ impl Update<'_, '_> {
             Ok(Change::Replace((self.new_value)(stored).await?))
         };
         Ok(save(self.origin, self.record, key, change).await?.is_some())
-    }
-}
-
-#[derive(Default)]
-struct Progress {
-    changed: u64,
-    /// The records whose writes may have happened.
-    unknown: u64,
-    /// The first one.
-    error: Option<Error>,
-}
-
-impl Progress {
-    fn failed(error: Error, records: usize) -> Self {
-        let unknown = if error.may_have_happened() { records as u64 } else { 0 };
-        Progress { changed: 0, unknown, error: Some(error) }
-    }
-
-    fn add(&mut self, other: Progress) {
-        self.changed += other.changed;
-        self.unknown += other.unknown;
-        self.error = self.error.take().or(other.error);
-    }
-
-    fn into_result(self) -> Result<u64> {
-        let Progress { changed, unknown, error } = self;
-        match error {
-            None => Ok(changed),
-            Some(error) if unknown == 0 => Err(error.after_writes(changed)),
-            Some(error) => Err(Error::Batch { applied: changed, index: changed, unknown, source: Box::new(error) }),
-        }
     }
 }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 
 use crate::collections::HashSet;
+use crate::error::{Error, Result};
 use crate::schema::{Bounds, Condition, Plan};
 use crate::storage::{PageKeys, Pages};
 
@@ -18,13 +19,22 @@ pub(crate) struct UpdateSteps {
     condition: Plan,
     /// `None` after the last page.
     unread: Option<Plan>,
-    /// `None` unless the query has a limit or a start. Its own order then decides, so all pages are read before the first change.
-    seen_keys: Option<HashSet<Vec<u8>>>,
+    cut: Option<Cut>,
     steps: VecDeque<Vec<Vec<u8>>>,
 }
 
+/// A query with a limit or a start. Its own order decides, so all pages are read before the first change.
+#[derive(Debug)]
+struct Cut {
+    query: Plan,
+    /// Those of all steps so far.
+    keys: HashSet<Vec<u8>>,
+    /// How many more keys the limit allows.
+    missing: usize,
+}
+
 /// The keys of one transaction. Their records had at most the size of a page.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct UpdateStep {
     condition: Plan,
     pub(crate) keys: Vec<Vec<u8>>,
@@ -39,17 +49,19 @@ impl UpdateSteps {
         }
 
         let is_cut = query.limit.is_some() || query.offset > 0 || query.after.is_some();
-        let unread = Some(Pages::for_reading(if is_cut { query } else { condition.clone() }));
-        UpdateSteps { condition, unread, seen_keys: is_cut.then(HashSet::default), steps: VecDeque::new() }
+        let unread = Some(Pages::for_reading(if is_cut { query.clone() } else { condition.clone() }));
+        let cut = is_cut.then(|| Cut { missing: query.limit.unwrap_or(usize::MAX), query, keys: HashSet::default() });
+        UpdateSteps { condition, unread, cut, steps: VecDeque::new() }
     }
 
     /// Returns the plan whose first keys must be added before the next step.
     pub(crate) fn needed_page(&self) -> Option<Plan> {
-        if self.steps.is_empty() || self.seen_keys.is_some() { self.unread.clone() } else { None }
+        let needs_all = self.cut.is_some() || self.joins_own_type();
+        if self.steps.is_empty() || needs_all { self.unread.clone() } else { None }
     }
 
-    pub(crate) fn add_page(&mut self, (rows, next): PageKeys) {
-        let Some(mut unread) = self.unread.take() else { return };
+    pub(crate) fn add_page(&mut self, (rows, next): PageKeys) -> Result<()> {
+        let Some(mut unread) = self.unread.take() else { return Ok(()) };
         if next.is_some() {
             unread.limit = unread.limit.map(|limit| limit.saturating_sub(rows.len()));
             unread.continue_after(next);
@@ -57,18 +69,47 @@ impl UpdateSteps {
         }
 
         let mut keys = Vec::from_iter(rows.iter().map(|(position, _)| position.key().to_vec()));
-        if let Some(seen_keys) = &mut self.seen_keys {
-            // Another writer may have moved a record to a later page.
-            keys.retain(|key| seen_keys.insert(key.clone()));
+        if let Some(cut) = &mut self.cut {
+            keys.retain(|key| !cut.keys.contains(key));
+            keys.truncate(cut.missing);
+            cut.missing -= keys.len();
+            cut.keys.extend(keys.iter().cloned());
         }
         if !keys.is_empty() {
             self.steps.push_back(keys);
         }
+
+        if self.steps.len() > 1 && self.joins_own_type() {
+            let reason = "its query refers to the type that it changes, so one step could change what the next one selects: run the \
+                          query first, and pass its keys to `range(any_of(…))`, or use `update_records` of a transaction";
+            return Err(Error::InvalidCall { call: "update_records", reason: reason.to_owned() });
+        }
+        Ok(())
     }
 
     /// Returns `None` at the end, if no page is needed.
     pub(crate) fn next_step(&mut self) -> Option<UpdateStep> {
         Some(UpdateStep { keys: self.steps.pop_front()?, condition: self.condition.clone() })
+    }
+
+    /// Call it when all steps have ended. If other writers have taken records out of the query, as workers on one queue do, it
+    /// selects others up to the limit. Returns whether there may be more steps.
+    pub(crate) fn refill(&mut self, changed: u64) -> bool {
+        // If the last reading has not reached the limit, the query has no further record.
+        let Some(cut) = self.cut.as_mut().filter(|cut| cut.missing == 0) else { return false };
+        cut.missing = cut.query.limit.unwrap_or(0).saturating_sub(changed as usize);
+        if cut.missing == 0 {
+            return false;
+        }
+
+        // The changed records may still be the first ones.
+        let limit = Some(cut.keys.len().saturating_add(cut.missing));
+        self.unread = Some(Pages::for_reading(Plan { limit, ..cut.query.clone() }));
+        true
+    }
+
+    fn joins_own_type(&self) -> bool {
+        Condition::targets(&self.condition.conditions).contains(&self.condition.record)
     }
 }
 

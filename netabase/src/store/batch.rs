@@ -1,12 +1,12 @@
 //! Bulk writes: the records are written in parts, with one disk sync per part.
 
-use super::{Inner, Store, Writer, encode};
+use super::{Inner, Store, StoreTx, Writer, encode};
 use crate::batch_size::batch_size;
 use crate::command::Write;
-use crate::error::{Error, ErrorInternal as _, Result};
-use crate::read::UpdateSteps;
+use crate::error::{Error, Result};
+use crate::read::{UpdateProgress, UpdateSteps};
 use crate::receipt::Receipt;
-use crate::schema::{Query, QueryInternal as _, RecordId, RecordOf, Schema};
+use crate::schema::{Key as _, Query, QueryInternal as _, RecordId, RecordOf, Schema};
 use crate::storage::Pages;
 
 /// The most records in one part. The memory budget limits its size.
@@ -46,45 +46,53 @@ impl<S: Schema> Store<S> {
     /// write in between. Each record is changed at most once. With a limit, an offset or a start, the call holds all keys in memory.
     ///
     /// # Errors
-    /// As for [`Store::update_record`]. If earlier steps have changed records, [`Error::Batch`] has the error and their number.
+    /// As for [`Store::update_record`]. If a record is refused, or earlier steps have changed others, [`Error::UpdateFailed`] has the error,
+    /// its key and their number. [`Error::InvalidCall`] if a `matching` or a `referred_by` leads to the changed type, and more than 256
+    /// records match.
     pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, mut change: impl FnMut(&mut R)) -> Result<u64> {
         let mut steps = UpdateSteps::of(query.for_removal().plan::<S>());
-        let bytes_max = self.view().memory().budget().batch_bytes();
-        let mut changed = 0;
-        let mut has_ended = false;
-        while !has_ended {
+        let mut progress = UpdateProgress::default();
+        while !progress.has_failed() {
             let mut records = 0;
-            let part = self.transaction(|tx| {
-                let mut bytes = 0;
-                while records < batch_size(PART_RECORDS) as u64 && bytes < bytes_max {
-                    while let Some(plan) = steps.needed_page() {
-                        steps.add_page(Pages::of(plan).read_keys(&self.view(), &R::__VTABLE)?);
-                    }
-                    let Some(step) = steps.next_step() else {
-                        has_ended = true;
+            let mut last_key = None;
+            let mut change = |record: &mut R| {
+                records += 1;
+                last_key = Some(record.key());
+                change(record);
+            };
+            match self.transaction(|tx| self.update_part(tx, &mut steps, &mut change)) {
+                Ok(has_more) => {
+                    progress.changed += records as u64;
+                    if !has_more && !steps.refill(progress.changed) {
                         break;
-                    };
-                    let updated = tx.update_selected(&step.plan_for(&step.keys), &mut change)?;
-                    records += updated.records;
-                    bytes += updated.bytes;
+                    }
                 }
-                Ok(())
-            });
-
-            match part {
-                Ok(()) => changed += records,
-                Err(error) if error.may_have_happened() => {
-                    return Err(Error::Batch {
-                        applied: changed,
-                        index: changed,
-                        unknown: records,
-                        source: Box::new(error),
-                    });
-                }
-                Err(error) => return Err(error.after_writes(changed)),
+                Err(error) => progress.fail(error, records, last_key.map(|key| key.to_bytes())),
             }
         }
-        Ok(changed)
+        progress.into_result(&R::Key::form())
+    }
+
+    /// Runs the steps that share one disk sync. Returns whether more may follow.
+    fn update_part<R: RecordOf<S>>(
+        &self,
+        tx: &StoreTx<'_, S>,
+        steps: &mut UpdateSteps,
+        mut change: impl FnMut(&mut R),
+    ) -> Result<bool> {
+        let view = self.view();
+        let mut records = 0;
+        let mut bytes = 0;
+        while records < batch_size(PART_RECORDS) as u64 && bytes < view.memory().budget().batch_bytes() {
+            while let Some(plan) = steps.needed_page() {
+                steps.add_page(Pages::of(plan).read_keys(&view, &R::__VTABLE)?)?;
+            }
+            let Some(step) = steps.next_step() else { return Ok(false) };
+            let updated = tx.update_selected(&step.plan_for(&step.keys), &mut change)?;
+            records += updated.records;
+            bytes += updated.bytes;
+        }
+        Ok(true)
     }
 
     /// Removes the records that a query selects, and returns their number, without those of cascades.

@@ -32,8 +32,19 @@ struct Card {
     rank: u64,
 }
 
+#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
+struct Seat {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(unique)]
+    position: u64,
+    #[netabase(references(Self))]
+    first: Option<u64>,
+}
+
 #[derive(NetabaseSchema)]
 enum App {
+    Seat(Seat),
     Post(Post),
     Card(Card),
 }
@@ -140,6 +151,46 @@ async fn a_limit_selects_in_the_order_of_the_query_before_any_change() -> Result
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_on_one_queue_each_fill_their_limit() -> Result<()> {
+    let (_directory, [node, client]) = node_and_client().await?;
+    node.put_records(posts(100, 0)).await?;
+    let claim = |db: &Netabase<App>| db.update_records(Post::by_rank(..100).limit(10), |post| post.rank += 100);
+
+    assert_eq!(tokio::try_join!(claim(&node), claim(&node), claim(&client))?, (10, 10, 10));
+    node.caught_up().await?;
+    assert_eq!(node.count(Post::by_rank(100..200)).await?, 30);
+    node.shutdown().await
+}
+
+async fn seats(db: &Netabase<App>) -> Result<()> {
+    db.put_record(Seat { id: 0, position: 1, first: None }).await?;
+    db.put_records((1..1_500).map(|id| Seat { id, position: id + 1, first: Some(0) })).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_takes_the_unique_values_that_earlier_ones_have_freed() -> Result<()> {
+    let (_directory, [db, _]) = node_and_client().await?;
+    seats(&db).await?;
+    assert_eq!(db.update_records(Seat::all(), |seat| seat.position -= 1).await?, 1_500);
+    db.shutdown().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_that_its_own_steps_could_change_is_refused_before_any_change() -> Result<()> {
+    let (_directory, [db, _]) = node_and_client().await?;
+    seats(&db).await?;
+    let query = || Seat::by_first(matching(Seat::by_position(1)));
+    let refused = db.update_records(query(), |seat| seat.position += 10_000).await;
+    assert!(matches!(refused, Err(Error::InvalidCall { .. })), "{refused:?}");
+
+    // The advice.
+    let keys = Vec::from_iter(db.query(query()).await?.iter().map(|seat| seat.id));
+    assert_eq!(db.update_records(Seat::range(any_of(keys)), |seat| seat.position += 10_000).await?, 1_499);
+    assert_eq!(db.count(Seat::by_position(10_000..20_000)).await?, 1_499);
+    db.shutdown().await
+}
+
 fn rank_first_or_spoil(post: &mut Post) {
     post.rank = 0;
     if post.id == 19_000 {
@@ -150,13 +201,16 @@ fn rank_first_or_spoil(post: &mut Post) {
 #[track_caller]
 fn changed_before(error: Error) -> u64 {
     match error {
-        Error::Batch { applied, unknown: 0, source, .. } if matches!(*source, Error::CheckFailed { .. }) => applied,
+        Error::UpdateFailed { changed, unknown: 0, key: Some(key), source } if key == "19000" => {
+            assert!(matches!(*source, Error::CheckFailed { .. }), "{source}");
+            changed
+        }
         other => panic!("another error: {other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_error_says_how_many_records_have_changed() -> Result<()> {
+async fn the_error_has_the_key_and_says_how_many_records_have_changed() -> Result<()> {
     let (directory, [db, _]) = node_and_client().await?;
     db.put_records(posts(20_000, 0)).await?;
     let error = db.update_records(Post::all(), rank_first_or_spoil).await.expect_err("one is refused");

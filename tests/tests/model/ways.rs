@@ -174,7 +174,7 @@ fn refusal(error: Error) -> Refusal {
         Error::NotAuthorized { .. } => Refusal::NotAllowed,
         Error::InvalidCall { .. } => Refusal::InvalidRequest,
         Error::Aborted(_) => Refusal::Aborted,
-        Error::Batch { source, .. } => refusal(*source),
+        Error::Batch { source, .. } | Error::UpdateFailed { source, .. } => refusal(*source),
         error => Refusal::Other(error.to_string()),
     }
 }

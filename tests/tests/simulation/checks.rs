@@ -65,7 +65,9 @@ mod strict {
 #[track_caller]
 fn assert_refused<T: std::fmt::Debug>(outcome: Result<T>, expected: &str) {
     match outcome {
-        Err(Error::Batch { source, .. }) => assert_refused::<()>(Err(*source), expected),
+        Err(Error::Batch { source, .. } | Error::UpdateFailed { source, .. }) => {
+            assert_refused::<()>(Err(*source), expected)
+        }
         Err(Error::CheckFailed { reason, .. }) => {
             assert!(reason.starts_with(expected) && reason.len() <= 1_024, "{reason}")
         }
@@ -142,7 +144,9 @@ fn stored_records_stay_readable_and_a_step_is_checked() -> Result<()> {
         Store::<strict::Account>::open_with_migrations(&path, StoreKind::Redb, spoil).expect_err("the step fails");
     assert!(refused.to_string().contains("bad step"), "{refused}");
 
-    let store = Store::<strict::Account>::open(&path, StoreKind::Redb)?;
+    // Account 1 was invalid before, and a later step could correct it.
+    let rewrite = Migrations::new().for_each("rewrite", |tx, account: strict::Account| tx.put_record(account));
+    let store = Store::<strict::Account>::open_with_migrations(&path, StoreKind::Redb, rewrite)?;
     assert_eq!(store.get_record::<strict::Account>(1)?.map(|account| account.name), Some("bad".into()));
     assert_refused(store.update_record::<strict::Account>(1, |account| account.name.push('!')), "bad!");
     assert_eq!(store.update_records(strict::Account::all(), |account| account.name.clear())?, 2);

@@ -172,7 +172,7 @@ pub enum Error {
     },
 
     /// `put_records` failed at a record. All earlier records were written. Some of the later ones may have been
-    /// written, too. `update_records` and `remove_records` have no input, so their `index` equals `applied`.
+    /// written, too.
     #[error(
         "record {index} of the batch failed, and {} {} written{}: {source}",
         counted(*applied, "record"),
@@ -187,6 +187,26 @@ pub enum Error {
         /// The number of other records whose outcome is unknown: they may have been written.
         unknown: u64,
         /// Why this record failed.
+        #[source]
+        source: Box<Error>,
+    },
+
+    /// `update_records` has stopped. Its earlier steps stay.
+    #[error(
+        "the update has stopped{}, and {} {} changed{}: {source}",
+        key.as_ref().map_or(String::new(), |key| format!(" at the key {key}")),
+        counted(*changed, "record"),
+        if *changed == 1 { "was" } else { "were" },
+        shown_unknown(*unknown)
+    )]
+    UpdateFailed {
+        /// The number of records that are known to be changed.
+        changed: u64,
+        /// The number of records that may have been changed, too.
+        unknown: u64,
+        /// The key of the record that was refused, if that is the cause.
+        key: Option<String>,
+        /// The cause.
         #[source]
         source: Box<Error>,
     },
@@ -473,6 +493,7 @@ impl Error {
     pub fn may_have_happened(&self) -> bool {
         match self {
             Error::Timeout | Error::ConnectionLost | Error::NotDurable { .. } => true,
+            Error::UpdateFailed { changed, unknown, .. } => *changed > 0 || *unknown > 0,
             Error::Batch { applied, unknown, source, .. } => *applied > 0 || *unknown > 0 || source.may_have_happened(),
             _ => false,
         }

@@ -11,7 +11,7 @@ use crate::command::{Applied, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
 use crate::handle::Receipt;
-use crate::handle::bulk_update::update_all;
+use crate::handle::bulk_update::Update;
 use crate::handle::json::{JsonQuery, JsonRecords, RecordType, invalid};
 use crate::handle::save::{Change, Target, explain_replaced, save};
 use crate::schema::merge::{EditedFields, Stamp, has_read_part, record_hash};
@@ -74,7 +74,8 @@ impl JsonRecords {
                 Ok(self.patched(record_type, &key, &stored, patch).await?.payload().clone())
             }) as _
         };
-        update_all(&self.origin()?, record_type.stored_type(), plan, &new_value).await
+        let update = Update { origin: &self.origin()?, record: record_type.stored_type(), new_value: &new_value };
+        update.run(plan, &record_type.newest()?.key).await
     }
 
     #[cfg(feature = "client")]

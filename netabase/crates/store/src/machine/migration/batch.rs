@@ -176,6 +176,15 @@ impl StepBatch {
         last.checked_add(1).ok_or_else(used_up)
     }
 
+    /// An invalid record may stay so, since a later step may fill the field that today's check demands.
+    fn check_new_value(&self, record: RecordId, value: &[u8]) -> Result<()> {
+        let vtable = self.vtable(record);
+        let Err(refusal) = vtable.check_value(value) else { return Ok(()) };
+        let Ok((_, rows)) = vtable.stored_rows(value) else { return Err(refusal) };
+        let stored = self.rows.record(record, vtable, &rows.key)?;
+        if stored.is_some_and(|(_, stored)| vtable.failed_check(&stored).is_some()) { Ok(()) } else { Err(refusal) }
+    }
+
     /// Stores a record whose value has the newest version.
     pub fn put(&mut self, record: RecordId, new: StepRecord, may_replace: bool) -> Result<()> {
         let StepRecord { value, retired_values } = new;
@@ -186,7 +195,7 @@ impl StepBatch {
         if value.len() > bytes_max {
             return Err(Error::RecordTooLarge { record: vtable.name.to_owned(), bytes: value.len(), bytes_max });
         }
-        vtable.check_value(&value)?;
+        self.check_new_value(record, &value)?;
         self.require_pause(record, vtable.version);
 
         let mut write = StepWrite::Record(if may_replace {
