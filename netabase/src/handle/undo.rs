@@ -14,7 +14,7 @@ use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::eventual::Basis;
 use crate::read::StoredType;
-use crate::schema::merge::EditedFields;
+use crate::schema::merge::{self, EditedFields};
 use crate::schema::{IntoKey, Key, RecordOf, Schema};
 
 /// A record that [`Netabase::take_record`] has removed, with all that [`Netabase::restore_record`] needs to undo that.
@@ -143,7 +143,10 @@ pub(super) fn restore(
                 copy.write_with_later_fields(basis, write_of(value), later).await.map(Receipt::local)
             }
             later => {
-                let write = write_of(later.map(|later| vtable.with_plain(&value, &later)).unwrap_or(value));
+                let plain = if has_merged_fields { merge::plain(&value) } else { None };
+                let merged_fields = &value[plain.map_or(value.len(), |plain| plain.len())..];
+                let completed = later.map(|later| Bytes::from([&later[..], merged_fields].concat()));
+                let write = write_of(completed.unwrap_or(value));
                 origin.write_eventual(None, basis, write).await.map(Receipt::local)
             }
         }

@@ -1,7 +1,7 @@
 //! A removal or a move meets a change that its author has not seen.
 
 use netabase::testing::{Cluster, Device, in_own_process, skew_clock};
-use netabase::{Netabase, Record as _, Result};
+use netabase::{Counter, Netabase, Record as _, Result};
 
 use super::{KEY, Kind, Note, body, cluster_with, pause, simulate, start};
 
@@ -168,4 +168,28 @@ async fn move_note(db: &Netabase<Note>) -> Result<()> {
     db.remove_record::<Note>(KEY).await?;
     pause().await;
     Ok(())
+}
+
+/// Regression test: a tool has no Rust types, and dropped the merged fields when it added those of a later version.
+#[test]
+fn a_tool_from_before_an_upgrade_undoes_a_removal_with_all_fields() {
+    netabase_tests::record!(Old(name = "card", consistency = "eventual") { #[netabase(merge)] likes: Counter });
+    netabase_tests::record!(New(name = "card", consistency = "eventual") {
+        #[netabase(merge)] likes: Counter,
+        #[netabase(since = 2)] colour: u8,
+    });
+
+    simulate(async |_| {
+        let mut cluster = Cluster::<Old>::start(1).await?;
+        let tool = cluster.tool().await?;
+        let db = netabase_tests::deploy::<New>(&mut cluster, 0).await?;
+        let mut card = New { id: 1, colour: 7, ..New::default() };
+        card.likes.add(3);
+        db.put_record(card).await?;
+
+        let removed = tool.take_record("card", &1.into()).await?.expect("the card exists");
+        tool.restore_record(&removed).await?;
+        assert_eq!(db.get_record::<New>(1).await?.map(|card| (card.likes.value(), card.colour)), Some((3, 7)));
+        Ok(())
+    });
 }
