@@ -26,8 +26,8 @@ export class LiveQuery {
     #entries = [];
     /** @type {Entry[]} The last one that the page has got. */
     #shown = [];
-    /** After a start, also one after an error, the page gets a result in any case. */
-    #hasStarted = false;
+    /** The page gets a result without a change after a start, also one after an error, and from a worker of 0.1.5 or earlier. */
+    #mustShow = false;
 
     /** @param {LiveSource} source */
     constructor(source) {
@@ -37,7 +37,7 @@ export class LiveQuery {
     /** @param {string} id Returns `undefined` after the end. */
     async next(id) {
         while (await this.#read(id)) {
-            if (this.#hasStarted || this.#hasChanged()) return this.#show();
+            if (this.#mustShow || this.#hasChanged()) return this.#show();
         }
     }
 
@@ -56,13 +56,13 @@ export class LiveQuery {
             // A worker of 0.1.5 or earlier sends all records, and only after a change.
             if (Array.isArray(answer)) {
                 this.#apply(answer.map((record) => ({ record })));
-                this.#hasStarted = true;
+                this.#mustShow = true;
                 return true;
             }
 
             this.#apply(answer.parts);
             this.#known = answer.number;
-            this.#hasStarted ||= answer.isWhole;
+            this.#mustShow ||= answer.isWhole;
             hold ??= new Hold(calls);
             if (hold.isOverdue && (calls.isRunning || !answer.isCurrent)) return true;
 
@@ -110,7 +110,7 @@ export class LiveQuery {
             if (isModified(entry)) entry.record = this.#source.saves.noteRead(JSON.parse(entry.json));
         }
         this.#shown = this.#entries;
-        this.#hasStarted = false;
+        this.#mustShow = false;
         return this.#entries.map(({ record }) => record);
     }
 }

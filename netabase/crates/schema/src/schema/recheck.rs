@@ -65,25 +65,33 @@ impl RecordVtable {
 
     /// Fails if the computed index keys in a value differ from those that this program computes.
     pub fn check_computed_keys(&self, value: &[u8]) -> Result<(), String> {
-        let stored = self.of_value(value);
-        let Some(stored) = stored.filter(|stored| stored.indexes.iter().any(|index| index.is_computed)) else {
-            return Ok(());
-        };
+        if self.has_other_computed_keys(value)? {
+            return Err(
+                "its computed index keys differ from those of the member: build the client with the same functions"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    pub fn has_computed_index(&self) -> bool {
+        self.indexes.iter().any(|index| index.is_computed)
+    }
+
+    /// Returns whether the computed index keys in a value differ from those that this program computes.
+    pub fn has_other_computed_keys(&self, value: &[u8]) -> Result<bool, String> {
+        let Some(stored) = self.of_value(value).filter(|stored| stored.has_computed_index()) else { return Ok(false) };
         let ours = (stored.convert)(value)?;
         let theirs = computed::stored(stored.plain(value))?;
         let mut ours = computed::stored(stored.plain(&ours))?;
         if theirs == ours {
-            return Ok(());
+            return Ok(false);
         }
 
         for (index, keys) in stored.indexes.iter().filter(|index| index.is_computed).zip(&mut ours) {
             index.keep_released_words(value, keys)?;
         }
-        if theirs == ours {
-            return Ok(());
-        }
-        Err("its computed index keys differ from those of the member: build the client with the same functions"
-            .to_owned())
+        Ok(theirs != ours)
     }
 
     /// Returns the field that differs if a value of an earlier version is converted twice.

@@ -5,6 +5,7 @@
 //! - A `String`, a `Url` and a date have the same shape. A program with another such type than the last one reads all records of
 //!   that version once.
 //! - Until a record is converted, each read converts it again. So a conversion must always give the same result.
+//! - No shape shows that the function of an index has changed. Each start computes the keys of the first records again.
 
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
@@ -16,8 +17,12 @@ use crate::Error;
 use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, ValueVersion, shown};
 use crate::storage::{Rows, Store, View, layout};
 
-/// How many rows are searched for one in an earlier version.
+const LOG_TARGET: &str = "netabase::machine::recheck";
+
+/// How many rows are searched for one in an earlier version, or with other computed keys.
 const SEARCHED_ROWS: usize = 256;
+/// Computing the keys of long texts would delay each start.
+const RECOMPUTED_BYTES_MAX: usize = 256 << 10;
 
 /// One line for each type with a parser in each version of each record type.
 #[derive(Default, PartialEq)]
@@ -103,6 +108,7 @@ pub(super) fn check_records(
         if round_source != RoundSource::Standalone {
             check_conversion(&view, record, vtable)?;
         }
+        warn_about_changed_function(&view, record, vtable)?;
         let mut unchecked = Vec::new();
         for known in vtable.versions() {
             has_untraced |= known.untraced_type().is_some();
@@ -168,6 +174,35 @@ fn read_all(
                 ours: format!("`{name}` version {version}, with other types: {reason}; {}", unchecked.remedy(next)),
                 theirs: format!("`{name}` version {version}, as the record {key} has it"),
             });
+        }
+    }
+    Ok(())
+}
+
+/// This is no refusal, since the releases accept such a program, and its other calls give right results.
+fn warn_about_changed_function(view: &View, record: RecordId, vtable: &RecordVtable) -> Result<(), Error> {
+    if !vtable.has_computed_index() {
+        return Ok(());
+    }
+
+    let mut bytes = 0;
+    for row in records(view, record)?.take(SEARCHED_ROWS) {
+        let (_, value) = row?;
+        // A record of an earlier version gets new keys with its conversion.
+        if ValueVersion::of(&value) == vtable.version && vtable.has_other_computed_keys(&value) == Ok(true) {
+            let next = vtable.version.saturating_add(1);
+            tracing::warn!(
+                target: LOG_TARGET,
+                record = vtable.name,
+                "the function of a computed index has changed, so queries miss earlier records: add `retired = {next}` to that \
+                 index, and declare it again with `since = {next}`"
+            );
+            break;
+        }
+
+        bytes += value.len();
+        if bytes >= RECOMPUTED_BYTES_MAX {
+            break;
         }
     }
     Ok(())

@@ -82,6 +82,48 @@ macro_rules! test_new_keys {
 test_new_keys!(agreed_records_have_the_new_keys_after_the_wait, Agreed, AgreedV2);
 test_new_keys!(eventual_records_have_the_new_keys_after_the_wait, Eventual, EventualV2);
 
+/// The function of `Agreed` has changed, without a new version.
+#[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "offer", index(name = "by_size", with = Undeclared::size, key_type = u64))]
+struct Undeclared {
+    #[netabase(key)]
+    id: u64,
+    #[netabase(index(words))]
+    title: String,
+}
+
+impl Undeclared {
+    fn size(&self) -> Option<u64> {
+        Some(self.title.chars().count() as u64)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_warns_about_a_changed_function_until_it_is_declared() -> Result<()> {
+    if !netabase::testing::in_own_process() {
+        return Ok(());
+    }
+    let log = tempfile::NamedTempFile::new().expect("a temporary file");
+    let writer = log.reopen().expect("the file exists");
+    tracing_subscriber::fmt().with_env_filter("netabase=warn").with_writer(writer).init();
+    let warnings = || std::fs::read_to_string(log.path()).expect("a text").matches("add `retired = 2`").count();
+
+    let mut cluster = Cluster::<Agreed>::start(1).await?;
+    cluster.node(0).put_record(Agreed { id: 1, title: TITLE.into() }).await?;
+    upgrade::<Agreed>(&mut cluster).await?;
+    assert_eq!(warnings(), 0);
+
+    upgrade::<Undeclared>(&mut cluster).await?;
+    assert_eq!(warnings(), 1);
+
+    let db = upgrade::<AgreedV2>(&mut cluster).await?;
+    db.wait_for_index(AgreedV2::by_size(12)).await?;
+    let db = upgrade::<AgreedV2>(&mut cluster).await?;
+    assert_eq!(db.count(AgreedV2::by_size(12)).await?, 1);
+    assert_eq!(warnings(), 1);
+    cluster.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicates_among_the_new_keys_prevent_the_switch() -> Result<()> {
     let mut cluster = Cluster::<Unique>::start(1).await?;
