@@ -281,7 +281,8 @@ impl<S: Schema> Store<S> {
     /// record of its page was changed or removed.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if the token is damaged or belongs to another query; otherwise as for [`Store::query`].
+    /// [`Error::InvalidCall`] if the token is damaged or belongs to a query with another order; otherwise as for
+    /// [`Store::query`].
     pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Result<Page<R>> {
         typed::page::<S, R>(&self.view(), query, token.as_ref())
     }

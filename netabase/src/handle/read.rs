@@ -294,7 +294,7 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if the token is damaged or belongs to another query, and otherwise as for
+    /// [`Error::InvalidCall`] if the token is damaged or belongs to a query with another order, and otherwise as for
     /// [`query`](Self::query).
     pub fn page<R: RecordOf<S>>(&self, query: Query<R>, token: Option<PageToken>) -> Answer<Page<R>> {
         let origin = self.origin.clone();
