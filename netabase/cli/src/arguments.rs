@@ -224,12 +224,24 @@ pub(crate) enum Inspect {
     ///
     /// It takes the JSON that `get` prints, or what `serde_json` writes, and names a field that it cannot store exactly. A float
     /// field takes the nearest float.
+    ///
+    /// It replaces the whole record, so it resets a field that was added after your script was written. `patch` keeps that.
     Put {
         /// The record type, as `status` prints it
         #[arg(value_name = "TYPE")]
         record_type: String,
         /// The record as JSON [default: standard input]
         record: Option<String>,
+    },
+    /// Change some fields of a record, and keep the others
+    ///
+    /// It takes a JSON merge patch (RFC 7396), such as {"city": "Oslo"}: objects merge, `null` resets a field, and any other
+    /// value replaces the stored one.
+    Patch {
+        #[command(flatten)]
+        name: RecordName,
+        /// The fields as JSON [default: standard input]
+        patch: Option<String>,
     },
     /// Store a record under a generated key, and print it
     Create {

@@ -5,9 +5,10 @@
 //! └───────────── source ─────────────┘        ▲                    │ refers to a missing record
 //!                                             └───── waiting ◀─────┘
 //! ```
-//! Invariant: each row that was read is counted as stored, refused or skipped, or comes after the row that has ended the import.
+//! Invariant: each row that was read is counted as stored, kept, refused or skipped, or comes after the row that has ended the import.
 
 mod json;
+mod missing;
 mod report;
 mod row;
 mod source;
@@ -26,6 +27,7 @@ use netabase::{Error, JsonRecords, JsonType};
 use serde_json::Value;
 
 pub(crate) use self::json::read_record;
+use self::missing::{Insert, insert_all};
 use self::report::Report;
 use self::row::{Batch, Place, Row};
 use self::source::Source;
@@ -71,6 +73,10 @@ impl Session<'_> {
         let records =
             &if import.spellings.ignore_unknown { records.ignoring_unknown_fields() } else { records.clone() };
         if let Some(path) = import.file.as_deref().filter(|path| is_database(path)) {
+            if import.keep_existing {
+                let advice = "import the file into an empty node, and pass the export of that node to this command";
+                return Err(Failure::Usage(format!("`--keep-existing` does not apply to a SQLite file: {advice}")));
+            }
             self.catch_up().await?;
             return sqlite::import(path, records, import, self.options).await;
         }
@@ -145,7 +151,13 @@ impl Importer<'_> {
         }
         let (known, keys): (_, Vec<Value>) =
             (self.records.describe(&record_type)?, checked.iter().map(|it| it.key().clone()).collect());
-        let outcomes = self.records.put_checked(checked, is_refusal).await?;
+        let outcomes = if self.import.keep_existing {
+            let inserts = Vec::from_iter(rows.iter().zip(&keys).map(|((_, _, record), key)| Insert { key, record }));
+            insert_all(self.records, &record_type, &inserts).await
+        } else {
+            self.records.put_checked(checked, is_refusal).await?
+        };
+
         let (mut failure, mut waiting) = (None, Vec::new());
         for (((place, text, record), key), outcome) in rows.into_iter().zip(keys).zip(outcomes) {
             let waits = pass != Pass::Last && outcome.as_ref().is_err_and(|error| self.may_come_later(&known, error));
@@ -160,11 +172,12 @@ impl Importer<'_> {
                 // An earlier row with this key must not be stored after this one.
                 if self.waiting.set(&record_type, &key, waits.then_some(place)).is_some_and(|earlier| earlier != place)
                 {
-                    self.report.count_stored(true);
+                    self.report.count_accepted(true);
                 }
             }
             match outcome {
-                Ok(receipt) => self.report.count_stored(receipt.existed()),
+                Ok(receipt) => self.report.count_accepted(receipt.existed()),
+                Err(Error::AlreadyExists { .. }) => self.report.count_accepted(true),
                 Err(_) if waits => waiting.push((place, text, record)),
                 Err(error) if is_refusal(&error) => {
                     self.report.refuse(place, &text, &reason(error, &known, &record))?
@@ -237,7 +250,7 @@ impl Importer<'_> {
                 try_join_all(some.iter().map(|checked| self.records.get_record(record_type, checked.key()))).await?;
             for (checked, stored) in some.iter().zip(stored) {
                 let is_repeated = !self.dry_keys.insert((record_type.to_owned(), checked.key().to_string()));
-                self.report.count_stored(stored.is_some() || is_repeated);
+                self.report.count_accepted(stored.is_some() || is_repeated);
             }
         }
         Ok(())

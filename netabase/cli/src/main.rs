@@ -151,6 +151,7 @@ impl Session<'_> {
             Inspect::Watch { selection, current, after } => self.watch(&selection, current, after).await,
             Inspect::History { record_type, key, limit } => self.history(&record_type, key, limit).await,
             Inspect::Put { record_type, record } => self.put(&record_type, record).await,
+            Inspect::Patch { name, patch } => self.patch(name, patch).await,
             Inspect::Create { record_type, record } => self.create(&record_type, record).await,
             Inspect::Rm(name) => self.remove_record(name).await,
             Inspect::RmAll { selection, yes } => self.remove_records(&selection, yes).await,

@@ -144,6 +144,16 @@ impl Session<'_> {
         self.options.print(&json!({"round": receipt.round(), "existed": receipt.existed()}), || text.into())
     }
 
+    pub(crate) async fn patch(&self, RecordName { record_type, key }: RecordName, patch: Option<String>) -> Result {
+        let records = self.inspector.records();
+        let key = records.parse_key(&record_type, None, &key)?;
+        let patch = self.read_record(&record_type, patch).await?;
+
+        let updated = records.update_record(&record_type, &key, &patch).await?;
+        let receipt = updated.ok_or(Failure::NotFound { record_type, key })?;
+        self.options.print(&json!({"round": receipt.round()}), || "Changed.".into())
+    }
+
     pub(crate) async fn create(&self, record_type: &str, record: Option<String>) -> Result {
         let records = self.inspector.records();
         let record = records.with_new_key(record_type, self.read_record(record_type, record).await?).await?;

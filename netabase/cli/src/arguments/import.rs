@@ -36,6 +36,12 @@ pub(crate) struct Import {
     /// In a SQLite file, this also skips the rows that refer to a refused one. The new file is then an export.
     #[arg(long, value_name = "FILE")]
     pub(crate) bad_rows: Option<PathBuf>,
+    /// Store only the rows whose key has no record. Without this, a row replaces the whole record with its key
+    ///
+    /// Use it to copy removed records from a backup. Of several rows with one key, it stores the first that fits. It does not
+    /// apply to a SQLite file.
+    #[arg(long, conflicts_with = "generate_keys")]
+    pub(crate) keep_existing: bool,
     /// The encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(crate) encoding: Option<&'static Encoding>,

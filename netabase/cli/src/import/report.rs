@@ -22,6 +22,8 @@ pub(super) struct Report<'r> {
     /// Its position is the number of stored records.
     progress: ProgressBar,
     replaced: u64,
+    /// The rows that `--keep-existing` has left out.
+    kept: u64,
     refused: u64,
     repeats: Repeats,
     /// The writes that may have happened.
@@ -46,6 +48,7 @@ impl<'r> Report<'r> {
             options,
             progress,
             replaced: 0,
+            kept: 0,
             refused: 0,
             repeats: Repeats::default(),
             unknown: 0,
@@ -73,9 +76,13 @@ impl<'r> Report<'r> {
         self.progress.set_message(format!(", {step}"));
     }
 
-    pub(super) fn count_stored(&mut self, has_replaced: bool) {
+    pub(super) fn count_accepted(&mut self, is_key_taken: bool) {
+        if is_key_taken && self.import.keep_existing {
+            self.kept += 1;
+            return;
+        }
         self.progress.inc(1);
-        self.replaced += u64::from(has_replaced);
+        self.replaced += u64::from(is_key_taken);
     }
 
     pub(super) fn count_unknown(&mut self) {
@@ -148,13 +155,17 @@ impl<'r> Report<'r> {
     }
 
     fn counts(&self) -> Value {
-        json!({
+        let mut counts = json!({
             "records": self.progress.position(),
             "replaced": self.replaced,
             "refused": self.refused,
             "unknown": self.unknown,
             "dry_run": self.import.dry_run,
-        })
+        });
+        if self.import.keep_existing {
+            counts["kept"] = self.kept.into();
+        }
+        counts
     }
 
     fn summary(&self) -> String {
@@ -166,6 +177,10 @@ impl<'r> Report<'r> {
         }
         if self.unknown > 0 {
             summary += &format!(", and possibly {} more", self.unknown);
+        }
+        if self.kept > 0 {
+            let verb = if self.import.dry_run { "Would keep" } else { "Kept" };
+            summary += &format!(". {verb} {}", counted(self.kept, "existing record"));
         }
         if self.refused > 0 {
             summary += &format!(". {} {}", verbs[1], counted(self.refused, "row"));

@@ -2,6 +2,7 @@
 
 mod checks;
 mod exactness;
+mod keep_existing;
 mod output;
 mod refusals;
 #[cfg(target_os = "linux")]

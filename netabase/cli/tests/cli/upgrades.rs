@@ -141,3 +141,33 @@ async fn an_export_names_an_eventual_record_that_cannot_be_converted() -> Result
     cli.text("export").await?;
     Ok(db.shutdown().await?)
 }
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(name = "user")]
+struct UserWithCredit {
+    #[netabase(key)]
+    id: u64,
+    email: String,
+    boss: Option<u64>,
+    #[netabase(since = 2)]
+    credit: u32,
+}
+
+#[tokio::test]
+async fn the_patch_of_an_old_script_keeps_a_new_field() -> Result {
+    let dir = tempfile::tempdir()?;
+    let db = trial::<UserWithCredit>(dir.path(), &[(1, "ada", Some(2))]).await?;
+    db.finish_upgrade().await?;
+    db.update_record::<UserWithCredit>(1, |user| user.credit = 50).await?;
+    let cli = Cli::of(&db, Role::Client).await?;
+
+    assert_eq!(cli.text(r#"patch user 1 {"email":"eve"}"#).await?, "Changed.");
+    assert_eq!(cli.run("patch user 1", r#"{"boss": null}"#).await?.output, "Changed.\n");
+    cli.fails(r#"patch user 2 {"email":"bob"}"#, 3, "there is no").await?;
+    cli.fails(r#"patch user 1 {"emial":"bob"}"#, 2, "emial").await?;
+    cli.fails(r#"patch user 1 {"id":2}"#, 2, "key").await?;
+
+    let patched = UserWithCredit { id: 1, email: "eve".into(), boss: None, credit: 50 };
+    assert_eq!(db.linearizable().query(UserWithCredit::all()).await?, [patched]);
+    Ok(db.shutdown().await?)
+}

@@ -141,7 +141,7 @@ fn next_batch(writes: &mut Peekable<impl Iterator<Item = Result<Write>>>, bytes_
 fn count(batch: &[Write], outcome: Result, report: &mut Report<'_>) -> Result {
     for write in batch.iter().filter(|write| !write.is_draft) {
         match &outcome {
-            Ok(()) => report.count_stored(write.replaces),
+            Ok(()) => report.count_accepted(write.replaces),
             Err(Failure::Database(Error::Batch { applied: 1.., .. })) => report.count_unknown(),
             Err(Failure::Database(error)) if error.may_have_happened() => report.count_unknown(),
             Err(_) => {}
