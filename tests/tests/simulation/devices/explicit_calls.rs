@@ -257,3 +257,24 @@ fn an_import_on_a_new_device_adds_only_the_missing_records() {
         Ok(())
     });
 }
+
+/// Regression: imports in JSON counted as new changes, so each node added the text again.
+#[test]
+fn the_imports_of_one_record_at_separate_nodes_count_once() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Note>::start(3).await?;
+        let exported = note("ada", "tea");
+        cluster.partition([&[0], &[1], &[2]]);
+        assert_eq!(cluster.node(0).import_records([through_json(&exported)]).await?, 1);
+        for node in [1, 2] {
+            assert_eq!(cluster.node(node).json()?.import_records("note", vec![json!(exported)]).await?, 1);
+        }
+
+        cluster.heal();
+        sleep(Duration::from_secs(60)).await;
+        for node in 0..3 {
+            assert_eq!(read(&cluster.node(node)).await?, exported);
+        }
+        Ok(())
+    });
+}

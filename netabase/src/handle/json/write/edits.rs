@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::check::Checked;
 use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
@@ -110,11 +111,25 @@ impl JsonRecords {
     pub async fn import_records(&self, record_type: &str, records: Vec<Value>) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
         let RecordType { id: record, vtable, .. } = record_type;
-        let checked = self.check_all(record_type, &records, None).await?;
+        let checked = self.check_as_copies(record_type, &records).await?;
 
         let insert = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Insert { record, value });
         let inserts = Box::new(checked.into_iter().map(move |checked| checked.map(insert)));
         insert_missing(self.origin()?, StoredType { id: record, vtable }, inserts).await
+    }
+
+    /// Encodes merged values as an earlier read, like those of a deserialized record. As new changes, they would add up with the
+    /// import of another copy, and with the original that a device retries.
+    async fn check_as_copies(&self, record_type: RecordType<'_>, records: &[Value]) -> Result<Vec<Result<Checked>>> {
+        if !record_type.newest()?.has_merged_fields() {
+            return self.check_all(record_type, records, None).await;
+        }
+
+        let mut checked = Vec::with_capacity(records.len());
+        for record in records {
+            checked.extend(self.check_all(record_type, std::slice::from_ref(record), Some(record)).await?);
+        }
+        Ok(checked)
     }
 
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {
