@@ -148,7 +148,7 @@ pub(crate) struct Restoring {
     /// Use only this series, as `netabase backups` lists it
     #[arg(long, value_name = "ID")]
     pub(crate) series: Option<String>,
-    /// Nothing was written after this backup, so generated keys and sequences continue without a gap
+    /// Continue generated keys and sequences without a gap: if nothing was written after this backup, or if you only export it
     #[arg(long)]
     pub(crate) continue_numbers: bool,
     /// The key of the node that will run there, from `netabase keys` [default: a new key in the directory]
@@ -352,7 +352,7 @@ pub(crate) enum Inspect {
     ///
     /// Output: the import says how many records it has stored, also when it fails. After three rows with the same cause, it
     /// only prints their number. With `--json`, it lists each row, and prints the numbers `records`, `replaced`, `refused` and
-    /// `unknown`. The last one counts writes that may have happened.
+    /// `unknown`. The last one counts writes that may have happened. `--keep-existing` adds `kept`.
     Import(Import),
     /// Check the store of every node, and print a hash of all records
     ///

@@ -155,7 +155,8 @@ impl Importer<'_> {
             let inserts = Vec::from_iter(rows.iter().zip(&keys).map(|((_, _, record), key)| Insert { key, record }));
             insert_all(self.records, &record_type, &inserts).await
         } else {
-            self.records.put_checked(checked, is_refusal).await?
+            let receipts = self.records.put_checked(checked, is_refusal).await?;
+            receipts.into_iter().map(|receipt| Ok(receipt?.existed())).collect()
         };
 
         let (mut failure, mut waiting) = (None, Vec::new());
@@ -176,8 +177,7 @@ impl Importer<'_> {
                 }
             }
             match outcome {
-                Ok(receipt) => self.report.count_accepted(receipt.existed()),
-                Err(Error::AlreadyExists { .. }) => self.report.count_accepted(true),
+                Ok(is_key_taken) => self.report.count_accepted(is_key_taken),
                 Err(_) if waits => waiting.push((place, text, record)),
                 Err(error) if is_refusal(&error) => {
                     self.report.refuse(place, &text, &reason(error, &known, &record))?

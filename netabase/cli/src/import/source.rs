@@ -174,7 +174,7 @@ impl<'s> Source<'s> {
                 ))
             }
             (Some(written), Some(own)) if own != written => Err(format!(
-                "the record has version {own}, but this cluster writes version {written}: convert the record and change its `version`, or import it with a program of version {own} and then upgrade the older cluster"
+                "the record has version {own}, but this cluster writes version {written}: convert the record and change its `version`, or import it with a program of version {own} and then upgrade the older cluster. If it comes from a restored backup, start your current program once on that directory, and export again"
             )),
             _ => Ok(line),
         }

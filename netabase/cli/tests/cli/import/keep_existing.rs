@@ -71,3 +71,50 @@ async fn the_option_is_refused_where_it_would_have_no_effect() -> Result {
     assert_eq!(site.db.linearizable().count(Step::all()).await?, 0);
     Ok(())
 }
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
+#[netabase(consistency = "eventual", merge_fields)]
+struct Note {
+    #[netabase(key, scope)]
+    team: u64,
+    #[netabase(key)]
+    id: u64,
+    #[netabase(merge)]
+    likes: Counter,
+    #[netabase(merge)]
+    body: Text,
+}
+
+/// An insert would begin another record under that key, to which the retry adds the old text and the old likes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_device_retries_its_offline_edit_on_the_copied_record() -> Result {
+    let root = tempfile::tempdir()?;
+    let db = start::<Note>(&root.path().join("node")).await?;
+    let cli = Cli::of(&db, Role::Admin).await?;
+    let device = Netabase::<Note>::connect(db.invite(Role::Client).await?).data_dir(root.path().join("device"));
+    let device = device.scoped().await?;
+    device.subscribe(1_u64).await?;
+
+    let mut likes = Counter::default();
+    likes.add(2);
+    device.put_record(Note { team: 1, id: 1, likes, body: "milk".into() }).await?;
+    device.synced().await?;
+    let export = cli.text("export").await?;
+
+    device.pause_sync()?;
+    device.update_record::<Note>((1, 1), |note| note.likes.add(1)).await?;
+    db.remove_record::<Note>((1, 1)).await?;
+    assert_eq!(cli.run("import --keep-existing", &export).await?.output, "Stored 1 record.\n");
+
+    device.resume_sync()?;
+    device.synced().await?;
+    for refused in device.refused_writes::<Note>().await? {
+        device.retry_refused_write(refused.id).await?;
+    }
+    device.synced().await?;
+
+    let stored = cli.json("get note [1,1]").await?;
+    assert_eq!(stored, [json!({"team": 1, "id": 1, "likes": 3, "body": "milk"})]);
+    device.shutdown().await?;
+    Ok(db.shutdown().await?)
+}
