@@ -11,6 +11,7 @@ import os
 import re
 import shlex
 import shutil
+import statistics
 import subprocess
 import sys
 import time
@@ -151,6 +152,19 @@ def lists(peers: Peers) -> Texts:
     return {FIGURES: paragraphs(table(head, rows), origin(f"peers {arguments}"))}
 
 
+def imports(peers: Peers) -> Texts:
+    command = f"cargo bench -p netabase-cli --bench import -- {peers.size(1_000_000)} 3"
+    output = run(command)
+    rows = []
+    for source in ["SQLite", "CSV"]:
+        turns = find(rf"^ +\d+ +{source} +([\d.]+) +(\d+)$", output)
+        seconds = statistics.median(float(seconds) for seconds, _ in turns)
+        peak_mib = max(int(peak_mib) for _, peak_mib in turns)
+        rows.append([source, seconds, peak_mib])
+
+    return {FIGURES: paragraphs(table(["Source", "Seconds", "Peak memory of the command, MiB"], rows), origin(command))}
+
+
 def failover(_: Peers) -> Texts:
     command = "env NETABASE_FAILOVER_TURNS=20 cargo test --workspace --test processes failover::writes_continue -- --nocapture --test-threads 1"
     causes = {"killed": "is killed", "stopped": "is shut down"}
@@ -182,7 +196,9 @@ def voters(_: Peers) -> Texts:
     return {TRAFFIC: paragraphs(table(head, rows), origin(command))}
 
 
-PARTS: dict[str, Callable[[Peers], Texts]] = {part.__name__: part for part in [puts, calls, shop, growth, lists, failover, devices, voters]}
+PARTS: dict[str, Callable[[Peers], Texts]] = {
+    part.__name__: part for part in [puts, calls, shop, growth, lists, imports, failover, devices, voters]
+}
 
 
 def summary(page: str) -> str:
