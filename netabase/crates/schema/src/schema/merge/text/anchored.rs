@@ -48,6 +48,8 @@ impl AnchoredEdits {
         let bytes_of = |character| named.binary_search(&character).ok().map(|index| &found[index]);
 
         let insertions = self.insertions.iter().filter(|insertion| !insertion.text.is_empty());
+        // The stored bytes in which the previous string may get its place.
+        let mut previous_gap: Option<Range<usize>> = None;
         let placed = insertions.map(|&Insertion { left, right, ref text }| {
             let start = left.and_then(bytes_of).map_or(0, |bytes| bytes.end);
             let end = right.and_then(bytes_of).map_or(order.text().len(), |bytes| bytes.start);
@@ -57,7 +59,15 @@ impl AnchoredEdits {
                 let last = left.and_then(bytes_of).and_then(|bytes| order.text()[bytes.clone()].chars().next());
                 place = Gap { last, left, right, unseen: start..end }.place(text, place, &stored, &mut ancestors);
             }
-            (start, place, text.as_str())
+
+            // If others have replaced the "b" of "1b2", each string could get any place in their text, also "2" before "1". With the
+            // position of the previous string, this one continues it instead.
+            let position = match &previous_gap {
+                Some(gap) if start <= gap.end => gap.start,
+                _ => start,
+            };
+            previous_gap = Some(position..end);
+            (position, place, text.as_str())
         });
 
         let first = contribution.insert_all(write, placed);

@@ -1,5 +1,6 @@
 //! Texts without records and nodes.
 
+mod anchored;
 mod editors;
 
 use std::cell::RefCell;
