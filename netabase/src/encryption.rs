@@ -23,9 +23,9 @@
 
 use std::path::Path;
 
-pub use crate::backup_encryption::BackupEncryption;
+pub use crate::backup::BackupEncryption;
 #[cfg(feature = "age")]
-pub use crate::backup_encryption::BackupIdentity;
+pub use crate::backup::BackupIdentity;
 #[cfg(feature = "paxos")]
 use crate::consensus::close_log;
 #[cfg(any(doc, feature = "native"))]

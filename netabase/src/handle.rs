@@ -141,7 +141,7 @@ pub use self::{
 #[cfg(feature = "native")]
 pub use self::{node_network::NodeNetwork, start::Start};
 #[cfg(feature = "paxos")]
-use crate::backup_encryption::BackupEncryption;
+use crate::backup::BackupEncryption;
 use crate::error::Result;
 pub(crate) use crate::read::{Page, PageToken, QueryPlan};
 pub(crate) use crate::receipt::Receipt;

@@ -151,7 +151,7 @@
     allow(dead_code, unreachable_pub, unused_imports, reason = "members of a cluster use the rest")
 )]
 
-mod backup_encryption;
+mod backup;
 mod deprecated;
 pub mod docs;
 #[cfg(feature = "encryption")]
@@ -292,10 +292,11 @@ pub use crate::handle::{
 pub use crate::network::Discovery;
 #[cfg(feature = "paxos")]
 pub use crate::{
+    backup::{BackupPlace, Restore, Restored},
     cluster::{BackupStatus, ContinuousBackup},
     eventual::ScopeAccess,
     handle::{AgreedRecords, Backup, ClientRules, StateHash},
-    node::{BackupPlace, Recovery, Restore, Restored},
+    node::Recovery,
     rights::ScopeLimits,
 };
 #[cfg(feature = "dht")]

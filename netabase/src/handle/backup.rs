@@ -4,10 +4,11 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use super::Netabase;
-use crate::backup_encryption::{BackupEncryption, must_choose};
+use crate::backup::{
+    self, BackupEncryption, BackupParts, BackupSource, NodeRecords as _, Restore, Restored, must_choose,
+};
 use crate::error::{Error, Result};
-use crate::node::backup::{self, BackupParts, BackupSource};
-use crate::node::{Restore, Restored, restore};
+use crate::node::restore;
 use crate::schema::{Catalog, Schema};
 use crate::tasks;
 

@@ -212,7 +212,7 @@ impl<S: Schema> Start<S> {
     ///
     /// By default, backups are plain, and a node with an [`encryption_key`](Self::encryption_key) refuses them.
     #[cfg(all(feature = "encryption", feature = "paxos"))]
-    pub fn backup_encryption(mut self, encryption: crate::backup_encryption::BackupEncryption) -> Self {
+    pub fn backup_encryption(mut self, encryption: crate::backup::BackupEncryption) -> Self {
         self.options.backup_encryption = Some(encryption);
         self
     }

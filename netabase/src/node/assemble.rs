@@ -18,9 +18,9 @@ use super::lost_votes::start_log_at_store;
 use super::metadata::{NodeMetadata, Recovery};
 use super::options::{Limits, Tuning};
 use super::replay::replay;
-use super::scheduled_backups::RowObservers;
 use super::volume::Volume;
 use super::{first_sync, format_5, snapshot_files};
+use crate::backup::RowObservers;
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
 };

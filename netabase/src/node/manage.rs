@@ -7,10 +7,9 @@ use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
 use super::Volume;
-use super::backup::room::has_room_for_copy;
 use super::thread::Node;
 use super::volume::SnapshotFile;
-use crate::backup_encryption::must_choose;
+use crate::backup::{NodeRecords as _, has_room_for_copy, must_choose};
 use crate::client_server::{ManagedNode, Spool, WriteBackup};
 use crate::clock;
 use crate::cluster::tool_message::{Health, PeerHealth, StuckRecords};

@@ -30,9 +30,7 @@ mod upkeep;
 #[cfg(feature = "paxos")]
 mod assemble;
 #[cfg(feature = "paxos")]
-pub(crate) mod backup;
-#[cfg(feature = "paxos")]
-pub(crate) mod backup_place;
+mod backed_up;
 #[cfg(feature = "paxos")]
 mod bootstrap;
 #[cfg(feature = "paxos")]
@@ -76,41 +74,28 @@ mod restore;
 #[cfg(feature = "paxos")]
 mod retire;
 #[cfg(feature = "paxos")]
-mod scheduled_backups;
-#[cfg(feature = "paxos")]
 mod snapshot_files;
 #[cfg(feature = "tools")]
 mod stopped;
-#[cfg(feature = "paxos")]
-mod store_copy;
-#[cfg(feature = "paxos")]
-mod store_file;
 #[cfg(feature = "paxos")]
 mod thread;
 #[cfg(feature = "paxos")]
 mod volume;
 
 pub(crate) use self::consistency::check_private_node;
+#[cfg(feature = "paxos")]
+pub use self::metadata::Recovery;
 pub(crate) use self::options::Options;
 pub use self::options::{Limits, Tuning};
 pub(crate) use self::private_node::{PrivateNode, PrivateNodeParts};
-#[cfg(feature = "testing")]
-pub(crate) use self::scheduled_backups::BackupOptions;
 #[cfg(feature = "paxos")]
 pub(crate) use self::{
     assemble::NodeParts,
     join::apply_invite,
     recover_alone::{leave_cluster, read_used_metadata},
     restore::{check_restored, restore, restore_if_empty},
-    scheduled_backups::{BackedUpNode, RowObservers, ScheduledBackups, Timetable},
     thread::Node,
     volume::Volume,
-};
-#[cfg(feature = "paxos")]
-pub use self::{
-    backup_place::BackupPlace,
-    metadata::Recovery,
-    restore::{Restore, Restored},
 };
 #[cfg(any(all(test, feature = "paxos"), feature = "testing"))]
 pub(crate) use self::{
@@ -125,7 +110,5 @@ pub(crate) use self::{
 pub(crate) use self::{
     damage::SAVE_RECORDS,
     eventual_starts::{EVENTUAL_IS_OLDER, REFETCH_EVENTUAL},
-    restore::{BackupContents, OpenBackup, unusable as unusable_backup},
     stopped::{LockedDirectory, StoppedNode},
-    store_file::StoreFile,
 };

@@ -8,9 +8,9 @@ use libp2p::{Multiaddr, PeerId};
 #[cfg(feature = "paxos")]
 use super::cluster_options::{ClusterOptions, ClusterTuning};
 #[cfg(feature = "paxos")]
-use super::scheduled_backups::{BackupOptions, BackupPlan};
+use crate::backup::{self, BackupEncryption};
 #[cfg(feature = "paxos")]
-use crate::backup_encryption::{self, BackupEncryption};
+use crate::backup::{BackupOptions, BackupPlan};
 use crate::command::RECORD_BYTES_CEILING;
 use crate::error::{Error, Result};
 use crate::memory::{Budget, Memory};
@@ -201,7 +201,7 @@ impl Options {
     /// Returns `None` if the node writes no backups, since its files are encrypted and the caller has not chosen.
     #[cfg(feature = "paxos")]
     pub(crate) fn backup_encryption(&self) -> Option<BackupEncryption> {
-        backup_encryption::choose(self.backup_encryption.as_ref(), self.encryption.is_on())
+        backup::choose(self.backup_encryption.as_ref(), self.encryption.is_on())
     }
 
     /// Returns the key pair of the node. Creates one in a new directory.

@@ -46,7 +46,7 @@ pub(crate) struct PrivateNodeParts {
     pub(crate) scrub_interval: Duration,
     pub(crate) history: PruningRule,
     #[cfg(feature = "paxos")]
-    pub(crate) observers: super::RowObservers,
+    pub(crate) observers: crate::backup::RowObservers,
 }
 
 /// A running node.
@@ -66,7 +66,7 @@ pub(crate) struct PrivateNode {
     pub(crate) eventual: Arc<EventualStore>,
     pub(crate) damage: Arc<DamageReports>,
     #[cfg(feature = "paxos")]
-    pub(crate) backups: super::ScheduledBackups,
+    pub(crate) backups: crate::backup::ScheduledBackups,
     #[cfg(feature = "paxos")]
     pub(super) disk: std::sync::Weak<dyn Disk>,
     /// The node stops when this is dropped.

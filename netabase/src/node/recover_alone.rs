@@ -20,12 +20,12 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::rounds::OldLogs;
 use super::assemble::founding_roster;
-use super::backup::LEFT_OUT;
 use super::join::voters_that_answer;
 use super::lost_votes::{UnusableLog, create_log, is_log_older, open_log, start_log_at_store};
 use super::metadata::{NodeMetadata, Recovery};
 use super::snapshot_files;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
+use crate::backup::LEFT_OUT;
 use crate::cluster::{Founder, Genesis, Incarnation, Round, TemporaryNetworks};
 use crate::command::{BatchBuilder, Entry, EntryIds};
 use crate::consensus::{Addresses, Installation, member_id, voters_of};

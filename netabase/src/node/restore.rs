@@ -10,12 +10,6 @@
 
 mod at_start;
 mod fill;
-mod increments;
-mod numbers;
-mod options;
-mod report;
-mod scheduled;
-mod source;
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -23,19 +17,11 @@ use std::sync::Arc;
 
 pub(crate) use self::at_start::restore_if_empty;
 use self::fill::{Filled, fill};
-pub use self::options::Restore;
-use self::options::RestoreSource;
-pub use self::report::Restored;
-use self::scheduled::Download;
-#[cfg(feature = "tools")]
-pub(crate) use self::source::BackupContents;
-pub(crate) use self::source::OpenBackup;
-use self::source::{SourceKeys, received_path};
-use super::backup_place::Wanted;
 use super::eventual_starts::count_start;
 use super::lost_votes::create_log;
 use super::metadata::{NodeMetadata, StoredMetadata, partly_restored};
 use super::volume::{METADATA_FILE, Volume};
+use crate::backup::{IsAwaited, OpenBackup, Restore, Restored, SourceKeys, open_backup, received_path};
 use crate::cluster::{Founder, Genesis, Incarnation};
 use crate::directory::{Directory, LOCK};
 use crate::error::{Error, ErrorInternal as _, Result};
@@ -43,8 +29,7 @@ use crate::memory::{Budget, Memory};
 use crate::network::{Identity, IdentityInternal as _};
 use crate::schema::Catalog;
 use crate::sealing::{Encryption, SmallFile};
-use crate::storage::archive::ArchiveError;
-use crate::storage::{ScratchFolder, Store, StoreError};
+use crate::storage::Store;
 use crate::tasks;
 
 /// Creates the directory of a cluster of one that holds the records of the backup. `catalog` gets the open backup.
@@ -62,8 +47,6 @@ pub(crate) async fn restore(
     restored.await.unwrap_or(Err(Error::ShutDown))
 }
 
-/// Returns whether the caller still waits for the restore.
-type IsAwaited = Arc<dyn Fn() -> bool + Send + Sync>;
 type CatalogOf = Box<dyn FnOnce(&OpenBackup) -> Result<Catalog> + Send>;
 
 async fn restore_or_clear(
@@ -112,7 +95,7 @@ async fn make(
     // Mark the directory first, so that a start refuses a partial restore.
     volume.write_metadata(&StoredMetadata::Restoring.encode()?)?;
     let keys = SourceKeys { encryption, identity: backup_identity };
-    let backup = open(source, &wanted, keys, directory, Arc::clone(&is_awaited)).await?;
+    let backup = open_backup(source, &wanted, keys, directory, Arc::clone(&is_awaited)).await?;
     let (backup, catalog) = tasks::spawn_blocking(move || catalog(&backup).map(|catalog| (backup, catalog))).await??;
 
     let create_identity = || Identity::load_or_create_with(&directory.join(Identity::FILE), volume.encryption());
@@ -142,36 +125,6 @@ async fn make(
     }
     metadata.write(&**volume)?;
     Ok(report)
-}
-
-async fn open(
-    source: RestoreSource,
-    wanted: &Wanted,
-    keys: SourceKeys,
-    directory: &Path,
-    is_awaited: IsAwaited,
-) -> Result<OpenBackup> {
-    let source = tasks::spawn_blocking(move || source.resolve()).await?;
-    if !matches!(source, RestoreSource::Scheduled(_)) && (wanted.before.is_some() || wanted.series.is_some()) {
-        let reason = "a time or a series needs the folder or the bucket of scheduled backups: name that instead of a single backup";
-        return Err(Error::InvalidCall { call: "restore", reason: reason.into() });
-    }
-
-    let download = |place| Download {
-        place,
-        scratch: ScratchFolder { path: directory.to_owned(), encryption: keys.encryption.clone() },
-        identity: keys.identity.clone(),
-        is_awaited: Arc::clone(&is_awaited),
-    };
-    match source {
-        RestoreSource::Scheduled(place) => download(place.open(None)?).wanted_state(wanted).await,
-        RestoreSource::Object(place, name) => download(place.open(None)?).object(&name).await,
-        RestoreSource::File(path) => tasks::spawn_blocking(move || keys.open_file(path)).await?,
-        RestoreSource::Reader(reader) => {
-            let copy = received_path(directory);
-            tasks::spawn_blocking(move || keys.receive(reader, copy, &*is_awaited)).await?
-        }
-    }
 }
 
 /// Refuses a directory to which a backup was only partly restored.
@@ -239,23 +192,4 @@ fn is_half_restored(directory: &Path, encryption: &Encryption) -> bool {
     let file =
         std::fs::read(directory.join(METADATA_FILE)).ok().and_then(|file| SmallFile::decode(file, encryption).ok());
     file.is_some_and(|file| matches!(StoredMetadata::decode(&file.into_contents()), Ok(StoredMetadata::Restoring)))
-}
-
-pub(crate) fn unusable(backup: &Path, error: ArchiveError) -> Error {
-    match error {
-        ArchiveError::Damaged(what) => Error::Storage {
-            reason: format!("the backup `{}` is damaged ({what}): use another copy of it", backup.display()),
-            source: None,
-        },
-        ArchiveError::Foreign(what) => {
-            Error::InvalidCall { call: "backup", reason: format!("`{}`: {what}", backup.display()) }
-        }
-        ArchiveError::Stopped => Error::ShutDown,
-        ArchiveError::Disk(error) => match StoreError::from(error) {
-            StoreError::Damaged(_) => unusable(backup, ArchiveError::Damaged("an encrypted part was changed")),
-            error => error.into_error(),
-        },
-        ArchiveError::Store(error) => error.into_error(),
-        ArchiveError::Source(error) => error,
-    }
 }

@@ -15,9 +15,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::backup::room::{has_room_for_copy, limit_view};
 use super::format_5;
 use super::volume::{ReplacedStore, SnapshotFile, Volume};
+use crate::backup::{has_room_for_copy, limit_view};
 use crate::consensus::{ExportedSnapshot, Incoming, Installation, Outgoing, SnapshotError, SnapshotFiles};
 use crate::directory::{Disk, LOW_WATER_BYTES};
 use crate::error::{Error, ErrorInternal as _, Result, damaged_directory};

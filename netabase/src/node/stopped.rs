@@ -15,17 +15,15 @@ use std::sync::Arc;
 use libp2p::identity::Keypair;
 
 use super::assemble::founding_roster;
-use super::backup::{BackupParts, BackupSource};
 use super::eventual_starts;
 use super::manage::stuck_in;
 use super::metadata::{NodeMetadata, StoredMetadata, checked_body, intact_metadata, partly_restored};
 use super::recover_alone::OldLogs;
-use super::store_copy::StoreCopy;
-use super::store_file::StoreFile;
 use super::volume::{
     FJALL, IN_MEMORY, JOURNAL_DAMAGED, LOG_DAMAGED, MARKER, MEMORY, METADATA_COPY, METADATA_FILE, SLED, file_bytes,
     load_snapshot, stores_in,
 };
+use crate::backup::{BackupParts, BackupSource, StoreCopy, StoreFile};
 use crate::cluster::Round;
 use crate::cluster::tool_message::StuckRecords;
 use crate::consensus::SalvagedLog;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Store;
-use crate::backup_encryption::{BackupEncryption, FileWriter, Recipients};
+use crate::backup::{BackupEncryption, FileWriter, Recipients};
 use crate::batch_size::batch_size;
 #[cfg(doc)]
 use crate::error::Error;

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use super::backup::BackupFormat;
 use super::{Store, open};
-use crate::backup_encryption::BackupEncryption;
+use crate::backup::BackupEncryption;
 #[cfg(feature = "age")]
-use crate::backup_encryption::BackupIdentity;
+use crate::backup::BackupIdentity;
 use crate::error::{ErrorInternal as _, Result};
 use crate::memory::{Budget, Memory};
 use crate::migrations::Migrations;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::backup_encryption::{BackupIdentity, decrypted};
+use crate::backup::{BackupIdentity, decrypted};
 use crate::error::{Error, Result};
 use crate::sealing::Encryption;
 use crate::storage::backup_file::PartialBackup;

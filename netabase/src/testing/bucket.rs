@@ -9,10 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use redb::backends::InMemoryBackend;
 
+use crate::backup::{self, BackupPlace, Listed, NewBackup, Objects, stream_failed};
 use crate::error::{Error, Result};
-use crate::node::BackupPlace;
-use crate::node::backup::{self, stream_failed};
-use crate::node::backup_place::{Listed, NewBackup, Objects};
 use crate::simulated::Random;
 use crate::storage::ScratchFolder;
 use crate::storage::archive::{self, RandomAccessFile};

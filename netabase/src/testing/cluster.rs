@@ -28,6 +28,7 @@ pub use self::setup::Setup;
 use super::Fabric;
 use super::volume::Disks;
 use super::{ForgetfulDisk, Unsynced, note};
+use crate::backup::{BackedUpNode, BackupOptions, RowObservers};
 use crate::cluster::{Admission, Event, Genesis, Invite, Role};
 use crate::error::{Error, Result};
 use crate::event::ReadItem;
@@ -36,8 +37,7 @@ use crate::handle::Origin;
 use crate::level::Level;
 use crate::network::{Identity, NetworkLimits};
 use crate::node::{
-    BackedUpNode, BackupOptions, BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, RowObservers,
-    Tuning, Volume, apply_invite, leave_cluster,
+    BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
 };
 use crate::rights::Rules;
 use crate::schema::{Catalog, Schema};
@@ -376,7 +376,7 @@ impl<S: Schema> Cluster<S> {
         Ok(self.hosts[host].machine.clone().run(async move {
             let node = Node::start(node_parts).await?;
             if let Some(plan) = plan {
-                node.backups.start(plan, BackedUpNode::Member(Arc::downgrade(&node))).await?;
+                node.backups.start(plan, BackedUpNode::new(&node)).await?;
             }
             Ok(node)
         }))

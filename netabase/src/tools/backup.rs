@@ -11,15 +11,17 @@ use libp2p::PeerId;
 
 use super::Inspector;
 use super::survey::Survey;
-use crate::backup_encryption::{BackupEncryption, choose, must_choose};
+use crate::backup::{
+    self, BackupContents, BackupEncryption, BackupOutput, BackupParts, BackupSource, BackupStream, OpenBackup,
+    PartialBackup, Restore, Restored, choose, must_choose,
+};
 use crate::client::Shared;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
 use crate::error::{Error, Result};
 use crate::handle::Backup;
 use crate::level::Level;
 use crate::network::Identity;
-use crate::node::backup::{self, BackupOutput, BackupParts, BackupSource, BackupStream, PartialBackup};
-use crate::node::{self, BackupContents, OpenBackup, Restore, Restored, StoppedNode, unusable_backup};
+use crate::node::{self, StoppedNode};
 use crate::schema::{Catalog, codec};
 use crate::storage::archive::{self, ArchiveError, FilePart, RandomAccessFile};
 use crate::tasks;
@@ -239,5 +241,5 @@ fn check(file: RandomAccessFile, path: &Path) -> Result<Catalog> {
     let catalog = BackupParts::open(file).and_then(|BackupParts { replicated, eventual }| {
         Ok(Catalog::of_stores(replicated.map(descriptor).transpose()?, eventual.map(descriptor).transpose()?))
     });
-    catalog.map_err(|error| unusable_backup(path, error))
+    catalog.map_err(|error| backup::unusable(path, error))
 }

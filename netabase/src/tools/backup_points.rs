@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::time::SystemTime;
 
+use crate::backup::{BackupPlace, Choice, Inventory, Place, Series, Wanted};
 use crate::error::Result;
-use crate::node::BackupPlace;
-use crate::node::backup_place::{Choice, Inventory, Place, Series, Wanted};
 
 /// The backups that one node has written from one directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -55,7 +55,7 @@ pub use self::overview::{MemberOverview, NodeState, Overview};
 use self::survey::{CONNECT_WAIT, Survey};
 pub use self::undo::Removals;
 pub use self::verify::Verification;
-use crate::backup_encryption::BackupEncryption;
+use crate::backup::BackupEncryption;
 use crate::client::{Client, ClientParts, ClientTarget, Shared};
 use crate::cluster::tool_message::AdminRequest;
 use crate::cluster::{Invite, NetworkSource, Role};

@@ -44,7 +44,24 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("storage", &["clock", "entropy", "schema", "system"]),
     ("machine", &["entropy", "schema", "command", "storage"]),
     ("network", &["clock", "entropy", "simulated", "system", "tasks"]),
-    ("backup_encryption", &["entropy", "storage"]),
+    (
+        "backup",
+        &[
+            "clock",
+            "cluster::BackupStatus",
+            "cluster::ContinuousBackup",
+            "directory",
+            "entropy",
+            "eventual::ExchangedRecords",
+            "machine",
+            "network",
+            "schema",
+            "sequence",
+            "storage",
+            "system",
+            "tasks",
+        ],
+    ),
     ("directory", &["storage", "system", "tasks"]),
     (
         "cluster",
@@ -136,7 +153,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "backup_encryption",
+            "backup",
             "clock",
             "cluster",
             "entropy",
@@ -152,7 +169,6 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "migrations::StepList",
             "rights",
             "read::long",
-            "sequence",
             "directory",
             "system",
             "tasks",
@@ -182,7 +198,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     (
         "handle",
         &[
-            "backup_encryption",
+            "backup",
             "clock",
             "cluster",
             "entropy",

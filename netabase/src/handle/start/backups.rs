@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Start;
-use crate::node::{BackupPlace, Timetable};
+use crate::backup::{BackupPlace, Timetable};
 use crate::schema::Schema;
 #[cfg(doc)]
 use crate::{Error, Netabase, Status, Tuning};
@@ -135,7 +135,7 @@ impl<S: Schema> Start<S> {
 
     /// Lets [`restore_if_empty`](Self::restore_if_empty) read encrypted backups. Needs the cargo feature `age`.
     #[cfg(feature = "age")]
-    pub fn backup_identity(mut self, identity: crate::backup_encryption::BackupIdentity) -> Self {
+    pub fn backup_identity(mut self, identity: crate::backup::BackupIdentity) -> Self {
         self.options.backups.identity = Some(identity);
         self
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Start;
+use crate::backup::{BackedUpNode, RowObservers};
 use crate::cluster::{Invite, NetworkSource, Role, TemporaryNetworks};
 use crate::directory::{Directory, in_directory, wait_until_unlocked};
 #[cfg(doc)]
@@ -12,8 +13,7 @@ use crate::machine::Rehearsals;
 use crate::migrations::Migrations;
 use crate::network::{Identity, IdentityInternal as _};
 use crate::node::{
-    BackedUpNode, Node, NodeParts, Options, RowObservers, Volume, apply_invite, leave_cluster, read_used_metadata,
-    restore_if_empty,
+    Node, NodeParts, Options, Volume, apply_invite, leave_cluster, read_used_metadata, restore_if_empty,
 };
 use crate::schema::{Catalog, Schema};
 use crate::storage::StoreKind;
@@ -306,7 +306,7 @@ pub(super) async fn start_member(options: Options, types: Catalog) -> Result<Arc
         node.met_founders().await;
     }
     if let Some(plan) = backups {
-        node.backups.start(plan, BackedUpNode::Member(Arc::downgrade(&node))).await?;
+        node.backups.start(plan, BackedUpNode::new(&node)).await?;
     }
     Ok(node)
 }

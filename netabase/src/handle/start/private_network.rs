@@ -111,13 +111,13 @@ pub(super) async fn start(options: Options, key: NetworkKey, catalog: Catalog) -
         scrub_interval: options.tuning.scrub_interval,
         history: options.tuning.history,
         #[cfg(feature = "paxos")]
-        observers: crate::node::RowObservers::of(backups.as_ref()),
+        observers: crate::backup::RowObservers::of(backups.as_ref()),
     };
     let node = PrivateNode::start(parts).await?;
     #[cfg(feature = "paxos")]
     if let Some(plan) = backups {
         let has_peers = !options.peers.is_empty();
-        node.backups.start(plan, crate::node::BackedUpNode::Private { node: Arc::downgrade(&node), has_peers }).await?;
+        node.backups.start(plan, crate::backup::BackedUpNode::new(&node).awaiting_peer(has_peers)).await?;
     }
     Ok(node)
 }

@@ -2,17 +2,15 @@
 
 use std::path::Path;
 
-use super::numbers::LaterWrites;
-use super::options::RestoreSource;
-use super::{Restore, is_half_restored, restore};
-use crate::backup_encryption::{BackupEncryption, BackupIdentity};
+use super::{is_half_restored, restore};
+use crate::backup::{
+    BackupEncryption, BackupIdentity, BackupPlan, Increment, Inventory, LaterWrites, NewClaim, Predecessor, Restore,
+    describe,
+};
 use crate::directory::{EVENTUAL, LOG, REDB};
 use crate::error::{Error, Result};
 use crate::node::Options;
-use crate::node::backup::Increment;
-use crate::node::backup_place::{Inventory, NewClaim, Predecessor};
 use crate::node::options::parse_peers;
-use crate::node::scheduled_backups::{BackupPlan, describe};
 use crate::node::volume::{METADATA_COPY, METADATA_FILE};
 use crate::schema::Catalog;
 use crate::storage::StoreKind;
@@ -66,7 +64,7 @@ pub(crate) async fn restore_if_empty(
         backup_identity: options.backups.identity.clone(),
         keeps_key: true,
         later_writes,
-        ..Restore::of(RestoreSource::Scheduled(timetable.place.clone()))
+        ..Restore::scheduled(timetable.place.clone())
     };
     let catalog = catalog.clone();
     plan.restored = Some(restore(backup, &options.data_dir, |_| Ok(catalog)).await?);

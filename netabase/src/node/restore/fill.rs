@@ -3,17 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::increments::{Increments, Part};
-use super::numbers::{self, LaterWrites};
-use super::source::{BackupContents, OpenBackup};
-use super::{IsAwaited, Restored, unusable};
+use crate::backup::{
+    BackupContents, BackupParts, Increments, IsAwaited, LEFT_OUT, LaterWrites, OpenBackup, Origin, Part, Restored,
+    StoreFile, label_text, skip_lost_numbers, unusable,
+};
 use crate::error::{Error, Result};
 use crate::eventual::{EventualRecords, adopt_records};
 use crate::machine::{Machine, Roster, RoundSource, adopt_standalone};
-use crate::node::backup::{BackupParts, LEFT_OUT, label_text};
-use crate::node::backup_place::Origin;
 use crate::node::consistency;
-use crate::node::store_file::StoreFile;
 use crate::node::volume::{ReplacedStore, Volume};
 use crate::schema::{Catalog, Descriptor, codec};
 use crate::storage::archive::{ArchiveError, ArchiveReader, FilePart, Header};
@@ -55,7 +52,7 @@ pub(super) fn fill(
     if let Some(archive) = replicated {
         let Some(engine) = volume.create_new_store(KIND)? else { return Err(Error::ShutDown) };
         let header = reader.read(&archive, RoundSource::Node, Part::Replicated, &engine)?;
-        if later_writes.are_possible(&report, header.round) && numbers::skip(&engine, used_numbers)? {
+        if later_writes.are_possible(&report, header.round) && skip_lost_numbers(&engine, used_numbers)? {
             report.skipped_numbers = used_numbers;
         }
         drop(engine);

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use super::network::TestNetwork;
 use super::{Cluster, NodeHost};
+use crate::backup::{BackupOptions, BackupPlace, Timetable};
 use crate::cluster::Genesis;
 use crate::error::{Error, Result};
 use crate::handle::ClientRules;
 use crate::memory::NODE_DEFAULT_BYTES_MAX;
 use crate::migrations::{Migrations, StepList};
 use crate::network::Links;
-use crate::node::{BackupOptions, BackupPlace, Timetable};
 use crate::node::{StoredMetadata, Tuning};
 use crate::rights::Rules;
 use crate::schema::{Catalog, Schema};

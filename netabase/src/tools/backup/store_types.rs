@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use crate::backup::StoreFile;
 use crate::error::{Error, Result};
 use crate::machine::{Versions, has_records, stored_consistencies, stored_descriptor};
-use crate::node::StoreFile;
 use crate::schema::{Catalog, Descriptor, RecordId};
 use crate::storage::Store;
 
