@@ -44,13 +44,14 @@ pub use crate::machine::Verified;
 use crate::machine::{Versions, WriteRules, bind_standalone, verify};
 use crate::memory::Memory;
 use crate::migrations::StepList;
+use crate::read::execute::{Explain, Values};
 use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
 use crate::schema::{
-    Catalog, Descriptor, Generated, IntoKey, Key, Query, QueryInternal as _, RecordId, RecordOf, Schema, Totals,
-    TotalsPlan, check_moved_fields,
+    Catalog, Descriptor, Generated, IntoKey, Key, Plan, Query, QueryInternal as _, RecordId, RecordOf, RecordVtable,
+    Schema, Totals, TotalsPlan, check_moved_fields,
 };
-use crate::storage::{self, Engine, Pages, RowsExt, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
+use crate::storage::{self, Engine, Pages, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -221,9 +222,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// As for [`Store::get_record`]. An error ends the iterator.
     pub fn stream<R: RecordOf<S>>(&self, query: Query<R>) -> impl Iterator<Item = Result<R>> + use<S, R> {
-        let (store, mut pages) = (self.clone(), Pages::of(Pages::for_reading(query.plan::<S>())));
-        let read_page = move || (!pages.is_finished()).then(|| pages.read(&store.view(), &R::__VTABLE));
-        iter::from_fn(read_page).flatten().map(|row| R::__decode(&row?.value))
+        self.values(query.plan::<S>(), &R::__VTABLE).map(|value| R::__decode(&value?))
     }
 
     /// Returns the number of records that a query selects.
@@ -234,7 +233,7 @@ impl<S: Schema> Store<S> {
     /// # Errors
     /// [`Error::Storage`] if the disk cannot be read.
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        self.view().count(&query.plan::<S>(), &R::__VTABLE)
+        typed::count::<S, R>(&self.view(), &query)
     }
 
     /// Counts the records of a query for each value of its index. `K` is the type of the index, or that of its first fields.
@@ -301,7 +300,7 @@ impl<S: Schema> Store<S> {
     /// As for [`Store::count`].
     pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Result<QueryPlan> {
         let plan = query.plan::<S>();
-        let read = self.view().select(&plan, &R::__VTABLE)?.explain(&plan)?;
+        let read = typed::read(&self.view(), &plan, &R::__VTABLE, Explain {})?;
         Ok(QueryPlan::new(R::__NAME, &R::__VTABLE, &Query::<R>::form(read.index), &plan, read))
     }
 
@@ -366,6 +365,23 @@ impl<S: Schema> Store<S> {
     /// [`Error::DataDirectory`] with the first inconsistency found.
     pub fn verify(&self) -> Result<Verified> {
         verify(&self.view(), &self.inner.catalog)
+    }
+
+    /// Reads each part from the newest view.
+    fn values(&self, plan: Plan, vtable: &'static RecordVtable) -> impl Iterator<Item = Result<Bytes>> + use<S> {
+        let store = self.clone();
+        let mut rest = Some(Pages::for_reading(plan));
+        let read_part = move || {
+            let plan = rest.take()?;
+            Some(match typed::read(&store.view(), &plan, vtable, Values {}) {
+                Ok(part) => {
+                    rest = part.rest_of(plan);
+                    part.rows.into_iter().map(Ok).collect()
+                }
+                Err(error) => vec![Err(error)],
+            })
+        };
+        iter::from_fn(read_part).flatten()
     }
 
     fn view(&self) -> View {

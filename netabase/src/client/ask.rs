@@ -11,12 +11,12 @@ use serde::de::DeserializeOwned;
 use super::failure::{ReadFailure, RequestFailure};
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::ErrorFactory;
-use crate::cluster::client_message::{FIRST_SYNC_PENDING, INVITE_EXPIRED, NOT_A_CLIENT, Request, ServerError, Welcome};
+use crate::cluster::client_message::{FIRST_SYNC_PENDING, Request, ServerError, Welcome};
+use crate::cluster::rpc::{Head, Rpc, decode_answer};
 use crate::entropy;
 use crate::error::{Error, Result};
-use crate::level::Level;
-use crate::network::{Channel, Network, RequestError};
-use crate::schema::codec;
+use crate::network::{Channel, RequestError};
+use crate::schema::Plan;
 use crate::tasks::time;
 
 /// The pause before a request is repeated.
@@ -43,21 +43,26 @@ impl Shared {
     ///
     /// Dropping the future cancels a request that may take long. Otherwise such requests would use up the member's limit
     /// for this client.
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(super) async fn ask<R: Rpc>(
         &self,
         member: CurrentMember,
-        request: &Request,
+        request: R,
         timeout: Duration,
-    ) -> Result<T, RequestFailure> {
-        // In a box, so that the future of a get stays small.
-        let translated =
-            if request.plan().is_some() { Box::pin(self.adapt_plan(member, request)).await? } else { None };
-        let answer = self.ask_unchanged(member, translated.as_deref().unwrap_or(request), timeout).await;
+    ) -> Result<R::Reply, RequestFailure> {
+        let mut request: Request = request.into();
+        let record = request.plan().map(|plan| plan.record);
+        if record.is_some() {
+            // In a box, so that the future of a get stays small.
+            let plan = Box::pin(self.plan_for(member, &request)).await;
+            self.leave_if_failed(member, &plan);
+            request = request.with_plan(plan?);
+        }
+        let answer = self.send(member, &request, timeout).await;
 
         // After a quick restart with another program, the member is connected again before this client has left it. The next
         // greeting shows whether the schemas really differ.
         if matches!(answer, Err(RequestFailure::ServerError(ServerError::SchemaMismatch { .. })))
-            && request.plan().is_some_and(|plan| self.has_asked_for_version(plan.record))
+            && record.is_some_and(|record| self.has_asked_for_version(record))
         {
             self.leave(member);
             return Err(RequestFailure::NotSent);
@@ -65,37 +70,31 @@ impl Shared {
         answer
     }
 
-    /// Returns `None` if the member understands the plan of this request as it is.
-    async fn adapt_plan(
+    /// Like `ask`, but does not adapt a plan to the member.
+    pub(super) async fn ask_unchanged<R: Rpc>(
         &self,
         member: CurrentMember,
-        request: &Request,
-    ) -> Result<Option<Box<Request>>, RequestFailure> {
-        let plan = self.plan_for(member, request).await;
-        self.leave_if_failed(member, &plan);
-        Ok(plan?.map(|plan| Box::new(request.clone().with_plan(Some(plan)))))
+        request: R,
+        timeout: Duration,
+    ) -> Result<R::Reply, RequestFailure> {
+        self.send(member, &request.into(), timeout).await
     }
 
-    /// Like `ask`, but does not adapt a plan to the member.
-    pub(super) async fn ask_unchanged<T: DeserializeOwned>(
+    async fn send<T: DeserializeOwned>(
         &self,
         member: CurrentMember,
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RequestFailure> {
-        let is_cancellable = request.may_take_long() && self.network().level_with(member.peer) >= Some(Level::SECOND);
-        let id = is_cancellable.then(|| u64::from_be_bytes(entropy::bytes()));
-        let mut payload = encode(request)?;
-        if let Some(id) = id {
-            payload = encode(&Request::Cancellable { id, request: payload })?;
-        }
+        let id = request.may_take_long().then(|| u64::from_be_bytes(entropy::bytes()));
+        let payload = request.encode(Head { seen: self.seen(), cancel_id: id });
 
         let mut unanswered = Unanswered { shared: self, member, id };
         let answer = async {
             let network = self.network();
-            let is_watch = matches!(request, Request::Watch { .. } | Request::Follow { .. });
+            let is_watch = matches!(request, Request::Watch(_));
             // These wait all the time, and so also behind large records.
-            let is_long_poll = is_watch || matches!(request, Request::Scopes { .. } | Request::Rest { .. });
+            let is_long_poll = is_watch || matches!(request, Request::Scopes(_) | Request::Rest(_));
             let answer = pin!(if is_long_poll || !self.submitter.patience.is_strict() {
                 Either::Left(network.request_until_silent(member.peer, Channel::Client, payload, timeout))
             } else {
@@ -119,7 +118,9 @@ impl Shared {
     /// Leaves a member that does not answer properly.
     pub(super) fn leave_if_failed<T>(&self, member: CurrentMember, answer: &Result<T, RequestFailure>) {
         if let Err(RequestFailure::Lost | RequestFailure::Refused(_))
-        | Err(RequestFailure::ServerError(ServerError::Elsewhere { .. })) = answer
+        | Err(RequestFailure::ServerError(
+            ServerError::Elsewhere { .. } | ServerError::NotAClient | ServerError::InviteExpired,
+        )) = answer
         {
             self.leave(member);
         } else if answer.is_err() && !self.network().is_connected(member.peer) {
@@ -127,13 +128,20 @@ impl Shared {
         }
     }
 
-    pub(super) async fn ask_peer<T: DeserializeOwned>(
+    /// Sends a request to any member, once. Replaces its plan by `plan`, if there is one.
+    pub(super) async fn ask_peer<R: Rpc>(
         &self,
         peer: libp2p::PeerId,
-        request: &Request,
+        request: R,
+        plan: Option<Plan>,
         timeout: Duration,
-    ) -> Result<T, RequestFailure> {
-        ask_node(&self.network(), peer, request, timeout).await
+    ) -> Result<R::Reply, RequestFailure> {
+        let payload = request.into().with_plan(plan).encode(self.head());
+        decode(self.network().request(peer, Channel::Client, payload, timeout).await)
+    }
+
+    fn head(&self) -> Head {
+        Head { seen: self.seen(), cancel_id: None }
     }
 
     /// Greets a member. On a slow link, the greeting may wait behind writes, or behind the records of a copy.
@@ -143,31 +151,22 @@ impl Shared {
         silence_max: Duration,
     ) -> Result<Welcome, RequestFailure> {
         let token = self.token.text();
-        let is_lasting = || self.has_stored_key && self.network().level_with(peer) >= Some(Level::FOURTH);
-        let hello = || match self.hello_with(token.clone()) {
-            Request::Hello(hello) if is_lasting() => Request::LastingHello(hello),
-            hello => hello,
-        };
-
-        let was_lasting = is_lasting();
-        let mut welcome = self.ask_until_silent(peer, &hello(), silence_max).await?;
-        // Only its first answer shows the level of a member, and a job may end before its next greeting.
-        if is_lasting() && !was_lasting {
-            welcome = self.ask_until_silent(peer, &hello(), silence_max).await?;
-        }
+        let welcome = self.ask_until_silent(peer, self.hello(token.clone()), silence_max).await?;
         self.token.on_accepted(peer, &token);
         Ok(welcome)
     }
 
     /// Sends a request that may take long on a slow link.
-    pub(super) async fn ask_until_silent<T: DeserializeOwned>(
+    pub(super) async fn ask_until_silent<R: Rpc>(
         &self,
         peer: libp2p::PeerId,
-        request: &Request,
+        request: R,
         silence_max: Duration,
-    ) -> Result<T, RequestFailure> {
-        let answer = pin!(self.network().request_until_silent(peer, Channel::Client, encode(request)?, silence_max));
-        decode(self.expect(request, answer).await)
+    ) -> Result<R::Reply, RequestFailure> {
+        let request: Request = request.into();
+        let answer =
+            pin!(self.network().request_until_silent(peer, Channel::Client, request.encode(self.head()), silence_max));
+        decode(self.expect(&request, answer).await)
     }
 
     /// Returns whether parts of a large message have crossed the link to the current member within this time.
@@ -177,15 +176,11 @@ impl Shared {
     }
 
     /// Sends a request that may be repeated, to one member after the other, until the call times out.
-    pub(super) async fn read<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
+    pub(super) async fn read<R: Rpc>(&self, request: R) -> Result<R::Reply> {
         self.read_within(self.timeout, request).await.map_err(|failure| self.read_error(failure))
     }
 
-    pub(super) async fn read_within<T: DeserializeOwned>(
-        &self,
-        timeout: Duration,
-        request: impl Fn() -> Request,
-    ) -> Result<T, ReadFailure> {
+    pub(super) async fn read_within<R: Rpc>(&self, timeout: Duration, request: R) -> Result<R::Reply, ReadFailure> {
         let _turn = self.asks.acquire().await.map_err(|_| ReadFailure::Ended)?;
         let began = time::now();
         // An answer may take longer than the search for a member that gives one.
@@ -196,7 +191,7 @@ impl Shared {
                 return Err(if self.has_ended() { ReadFailure::Ended } else { no_member });
             };
             let left = (began + timeout).saturating_duration_since(time::now());
-            no_member = match self.ask(member, &request(), left).await {
+            no_member = match self.ask(member, request.clone(), left).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) if self.is_retryable(member, &failure) => match &failure {
                     RequestFailure::ServerError(ServerError::Behind) => ReadFailure::OutdatedMembers,
@@ -239,7 +234,9 @@ impl Shared {
     pub(super) fn is_retryable(&self, member: CurrentMember, failure: &RequestFailure) -> bool {
         match failure {
             RequestFailure::NotSent | RequestFailure::Lost | RequestFailure::Refused(_) => true,
-            RequestFailure::ServerError(ServerError::Elsewhere { .. }) => true,
+            RequestFailure::ServerError(
+                ServerError::Elsewhere { .. } | ServerError::NotAClient | ServerError::InviteExpired,
+            ) => true,
             RequestFailure::ServerError(ServerError::Behind) => {
                 self.leave(member);
                 true
@@ -249,27 +246,21 @@ impl Shared {
     }
 }
 
-/// Sends one request to a node.
-pub(super) async fn ask_node<T: DeserializeOwned>(
-    network: &Network,
+/// Sends one request to a node, which need not have what this client has seen.
+#[cfg(feature = "tools")]
+pub(super) async fn ask_node<R: Rpc>(
+    network: &crate::network::Network,
     peer: libp2p::PeerId,
-    request: &Request,
+    request: R,
     timeout: Duration,
-) -> Result<T, RequestFailure> {
-    decode(network.request(peer, Channel::Client, encode(request)?, timeout).await)
-}
-
-fn encode(request: &Request) -> Result<Bytes, RequestFailure> {
-    codec::encode(request).map(Bytes::from).map_err(|_| RequestFailure::NotSent)
+) -> Result<R::Reply, RequestFailure> {
+    decode(network.request(peer, Channel::Client, request.into().encode(Head::default()), timeout).await)
 }
 
 fn decode<T: DeserializeOwned>(answer: Result<Bytes, RequestError>) -> Result<T, RequestFailure> {
     match answer {
         // The member did receive the request, even if its answer cannot be decoded.
-        Ok(bytes) => match codec::decode::<Result<T, ServerError>>(&bytes) {
-            Ok(answer) => answer.map_err(RequestFailure::ServerError),
-            Err(_) => Err(RequestFailure::Lost),
-        },
+        Ok(bytes) => decode_answer(&bytes).ok_or(RequestFailure::Lost)?.map_err(RequestFailure::ServerError),
         Err(RequestError::NotConnected | RequestError::QueueFull | RequestError::TooLarge { .. }) => {
             Err(RequestFailure::NotSent)
         }
@@ -282,14 +273,6 @@ fn decode<T: DeserializeOwned>(answer: Result<Bytes, RequestError>) -> Result<T,
 pub(super) fn into_error(failure: RequestFailure) -> Error {
     let error = match failure {
         RequestFailure::NotSent | RequestFailure::Lost => return Error::NoQuorum,
-        RequestFailure::Refused(reason) if reason == NOT_A_CLIENT => {
-            let reason = "the member does not know this client: its invite was revoked, or the cluster has dropped it; ask \
-                          for a new invite";
-            return Error::NotAuthorized { reason: reason.into() };
-        }
-        RequestFailure::Refused(reason) if reason == INVITE_EXPIRED => {
-            return Error::NotAuthorized { reason: format!("the member refused: {reason}") };
-        }
         RequestFailure::Refused(reason) => ServerError::Elsewhere { reason },
         RequestFailure::ServerError(error) => error,
     };
@@ -297,6 +280,14 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
         ServerError::NoQuorum | ServerError::Behind | ServerError::NoLease => Error::NoQuorum,
         ServerError::OutcomeUnknown => Error::ConnectionLost,
         ServerError::Removed => Error::Removed,
+        ServerError::NotAClient => {
+            let reason = "the member does not know this client: its invite was revoked, or the cluster has dropped it; ask \
+                          for a new invite";
+            Error::NotAuthorized { reason: reason.into() }
+        }
+        ServerError::InviteExpired => Error::NotAuthorized {
+            reason: "the member refused: the shared invite has expired: ask for a new one".into(),
+        },
         ServerError::Elsewhere { reason } => Error::Network { reason: format!("the member cannot serve: {reason}") },
         ServerError::Compacted { oldest } => Error::Compacted { oldest },
         ServerError::Overloaded { limit } => Error::Overloaded { limit: usize::try_from(limit).unwrap_or(usize::MAX) },

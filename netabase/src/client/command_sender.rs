@@ -19,7 +19,7 @@ use super::SUBMITS_MAX;
 use super::ask::repeated_error;
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::client_message::{CommandStatus, Request, SETTLE_TIMEOUT, ServerError, Submitted};
+use crate::cluster::client_message::{Close, CommandStatus, Outcomes, SETTLE_TIMEOUT, ServerError, Submit, Submitted};
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};
@@ -130,10 +130,9 @@ impl CommandSender {
             let command_sender = Rc::clone(self);
             tasks::spawn_local(async move {
                 let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
-                let leases = command_sender.shared.ended_leases.take_at(member.peer);
                 let request =
-                    if leases.is_empty() { Request::Submit { commands } } else { Request::Commit { leases, commands } };
-                let mut answer = pin!(command_sender.shared.ask_until_silent(member.peer, &request, SUBMIT_TIMEOUT));
+                    Submit { commands, ended_leases: command_sender.shared.ended_leases.take_at(member.peer) };
+                let mut answer = pin!(command_sender.shared.ask_until_silent(member.peer, request, SUBMIT_TIMEOUT));
                 let answered = tokio::select! {
                     biased;
                     answer = &mut answer => Some(answer),
@@ -167,7 +166,7 @@ impl CommandSender {
         {
             let _question = self.questions.acquire().await;
             let _ask = self.shared.asks.acquire().await;
-            let answer = self.shared.ask_until_silent(member.peer, &Request::Outcomes { ticket }, SUBMIT_TIMEOUT).await;
+            let answer = self.shared.ask_until_silent(member.peer, Outcomes { ticket }, SUBMIT_TIMEOUT).await;
             // The member has taken the commands, so no refusal of this question shows that they did not happen.
             unsettled = self.on_answer(member, outgoing, answer.map_err(|_| RequestFailure::Lost));
         }
@@ -283,7 +282,7 @@ impl Shared {
     /// Ends the session of a client that stops. Otherwise the cluster keeps it until newer ones replace it.
     pub(super) async fn close_session(&self) {
         let Some(member) = lock(&self.session_member).take() else { return };
-        let _ = self.ask_peer::<()>(member, &Request::Close, CLOSE_TIMEOUT).await;
+        let _ = self.ask_peer(member, Close {}, None, CLOSE_TIMEOUT).await;
     }
 }
 

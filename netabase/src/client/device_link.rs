@@ -10,7 +10,7 @@ use super::ask::into_error;
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
 use crate::cluster::Invite;
-use crate::cluster::client_message::{Request, ServerError};
+use crate::cluster::client_message::{Scopes, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
 use crate::level::Level;
@@ -34,11 +34,7 @@ impl MemberLink for DeviceLink {
         let Ok(member) = time::timeout(SEARCH_TIME, self.0.member_for_scopes()).await else {
             return Err(self.0.why_no_member().unwrap_or(Error::ConnectionLost));
         };
-        let member = member?;
-        if self.0.network().level_with(member.peer) == Some(Level::FIRST) {
-            return Err(Error::Network { reason: "the member has no scopes: update the nodes first".to_owned() });
-        }
-        Ok(member)
+        member
     }
 
     fn dial_soon(&self) {
@@ -70,13 +66,13 @@ impl MemberLink for DeviceLink {
     }
 
     async fn ask(&self, member: CurrentMember, request: Bytes, wait: Duration) -> Result<Bytes> {
-        let request = Request::Scopes { waits: !wait.is_zero(), request };
+        let request = Scopes { waits: !wait.is_zero(), request };
         let answer = if wait.is_zero() {
-            let answer = self.0.ask_until_silent(member.peer, &request, SILENCE_MAX).await;
+            let answer = self.0.ask_until_silent(member.peer, request, SILENCE_MAX).await;
             self.0.leave_if_failed(member, &answer);
             answer
         } else {
-            self.0.ask(member, &request, wait + SILENCE_MAX).await
+            self.0.ask(member, request, wait + SILENCE_MAX).await
         };
         answer.map_err(|failure| match failure {
             RequestFailure::NotSent

@@ -1,6 +1,6 @@
 //! Why a request to a member has failed.
 
-use crate::cluster::client_message::{INVITE_EXPIRED, NOT_A_CLIENT, ServerError};
+use crate::cluster::client_message::ServerError;
 
 /// Why a request has no usable answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub(super) enum RequestFailure {
     NotSent,
     /// The member may have executed the request.
     Lost,
-    /// The member does not serve this client.
+    /// The member serves no request of this client at the moment.
     Refused(String),
     /// The member answered with an error.
     ServerError(ServerError),
@@ -18,13 +18,15 @@ pub(super) enum RequestFailure {
 impl RequestFailure {
     /// Returns whether the member will refuse every further request, whatever this client does.
     pub(super) fn is_permanent(&self) -> bool {
-        match self {
-            RequestFailure::Refused(reason) => reason == INVITE_EXPIRED || reason == NOT_A_CLIENT,
-            RequestFailure::ServerError(error) => {
-                matches!(error, ServerError::SchemaMismatch { .. } | ServerError::OtherCluster { .. })
-            }
-            RequestFailure::NotSent | RequestFailure::Lost => false,
-        }
+        matches!(
+            self,
+            RequestFailure::ServerError(
+                ServerError::NotAClient
+                    | ServerError::InviteExpired
+                    | ServerError::SchemaMismatch { .. }
+                    | ServerError::OtherCluster { .. }
+            )
+        )
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::failure::RequestFailure;
 use super::shared::{CurrentMember, Shared};
-use crate::cluster::client_message::{Request, ServerError, TokenHash, Watched};
+use crate::cluster::client_message::{ServerError, TokenHash, Watch, Watched};
 use crate::event::Start;
 use crate::network::ClusterId;
 use crate::schema::{IndexId, KeyChange, LazyKeys, Lookup, Plan, RecordId, RecordVtable};
@@ -118,8 +118,8 @@ impl KeyCheck {
         start: Start,
     ) -> Result<Option<Watched>, RequestFailure> {
         let wait_ms = if matches!(start, Start::Now | Start::At(_)) { 0 } else { CURRENT_WAIT_MS };
-        let request = Request::Watch { seen: shared.seen(), plan: Plan::all(self.record), log, start, wait_ms };
-        match shared.ask_unchanged::<Watched>(member, &request, shared.timeout).await {
+        let request = Watch { plan: Plan::all(self.record), log, start, wait_ms, follower: None };
+        match shared.ask_unchanged(member, request, shared.timeout).await {
             Ok(watched) => Ok(Some(watched).filter(|it| it.lagged.is_none() && log.is_none_or(|log| log == it.log))),
             Err(RequestFailure::ServerError(ServerError::Compacted { .. })) => Ok(None),
             Err(failure) => Err(failure),

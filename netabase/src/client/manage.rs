@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use libp2p::PeerId;
-use serde::de::DeserializeOwned;
 
 use super::ask::{RETRY_DELAY, ask_node, into_error};
 use super::failure::RequestFailure;
 use super::shared::Shared;
-use crate::cluster::client_message::{Request, ServerError};
-use crate::cluster::tool_message::{AdminRequest, Description, Health, ToolRequest};
+use crate::cluster::client_message::{Execute, Release, Request, ServerError, Source};
+use crate::cluster::rpc::{Head, Rpc};
+use crate::cluster::tool_message::{BACKUP_LEASE, Describe, Description, HasCheck, Health, Report, StuckRecords};
 use crate::error::{Error, Result};
-use crate::level::Level;
-use crate::network::Network;
-use crate::schema::RecordId;
+use crate::network::{Channel, Network};
+use crate::read::ReadKind as _;
+use crate::read::execute::HistoryStart;
+use crate::schema::{Plan, RecordId};
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// How long a node may take to report its health.
@@ -23,17 +25,36 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 impl Shared {
     pub(crate) async fn describe(&self) -> Result<Description> {
-        self.read(|| Request::Tool(ToolRequest::Describe)).await
+        self.read(Describe {}).await
+    }
+
+    pub(crate) async fn has_check(&self, record: RecordId) -> Result<bool> {
+        self.read(HasCheck { record }).await
+    }
+
+    /// Returns the records that the current member cannot convert. With rules for this client, it names none.
+    pub(crate) async fn stuck_at_member(&self) -> Result<Vec<StuckRecords>> {
+        match self.read(Report {}).await {
+            Err(Error::NotAuthorized { .. }) => Ok(Vec::new()),
+            health => health?.stuck.map_err(|error| into_error(RequestFailure::ServerError(error))),
+        }
     }
 
     pub(crate) async fn history_start_at(&self, member: PeerId, record: RecordId) -> Result<u64> {
-        let request = Request::Tool(ToolRequest::HistoryStart { record });
-        self.ask_peer(member, &request, self.timeout).await.map_err(into_error)
+        let request = Execute { source: Source::Newest, plan: Plan::all(record), read: HistoryStart {}.into() };
+        HistoryStart::output(ask_node(&self.network(), member, request, self.timeout).await.map_err(into_error)?.result)
+    }
+
+    /// Ends the backup of this client. Its thread waits for the answer before it ends.
+    pub(crate) fn end_backup(&self, member: PeerId) {
+        let payload = Request::from(Release { leases: vec![BACKUP_LEASE] }).encode(Head::default());
+        let answer = self.network().request(member, Channel::Client, payload, self.timeout);
+        *lock(&self.backup_release) = Some(Box::pin(async { drop(answer.await) }));
     }
 
     /// Sends a request to this member, once.
-    pub(crate) async fn ask_as_admin<T: DeserializeOwned>(&self, member: PeerId, request: AdminRequest) -> Result<T> {
-        let answer = self.ask_peer(member, &Request::Tool(ToolRequest::Admin(request)), ADMIN_TIMEOUT).await;
+    pub(crate) async fn ask_as_admin<R: Rpc>(&self, member: PeerId, request: R) -> Result<R::Reply> {
+        let answer = ask_node(&self.network(), member, request, ADMIN_TIMEOUT).await;
         answer.map_err(|failure| match failure {
             RequestFailure::Lost => Error::ConnectionLost,
             RequestFailure::NotSent => {
@@ -55,27 +76,10 @@ pub(crate) async fn ask_health(
         time::sleep(RETRY_DELAY).await;
     }
     let asked = time::now();
-    match ask_node(network, node, &Request::Tool(ToolRequest::Health), health_timeout(network, node)).await {
+    match ask_node(network, node, Report {}, health_timeout(network, node)).await {
         Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
         answer => Ok(answer.ok().map(|health| (health, time::now() - asked))),
     }
-}
-
-/// Asks a node for a list that exists from this protocol level on. Empty if the node has a lower level, or does not answer.
-pub(crate) async fn ask_list<T: DeserializeOwned>(
-    network: &Network,
-    node: PeerId,
-    level: Level,
-    request: ToolRequest,
-) -> Vec<T> {
-    // The node may have opened another connection since its last answer. Only a request shows the level on that one.
-    if network.level_with(node) == Some(Level::FIRST) {
-        let _ = ask_health(network, node, time::now()).await;
-    }
-    if network.level_with(node) < Some(level) {
-        return Vec::new();
-    }
-    ask_node(network, node, &Request::Tool(request), health_timeout(network, node)).await.unwrap_or_default()
 }
 
 /// The first request on a connection needs a round trip more, to open its stream.

@@ -56,7 +56,7 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use self::copy::CopyFiles;
 pub(crate) use self::erase::erase_copy;
 #[cfg(feature = "tools")]
-pub(crate) use self::manage::{ask_health, ask_list};
+pub(crate) use self::manage::ask_health;
 pub(crate) use self::read::MemberReader;
 pub(crate) use self::run::{EarlierRuns, Run, RunResult, used_after_return};
 pub(crate) use self::shared::Shared;

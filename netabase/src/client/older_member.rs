@@ -14,11 +14,10 @@ use bytes::Bytes;
 use super::failure::RequestFailure;
 use super::key_check::KeyCheck;
 use super::shared::{CurrentMember, Shared};
-use crate::cluster::client_message::{Read, Request, ServerError, WatchRequest};
+use crate::cluster::client_message::{NewestVersion, Request, ServerError, Watch};
 use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::Start;
-use crate::level::Level;
 use crate::schema::{After, Condition, IndexId, KeyChange, Plan, RecordId, RecordVtable, Selector};
 use crate::storage::not_in_index;
 use crate::sync::lock;
@@ -41,23 +40,12 @@ impl Shared {
         member: CurrentMember,
         request: &Request,
     ) -> Result<Option<Plan>, RequestFailure> {
-        let Some(plan) = request
-            .plan()
-            .filter(|plan| plan.version.is_some() || !plan.conditions.is_empty() || plan.reading.is_some())
-        else {
-            return Ok(None);
-        };
-        let level = self.network().level_with(member.peer).ok_or(RequestFailure::NotSent)?;
-        let reads_versions = level >= Level::THIRD;
+        let Some(plan) = request.plan() else { return Ok(None) };
 
         let mut translated = None;
-        if let Some((ours, stored)) = self.newer_than_stored(plan) {
+        if let Some((ours, _)) = self.newer_than_stored(plan) {
             // Boxed, so that the future of every request stays small.
-            let for_member = if reads_versions {
-                Box::pin(self.translate_if_older(member, request, plan, ours)).await
-            } else {
-                Box::pin(self.translate(member, request, plan, ours, stored)).await.map(Some)
-            };
+            let for_member = Box::pin(self.translate_if_older(member, request, plan, ours)).await;
             // The cluster may have switched meanwhile. Every member then reads the plan as it is.
             if self.newer_than_stored(plan).is_some() {
                 translated = for_member?;
@@ -67,15 +55,7 @@ impl Shared {
         if plan.conditions.iter().any(Condition::crosses_reference) {
             self.translate_targets(&mut translated.get_or_insert_with(|| plan.clone()).conditions);
         }
-        if level < Level::FOURTH && plan.reading.is_some() {
-            translated.get_or_insert_with(|| plan.clone()).reading = None;
-        }
-        if reads_versions {
-            return Ok(translated);
-        }
-        let mut plan = Plan { version: None, ..translated.unwrap_or_else(|| plan.clone()) };
-        remove_phrases(&mut plan.conditions);
-        Ok(Some(plan))
+        Ok(translated)
     }
 
     /// States the conditions at the other end of each reference in the stored version, if their indexes have the same keys there.
@@ -152,9 +132,7 @@ impl Shared {
             }
         }
 
-        let read = Read::Version { record: plan.record };
-        let question = Request::Read { seen: 0, linearizable: false, view: None, read };
-        let version = self.ask_unchanged(member, &question, self.timeout).await?;
+        let version = self.ask_unchanged(member, NewestVersion { record: plan.record }, self.timeout).await?;
         lock(&self.older_members.versions).insert(plan.record, (member, version));
         for_version(version).await
     }
@@ -172,14 +150,16 @@ impl Shared {
             let is_usable = match ours.counterpart(id, version).map(|counterpart| counterpart.change) {
                 Some(KeyChange::None) => true,
                 // Any later write may have other keys. So the watch gets all changes, and filters them.
-                _ if watches_changes(request) => return Ok(Plan::all(plan.record)),
+                _ if matches!(request, Request::Watch(Watch { start: Start::Now | Start::At(_), .. })) => {
+                    return Ok(Plan::all(plan.record));
+                }
                 Some(KeyChange::Possible) => {
                     if compared.is_none() {
                         let check = self.key_check(plan.record, ours, version);
                         compared = Some(check.catch_up(self, member).await?);
                     }
                     // Without a record, nothing shows that the keys of a transaction's own writes are equal.
-                    let needs_records = matches!(request, Request::Transact { .. });
+                    let needs_records = matches!(request, Request::StepPage(_));
                     compared.as_ref().is_some_and(|it| !it.changed.contains(&id) && (it.has_records || !needs_records))
                 }
                 Some(KeyChange::Declared) | None => false,
@@ -201,23 +181,6 @@ impl Shared {
         let new = || Arc::new(KeyCheck::new(record, ours, version));
         Arc::clone(lock(&self.older_members.key_checks).get_or_insert_with((record, version), new))
     }
-}
-
-fn watches_changes(request: &Request) -> bool {
-    let (Request::Watch { start, .. } | Request::Follow { watch: WatchRequest { start, .. }, .. }) = request else {
-        return false;
-    };
-    matches!(start, Start::Now | Start::At(_))
-}
-
-/// A member below protocol level 3 finds the letters of a phrase in any order.
-fn remove_phrases(conditions: &mut Vec<Condition>) {
-    conditions.retain_mut(|condition| {
-        if let Condition::Not(conditions) = condition {
-            remove_phrases(conditions);
-        }
-        !matches!(condition, Condition::Phrase(..))
-    });
 }
 
 fn earlier_id(id: IndexId, ours: &RecordVtable, version: u8) -> IndexId {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 
 use super::older_member::select_among;
 use super::read::MemberReader;
 use super::shared::Shared;
-use crate::cluster::client_message::{Confirmed, Request};
+use crate::cluster::client_message::{EndRemoval, MarkRemoval};
+use crate::cluster::rpc::Rpc;
 use crate::cluster::{MarkedRemoval, Roots};
 use crate::error::{Error, Result};
 use crate::schema::{After, Plan, Selector};
@@ -23,7 +23,7 @@ const SELECTED_BYTES_MAX: usize = 3 << 20;
 impl Shared {
     pub(crate) async fn mark_removal(self: &Arc<Self>, roots: Roots) -> Result<MarkedRemoval> {
         let Roots::Query(plan) = &roots else { return self.mark_at_member(&roots).await };
-        self.check_plan(plan)?;
+        plan.check_parts()?;
         match self.mark_at_member(&roots).await {
             Err(error) => self.mark_selected(plan, error).await,
             marked => marked,
@@ -60,18 +60,15 @@ impl Shared {
     }
 
     async fn mark_at_member(&self, roots: &Roots) -> Result<MarkedRemoval> {
-        let (applied, marked) = self.ask_patiently(|| Request::MarkRemoval { roots: roots.clone() }).await?;
-        self.raise_seen_round(applied);
-        Ok(marked)
+        Ok(self.see(self.ask_patiently(MarkRemoval { roots: roots.clone() }).await?))
     }
 
     pub(crate) async fn end_removal(&self, ticket: Ticket) -> Result<()> {
-        let Confirmed { applied } = self.ask_patiently(|| Request::EndRemoval { seen: self.seen(), ticket }).await?;
-        self.raise_seen_round(applied);
+        self.raise_seen_round(self.ask_patiently(EndRemoval { ticket }).await?);
         Ok(())
     }
 
-    async fn ask_patiently<T: DeserializeOwned>(&self, request: impl Fn() -> Request) -> Result<T> {
+    async fn ask_patiently<R: Rpc>(&self, request: R) -> Result<R::Reply> {
         self.read_within(ANSWER_TIMEOUT, request).await.map_err(|failure| self.read_error(failure))
     }
 }

@@ -4,8 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use super::shared::{CurrentMember, Shared};
-use crate::cluster::client_message::{Request, Welcome};
-use crate::level::Level;
+use crate::cluster::client_message::{Request, Rest, Welcome};
 use crate::tasks::time::{self, Instant};
 
 const HELLO_EVERY: Duration = Duration::from_millis(500);
@@ -18,18 +17,18 @@ const REFUSED_REST_MAX: Duration = Duration::from_secs(30);
 impl Shared {
     /// `patience` is how long an answer may take.
     pub(super) async fn next_greeting(&self, member: CurrentMember, last: &Welcome, patience: Duration) {
-        if self.copy.get().is_none() || last.leader.is_none() || !self.member_supports(Level::FOURTH) {
+        if self.copy.get().is_none() || last.leader.is_none() {
             return time::sleep(HELLO_EVERY).await;
         }
 
         let (began, news) = (Instant::now(), last.news());
         loop {
             let wait = (began.elapsed() / REST_PARTS).clamp(HELLO_EVERY, REST_MAX);
-            let request = Request::Rest { news, wait_ms: wait.as_millis() as u32 };
+            let request = Rest { news, wait_ms: wait.as_millis() as u32 };
             let has_news = tokio::select! {
                 biased;
                 () = self.request_is_late.notified() => return,
-                has_news = self.ask_unchanged(member, &request, wait + patience) => has_news,
+                has_news = self.ask_unchanged(member, request, wait + patience) => has_news,
             };
             if has_news != Ok(false) {
                 return time::sleep_until(began + HELLO_EVERY).await;
@@ -47,7 +46,7 @@ impl Shared {
 
     /// Ends the rest while this answer is late.
     pub(super) async fn expect<T>(&self, request: &Request, answer: impl Future<Output = T>) -> T {
-        let is_prompt = !matches!(request, Request::Hello(_) | Request::LastingHello(_) | Request::Cancellable { .. });
+        let is_prompt = !matches!(request, Request::Hello(_));
         let mut answer = pin!(answer);
         while is_prompt && self.copy.get().is_some() {
             match time::timeout(HELLO_EVERY, &mut answer).await {

@@ -33,13 +33,12 @@ use self::steps::SentWrites;
 use self::waiting_reads::{Bundle, Found, WaitingRead, WaitingReads, Wanted};
 use super::nesting::is_nested;
 use super::older_member::select_among;
-use super::read::{first_keys, rest};
+use super::read::first_keys;
 use super::shared::Shared;
-use crate::cluster::client_message::{Noted, Page, Step, TRANSACTION_LIFETIME};
+use crate::cluster::client_message::{Conclude, DependOnType, Noted, TRANSACTION_LIFETIME};
 use crate::command::{Read, Refusal, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::machine::explain_changed_index;
 use crate::memory::Part;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
@@ -176,10 +175,7 @@ impl Run {
         // A member with the old program cannot tell which concurrent writes fall into the range.
         if self.shared.may_change_keys(&plan) {
             lock(&self.state).check_running()?;
-            self.shared.member_until(time::now() + self.shared.timeout).await?;
-            if self.shared.member_supports(Level::THIRD) {
-                self.step::<()>(Step::DependOnType { record: plan.record }).await?;
-            }
+            self.step(|writes| DependOnType { writes, record: plan.record }).await?;
         }
 
         let error = match self.query_at_member(plan.clone()).await {
@@ -192,16 +188,15 @@ impl Run {
     }
 
     async fn query_at_member(&self, mut plan: Plan) -> Result<Vec<Bytes>> {
-        self.shared.check_plan(&plan)?;
+        plan.check_parts()?;
         let mut all = Vec::new();
         loop {
             let found = self.read(Wanted::Page(Box::new(plan.clone()))).await?;
-            let Found::Page(Page { values, next, .. }) = found else { return Err(self.run_again()) };
-            plan = rest(plan, values.len(), &next);
-            all.extend(values);
-            if next.is_none() {
-                return Ok(all);
-            }
+            let Found::Page(page) = found else { return Err(self.run_again()) };
+            let rest = page.rest_of(plan);
+            all.extend(page.rows);
+            let Some(rest) = rest else { return Ok(all) };
+            plan = rest;
         }
     }
 
@@ -230,7 +225,7 @@ impl Run {
         }
 
         if needed && !lock(&self.state).again {
-            match self.step::<Bytes>(Step::Conclude).await {
+            match self.step(|writes| Conclude { writes }).await {
                 Ok(notes) => {
                     // This step has ended the lease.
                     self.sent_writes.lock().await.member = None;

@@ -19,16 +19,15 @@ use super::own_marks::OwnMarks;
 use super::token::Token;
 use super::write_slots::WriteSlots;
 use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
-use crate::cluster::client_message::{Hello, Permission, Request, TokenHash, Welcome};
+use crate::cluster::client_message::{AtRound, Hello, Permission, TokenHash, Welcome};
 use crate::cluster::{ErrorFactory, Event, Round, Submitter};
 use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::EventualStore;
-use crate::level::Level;
 use crate::memory::Memory;
 use crate::network::Network;
-use crate::schema::{Catalog, Plan, RecordId};
+use crate::schema::{Catalog, RecordId};
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
@@ -57,7 +56,7 @@ pub(crate) struct Shared {
     link: Mutex<Link>,
     /// Identifies the user, for the rules of the cluster.
     pub(super) token: Token,
-    pub(super) has_stored_key: bool,
+    has_stored_key: bool,
     pub(crate) catalog: Catalog,
     pub(crate) submitter: Arc<Submitter>,
     /// How long a call waits for an answer.
@@ -171,6 +170,12 @@ impl Shared {
         self.seen.fetch_max(round, Ordering::AcqRel);
     }
 
+    /// Returns the result. Later reads are at least as new.
+    pub(super) fn see<T>(&self, AtRound { applied, result }: AtRound<T>) -> T {
+        self.raise_seen_round(applied);
+        result
+    }
+
     /// Returns whether this client has a copy of the records of a type.
     pub(crate) fn stores(&self, record: RecordId) -> bool {
         self.copy.get().zip(self.catalog.record(record)).is_some_and(|(copy, vtable)| copy.stores(vtable))
@@ -210,48 +215,10 @@ impl Shared {
         eventual.or_else(|| self.active(record))
     }
 
-    /// Fails if the protocol level of the member is too low for the plan.
-    pub(super) fn check_plan(&self, plan: &Plan) -> Result<()> {
-        plan.check_parts()?;
-        if plan.group_order.is_some() && !self.member_supports(Level::FIFTH) {
-            let reason = "the member lacks `order_groups_by`: update the nodes first".to_owned();
-            return Err(Error::InvalidCall { call: "query", reason });
-        }
-        if plan.needs_fourth_level() && !self.member_supports(Level::FOURTH) {
-            let reason = "the member lacks totals, `then_by` and `referred_by`: update the nodes first".to_owned();
-            return Err(Error::InvalidCall { call: "query", reason });
-        }
-        if plan.needs_third_level() && !self.member_supports(Level::THIRD) {
-            let reason =
-                "the member lacks `any_of`, `matching`, `order_by` and `offset`: update the nodes first".to_owned();
-            return Err(Error::InvalidCall { call: "query", reason });
-        }
-        if plan.conditions.is_empty() { Ok(()) } else { self.check_member_level() }
-    }
-
-    /// Returns `false` if the current member is known to have a lower protocol level.
-    pub(crate) fn member_supports(&self, level: Level) -> bool {
-        let ConnectionState::At(member) = *self.connection.borrow() else { return true };
-        self.network().level_with(member.peer).is_none_or(|supported| supported >= level)
-    }
-
-    /// Fails if the member has the first protocol level.
-    pub(super) fn check_member_level(&self) -> Result<()> {
-        if self.member_supports(Level::SECOND) {
-            return Ok(());
-        }
-        let reason = "the member lacks conditions, groups and removal by query: update the nodes first".to_owned();
-        Err(Error::InvalidCall { call: "query", reason })
-    }
-
-    pub(super) fn hello(&self) -> Request {
-        self.hello_with(self.token.text())
-    }
-
-    pub(super) fn hello_with(&self, token: String) -> Request {
+    pub(super) fn hello(&self, token: String) -> Hello {
         let scoped = self.mismatch().and_then(|_| self.catalog.only(|vtable| vtable.scope.is_some()));
         let schema = scoped.as_ref().unwrap_or(&self.catalog).summary();
-        Request::Hello(Hello { cluster: self.target().cluster, schema, token })
+        Hello { cluster: self.target().cluster, schema, token, has_stored_key: self.has_stored_key }
     }
 
     pub(super) fn is_device(&self) -> bool {

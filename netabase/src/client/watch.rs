@@ -23,20 +23,18 @@ use super::WATCHES_MAX;
 use super::ask::into_error;
 use super::failure::RequestFailure;
 use super::shared::Shared;
-use crate::cluster::client_message::{Follower, Request, ServerError, TokenHash, WatchRequest, Watched, WatchedChange};
+use crate::cluster::client_message::{Follower, ServerError, TokenHash, Watch as WatchRequest, Watched};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
-use crate::level::Level;
 use crate::network::ClusterId;
+use crate::read::execute::PlacedChange;
 use crate::schema::{Plan, Selector};
 use crate::storage::{Change, ChangePosition};
 use crate::sync::lock;
-use crate::tasks::time::{self, Instant};
+use crate::tasks::time;
 
-/// A request waits at the member for a change as long as its watch has run, within these limits. A member of protocol level 1
-/// cannot cancel requests, so those of short watches must end soon by themselves.
-const WAIT_MIN: Duration = Duration::from_millis(100);
+/// How long a request waits at the member for a change.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How much longer its answer may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +66,6 @@ pub(crate) struct Watch {
     follower: Follower,
     /// The token of the client when `asking` began.
     token: TokenHash,
-    started: Instant,
     ended: bool,
     _slot: OwnedSemaphorePermit,
 }
@@ -81,15 +78,15 @@ impl Watch {
     /// [`Error::Compacted`] if the requested changes are no longer kept; [`Error::Overloaded`] if there are too many
     /// watches.
     pub(crate) async fn begin(shared: Arc<Shared>, plan: Plan, log: Option<ClusterId>, start: Start) -> Result<Watch> {
-        shared.check_plan(&plan)?;
+        plan.check_parts()?;
         let slot = Arc::clone(&shared.watches).try_acquire_owned();
         let slot = slot.map_err(|_| Error::Overloaded { limit: WATCHES_MAX })?;
         let token = shared.token.hash();
         let follower = Follower { id: entropy::bytes(), notices: 0, token: None };
-        let first = WatchRequest { seen: 0, plan: plan.clone(), log, start: start.clone(), wait_ms: 0 };
-        let ask = || request(&shared, first.clone(), follower);
+        let first =
+            WatchRequest { plan: plan.clone(), log, start: start.clone(), wait_ms: 0, follower: Some(follower) };
         let selector = own_selector(&shared, &plan)?;
-        let watched: Watched = shared.read(ask).await?;
+        let watched = shared.read(first).await?;
         let mut watch = Watch {
             shared,
             plan,
@@ -100,7 +97,6 @@ impl Watch {
             asking: None,
             follower,
             token,
-            started: time::now(),
             ended: false,
             _slot: slot,
         };
@@ -134,16 +130,15 @@ impl Watch {
                 return Poll::Ready(None);
             }
             let asking = self.asking.get_or_insert_with(|| {
-                let wait = (time::now() - self.started).clamp(WAIT_MIN, WAIT_MAX);
-                let wait_ms = if is_checked { u32::try_from(wait.as_millis()).unwrap_or(u32::MAX) } else { 0 };
+                let wait_ms = if is_checked { WAIT_MAX.as_millis() as u32 } else { 0 };
                 let watch = WatchRequest {
-                    seen: 0,
                     plan: self.plan.clone(),
                     log: Some(self.log),
                     start: self.next.clone(),
                     wait_ms,
+                    follower: Some(self.follower),
                 };
-                Box::pin(ask(Arc::clone(&self.shared), watch, self.follower))
+                Box::pin(ask(Arc::clone(&self.shared), watch))
             });
             let answer = ready!(asking.as_mut().poll(cx));
             self.asking = None;
@@ -218,8 +213,8 @@ impl Watch {
         change.values().any(|value| matches!(selector.position(&change.key, value), Ok(Some(_))))
     }
 
-    fn event(&self, change: WatchedChange) -> Event {
-        let WatchedChange { place, round, key, before, after } = change;
+    fn event(&self, change: PlacedChange) -> Event {
+        let PlacedChange { place, round, key, before, after } = change;
         Event { place, round, change: Arc::new(Change { record: self.plan.record, key, before, after }) }
     }
 }
@@ -231,18 +226,8 @@ fn own_selector(shared: &Shared, plan: &Plan) -> Result<Option<Box<Selector>>> {
     vtable.map(|vtable| Selector::new(plan, vtable).map(Box::new)).transpose()
 }
 
-/// Returns the request for the current member, with the round that the client has seen by now.
-fn request(shared: &Shared, watch: WatchRequest, follower: Follower) -> Request {
-    let seen = shared.seen();
-    if shared.member_supports(Level::THIRD) {
-        return Request::Follow { watch: WatchRequest { seen, ..watch }, follower };
-    }
-    let WatchRequest { plan, log, start, wait_ms, .. } = watch;
-    Request::Watch { seen, plan, log, start, wait_ms }
-}
-
 /// Asks one member after the other, for as long as an outage takes.
-async fn ask(shared: Arc<Shared>, watch: WatchRequest, follower: Follower) -> Asked {
+async fn ask(shared: Arc<Shared>, watch: WatchRequest) -> Asked {
     let mut lacking = Vec::new();
     loop {
         let member = match time::timeout(shared.timeout, shared.member()).await {
@@ -254,8 +239,7 @@ async fn ask(shared: Arc<Shared>, watch: WatchRequest, follower: Follower) -> As
                 _ => continue,
             },
         };
-        let request = request(&shared, watch.clone(), follower);
-        let answer = shared.ask(member, &request, WAIT_MAX + ANSWER_TIMEOUT).await;
+        let answer = shared.ask(member, watch.clone(), WAIT_MAX + ANSWER_TIMEOUT).await;
         if lacks_changes(&answer) && !lacking.contains(&member.peer) {
             lacking.push(member.peer);
             if is_kept_elsewhere(&shared, &watch, &lacking).await {
@@ -286,16 +270,15 @@ fn lacks_changes(answer: &Result<Watched, RequestFailure>) -> bool {
 
 /// Returns whether another member can continue the watch. A move without need would interrupt the other calls of the client.
 async fn is_kept_elsewhere(shared: &Shared, watch: &WatchRequest, lacking: &[PeerId]) -> bool {
-    let WatchRequest { plan, log, start, .. } = watch.clone();
-    if log != Some(shared.target().cluster) {
+    if watch.log != Some(shared.target().cluster) {
         return false;
     }
 
-    let request = &Request::Watch { seen: shared.seen(), plan, log, start, wait_ms: 0 };
+    let request = &WatchRequest { wait_ms: 0, follower: None, ..watch.clone() };
     let has_changes = |peer| async move {
         // The history of a member without a leader may only be older.
         shared.greet_peer(peer, ANSWER_TIMEOUT).await.is_ok_and(|welcome| welcome.leader.is_some())
-            && shared.ask_peer::<Watched>(peer, request, ANSWER_TIMEOUT).await.is_ok_and(|it| it.lagged.is_none())
+            && shared.ask_peer(peer, request.clone(), None, ANSWER_TIMEOUT).await.is_ok_and(|it| it.lagged.is_none())
     };
     let mut others = lock(&shared.members).clone();
     others.retain(|peer| !lacking.contains(peer) && shared.network().is_connected(*peer));

@@ -7,20 +7,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use libp2p::PeerId;
-use serde::de::DeserializeOwned;
 
 use super::ask::{RETRY_DELAY, into_error};
 use super::failure::RequestFailure;
 use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::Round;
-use crate::cluster::client_message::{Read, Request, ServerError, ValueHash, WriteId};
-use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
+use crate::cluster::client_message::{
+    IsRemovable, ReadText, RemoveEventual, SaveText, SentBasis, ServerError, WriteEventual, WriteId,
+};
+use crate::cluster::rpc::Rpc;
+use crate::command::{Applied, Refusal, RequestId, Write};
 use crate::error::{Error, Result};
-use crate::eventual::{Basis, MERGED_BYTES_MAX, RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved};
-use crate::level::Level;
-use crate::schema::merge::{self, Stamp, StampChange, StampSource};
+use crate::eventual::{Basis, MERGED_BYTES_MAX, RecordVersion, TextField, TextRead, TextSave, TextSaved};
+use crate::schema::merge::{Stamp, StampChange, StampSource};
 use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
 use crate::tasks::time;
@@ -33,47 +32,27 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Shared {
-    /// Makes a write to an eventually consistent record. A member of protocol level 3 detects the repetition of a `request`.
+    /// Makes a write to an eventually consistent record. The member detects the repetition of a `request`.
     ///
     /// # Errors
     /// [`Error::ConnectionLost`] or [`Error::Timeout`] if a member has received the write and its answer is lost.
     pub(crate) async fn write(&self, request: Option<RequestId>, basis: Basis, write: Write) -> Result<Applied> {
         self.check_write(write.record(), write.payload_bytes(), self.record_bytes_max() + MERGED_BYTES_MAX)?;
 
-        let mut outcome = self.send_on(request, &basis, &write).await?;
-        if outcome.is_none() && basis.may_undo_removal() {
-            // A member of 0.1.3 has taken the basis for the hash of another value, and has changed nothing.
-            outcome = self.send_on(request, &Basis::Nothing, &write).await?;
-        }
-        let applied = match (outcome, basis) {
-            (Some(outcome), _) => outcome.map_err(|refusal| refusal.into_error(&self.catalog))?,
-            (None, Basis::Stored(_)) => return Err(Error::Conflict),
-            // The member breaks the protocol.
-            (None, _) => return Err(Error::ConnectionLost),
+        let basis = match basis {
+            Basis::Nothing => SentBasis::Nothing,
+            Basis::Stored(value) => SentBasis::Stored(blake3::hash(&value).into()),
+            Basis::EarlierRead => SentBasis::EarlierRead,
+            Basis::Edit(edited) => SentBasis::Edit(edited),
         };
+        let message = |id| WriteEventual { id, request, basis, write: self.for_member(&write) };
+        let outcome = self.send_write(write.payload_bytes(), message).await?;
+        let applied = outcome.map_err(|refusal| refusal.into_error(&self.catalog))?;
 
         if let Some((change, member)) = applied.number.zip(self.used_member()) {
             lock(&self.own_marks).add(StampChange::from(change).mark, member);
         }
         Ok(applied)
-    }
-
-    /// Returns `None` if the member has another value than that of the basis.
-    async fn send_on(&self, request: Option<RequestId>, basis: &Basis, write: &Write) -> Result<Option<Outcome>> {
-        let replaces = || self.hash_for_member(basis, write);
-        let message = |id| match request.filter(|_| self.member_supports(Level::THIRD)) {
-            Some(request) => Request::WriteOnce { id, request, replaces: replaces(), write: self.for_member(write) },
-            None => Request::Write { id, replaces: replaces(), write: self.for_member(write) },
-        };
-
-        let record = write.record();
-        let is_merged = self.catalog.record(record).is_some_and(|vtable| vtable.merged.is_some());
-        if is_merged && write.value().is_some_and(|value| Stamp::of(value).only_asks()) {
-            // An older member gets no stamp, and would store the record.
-            let answer = self.send_write(Level::FIFTH, write.payload_bytes(), message).await?;
-            return Ok(answer.unwrap_or(Some(Err(Refusal::AlreadyExists { record }))));
-        }
-        self.send_write(Level::FIRST, write.payload_bytes(), message).await.map(Option::flatten)
     }
 
     /// Adjusts the stamp of a write to the current member.
@@ -83,10 +62,7 @@ impl Shared {
             && self.catalog.record(*record).is_some_and(|vtable| vtable.merged.is_some())
         {
             let stamp = Stamp::of(value);
-            if !self.member_supports(Level::FIFTH) {
-                // It would take the stamp for a merged field.
-                *value = merge::without_stamp(value);
-            } else if *stamp.source() == StampSource::Marks
+            if *stamp.source() == StampSource::Marks
                 && self.used_member().is_some_and(|member| lock(&self.own_marks).has_other_member(&stamp, member))
             {
                 *value = stamp.with_source(StampSource::OtherMember).attach(value);
@@ -102,38 +78,15 @@ impl Shared {
         }
     }
 
-    /// A message has each basis in the place of the hash of a stored value. No value is empty.
-    fn hash_for_member(&self, basis: &Basis, write: &Write) -> Option<ValueHash> {
-        match basis {
-            Basis::Nothing => None,
-            Basis::Stored(value) => Some(blake3::hash(value).into()),
-            Basis::Edit(edited) if self.member_supports(Level::FIFTH) => Some(edited.to_mark()),
-            // An older member refuses an insert with a basis, and stores all fields of a put.
-            Basis::Edit(_) if matches!(write, Write::Insert { .. }) => None,
-            Basis::Edit(_) | Basis::EarlierRead => Some(blake3::hash(&[]).into()),
-        }
-    }
-
     pub(crate) async fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> Result<TextRead> {
-        self.member_until(time::now() + self.timeout).await?;
-        if !self.member_supports(Level::SIXTH) {
-            return Err(self.lacks_editors(&field));
-        }
-        let read = Read::Text { field, last };
-        self.read_long(|| Request::Read { seen: self.seen(), linearizable: false, view: None, read: read.clone() })
-            .await
+        self.read_long(ReadText { field, last }).await
     }
 
     pub(crate) async fn save_text(&self, request: Option<RequestId>, save: TextSave) -> Result<TextSaved> {
         let bytes = save.edits.bytes();
         self.check_write(save.field.record, bytes, MERGED_BYTES_MAX)?;
-        let message = |id| Request::SaveText { id, request, save: save.clone() };
-        let outcome: Option<TextOutcome> = self.send_write(Level::SIXTH, bytes, message).await?;
-        outcome.ok_or_else(|| self.lacks_editors(&save.field))?.map_err(|refusal| refusal.into_error(&self.catalog))
-    }
-
-    fn lacks_editors(&self, field: &TextField) -> Error {
-        Error::UpgradePending { record: self.name_of(field.record), active: None }
+        let message = |id| SaveText { id, request, save: save.clone() };
+        self.send_write(bytes, message).await?.map_err(|refusal| refusal.into_error(&self.catalog))
     }
 
     fn check_write(&self, record: RecordId, bytes: usize, bytes_max: usize) -> Result<()> {
@@ -150,49 +103,29 @@ impl Shared {
         self.catalog.record(record).map(|vtable| vtable.name.to_owned()).unwrap_or_default()
     }
 
-    /// Fails if the rules refuse the removal of a record that the plan selects. A member below protocol level 3 cannot tell.
+    /// Fails if the rules refuse the removal of a record that the plan selects.
     pub(crate) async fn check_removable(&self, plan: &Plan) -> Result<()> {
-        if !self.member_supports(Level::THIRD) {
-            return Ok(());
-        }
-        let read = Read::Removable { plan: plan.clone() };
-        let request = || Request::Read { seen: self.seen(), linearizable: false, view: None, read: read.clone() };
-        let (_, is_removable): (Round, bool) = self.read_long(request).await?;
+        let is_removable = self.read_long(IsRemovable { plan: plan.clone() }).await?;
         if is_removable { Ok(()) } else { Err(Refusal::NotAllowed { record: plan.record }.into_error(&self.catalog)) }
     }
 
-    /// Removes those of these records that the plan still selects, and counts them in `removed`, also before an error. A member
-    /// below protocol level 3 removes all of them, one by one.
+    /// Removes those of these records that the plan still selects, and counts them in `removed`.
     pub(crate) async fn remove_selected(&self, plan: &Plan, keys: Vec<Bytes>, removed: &mut u64) -> Result<()> {
         let bytes = keys.iter().map(Bytes::len).sum();
-        let request = |id| Request::Remove { id, plan: plan.clone(), keys: keys.clone() };
-        if let Some(outcome) = self.send_write::<Option<Outcome>>(Level::THIRD, bytes, request).await?.flatten() {
-            *removed += outcome.map_err(|refusal| refusal.into_error(&self.catalog))?.number.unwrap_or(0);
-            return Ok(());
-        }
-
-        let remove = |key| self.write(None, Basis::Nothing, Write::Remove { record: plan.record, key });
-        let outcomes = join_all(keys.into_iter().map(remove)).await;
-        *removed += outcomes.iter().flatten().filter(|applied| applied.existed).count() as u64;
-        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
+        let request = |id| RemoveEventual { id, plan: plan.clone(), keys: keys.clone() };
+        let outcome = self.send_write(bytes, request).await?;
+        *removed += outcome.map_err(|refusal| refusal.into_error(&self.catalog))?.number.unwrap_or(0);
+        Ok(())
     }
 
-    /// Sends a request with `bytes` of keys and values. Returns `None` without a change if the member lacks `level`.
-    async fn send_write<T: DeserializeOwned>(
-        &self,
-        level: Level,
-        bytes: usize,
-        request: impl Fn(WriteId) -> Request,
-    ) -> Result<Option<T>> {
+    /// Sends a request with `bytes` of keys and values.
+    async fn send_write<R: Rpc>(&self, bytes: usize, request: impl Fn(WriteId) -> R) -> Result<R::Reply> {
         let slot = self.write_slots.take().await?;
         let _sent = self.write_slots.reserve(bytes).await?;
         let sending = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
         let deadline = time::now() + self.timeout + sending;
         loop {
             let member = self.member_until(deadline).await?;
-            if !self.member_supports(level) {
-                return Ok(None);
-            }
             let answer = tokio::select! {
                 biased;
                 answer = self.ask_until_answered(member, slot.next_id(), ANSWER_TIMEOUT + sending, &request) => answer,
@@ -205,7 +138,7 @@ impl Shared {
                 return Err(error());
             }
             match answer {
-                Ok(answer) => return Ok(Some(answer)),
+                Ok(answer) => return Ok(answer),
                 Err(failure) if self.is_retryable(member, &failure) && time::now() < deadline => {}
                 Err(failure) => return Err(into_error(failure)),
             }
@@ -215,16 +148,16 @@ impl Shared {
 
     /// Sends a write to a member, again and again until the member answers. An error means that the member has not made the
     /// write, unless the error itself says something else.
-    async fn ask_until_answered<T: DeserializeOwned>(
+    async fn ask_until_answered<R: Rpc>(
         &self,
         member: CurrentMember,
         mut id: WriteId,
         timeout: Duration,
-        request: impl Fn(WriteId) -> Request,
-    ) -> Result<T, RequestFailure> {
-        let plan = self.plan_for(member, &request(id)).await?;
+        request: impl Fn(WriteId) -> R,
+    ) -> Result<R::Reply, RequestFailure> {
+        let plan = self.plan_for(member, &request(id).into()).await?;
         loop {
-            let answer = self.ask_peer(member.peer, &request(id).with_plan(plan.clone()), timeout).await;
+            let answer = self.ask_peer(member.peer, request(id), plan.clone(), timeout).await;
             let is_lost = match &answer {
                 Err(RequestFailure::NotSent) => id.repeated,
                 Err(failure) if failure.is_permanent() => id.repeated,

@@ -15,7 +15,6 @@ use crate::command::{
     RequestOwner, Transaction, TurnRequest, Write, entry_bytes_max, single_command_body_bytes,
 };
 use crate::error::Error;
-use crate::level::Level;
 use crate::rights::{Access, Completion, GuardedTransaction};
 use crate::schema::{RecordId, ValueVersion};
 use crate::storage::KEPT_NUMBER_MAX;
@@ -35,14 +34,6 @@ impl Authorizer<'_> {
         let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
         let has_notes =
             matches!(&command, Command::Execute { action: Action::Transact(it), .. } if it.needs_fifth_level());
-        if has_notes && self.parts.replica.versions().level() < Level::FIFTH {
-            return Err(ServerError::Behind);
-        }
-
-        let is_bulk = matches!(&command, Command::Execute { action: Action::Transact(it), .. } if it.is_bulk);
-        if is_bulk && self.parts.replica.versions().level() < Level::SIXTH {
-            return Err(ServerError::Behind);
-        }
         let notes_bytes = if has_notes { Transaction::NOTES_BYTES_MAX } else { 0 };
         let is_too_large = |command: &EncodedCommand, bytes_max: usize| {
             single_command_body_bytes(command.as_bytes().len()) > bytes_max + notes_bytes
@@ -52,7 +43,7 @@ impl Authorizer<'_> {
         }
 
         let unread = command.writes().iter().find_map(|write| self.parts.unread(&client.access, write));
-        if let Some(refusal) = unread.or_else(|| self.refuse_unsupported(&client.access, &command)) {
+        if let Some(refusal) = unread.or_else(|| self.refuse_numbers(&client.access, &command)) {
             return Ok((name, Err(refusal)));
         }
 
@@ -69,15 +60,11 @@ impl Authorizer<'_> {
             }
         });
 
-        let with_owner = if self.has_owners() { bytes_max + size_of::<Login>() } else { bytes_max };
+        let with_owner = bytes_max + size_of::<Login>();
         if authorized.as_ref().is_ok_and(|command| is_too_large(command, with_owner)) {
             return Ok((name, Err(Refusal::TooLarge { record, bytes_max: bytes_max as u64 })));
         }
         Ok((name, authorized))
-    }
-
-    fn has_owners(&self) -> bool {
-        self.parts.replica.versions().level() >= Level::FOURTH
     }
 
     /// Returns `None` for a command that no handle sends.
@@ -94,12 +81,12 @@ impl Authorizer<'_> {
     fn name_owner(&self, command: &mut Command) -> bool {
         let access = &self.client.access;
         match command {
-            Command::Open { nonce } if self.has_owners() => {
+            Command::Open { nonce } => {
                 *command = Command::OpenSecret { nonce: *nonce, user: access.user().map(OwnerId::tag) };
                 true
             }
             Command::Execute { action: Action::Transact(transaction), .. } => {
-                let owner = if self.has_owners() { RequestOwner::of(access.login()) } else { RequestOwner::Unknown };
+                let owner = RequestOwner::of(access.login());
                 Arc::make_mut(transaction).names_mut().for_each(|name| name.owner = owner);
                 transaction.names().next().is_some()
             }
@@ -107,27 +94,19 @@ impl Authorizer<'_> {
         }
     }
 
-    /// Refuses a command that a node could not read, or that takes numbers without the right to do so.
-    fn refuse_unsupported(&self, access: &Access, command: &Command) -> Option<Refusal> {
+    /// Refuses a command that takes numbers without the right to do so.
+    fn refuse_numbers(&self, access: &Access, command: &Command) -> Option<Refusal> {
         let Command::Execute { action, .. } = command else { return None };
-        let needs_third_level = command.writes().iter().find(|write| !write.is_plain());
-        if let Some(write) = needs_third_level.filter(|_| self.parts.replica.versions().level() < Level::THIRD) {
-            return Some(Refusal::UnknownRecord { record: write.record() });
-        }
-
         match action {
-            Action::TakeNumber(record) => self.refuse_number(access, *record, Level::SECOND),
+            Action::TakeNumber(record) => self.refuse_number(access, *record),
             Action::Numbers(NumbersCommand { record, step: NumbersStep::Skip { last } })
                 if !access.is_unlimited() || *last > KEPT_NUMBER_MAX =>
             {
                 Some(Refusal::NotAllowed { record: *record })
             }
-            Action::Numbers(command) => self.refuse_number(access, command.record, Level::THIRD),
+            Action::Numbers(command) => self.refuse_number(access, command.record),
             Action::Transact(transaction) => transaction.reads.iter().find_map(|read| match read {
-                Read::NextNumber { record, .. } => self.refuse_number(access, *record, Level::THIRD),
-                Read::WholeType { record, .. } if self.parts.replica.versions().level() < Level::THIRD => {
-                    Some(Refusal::UnknownRecord { record: *record })
-                }
+                Read::NextNumber { record, .. } => self.refuse_number(access, *record),
                 _ => None,
             }),
             _ => None,
@@ -143,7 +122,7 @@ impl Authorizer<'_> {
         }
 
         let is_closed = |read: &Read| !self.client.access.may_use(read.record());
-        if transaction.reads.iter().any(is_closed) && self.parts.replica.versions().level() >= Level::FIFTH {
+        if transaction.reads.iter().any(is_closed) {
             let queue = transaction.turn.map_or(0, |turn| turn.queue);
             Arc::make_mut(transaction).turn = Some(TurnRequest { queue, hold_ms: 0, renewable: None });
         }
@@ -155,9 +134,9 @@ impl Authorizer<'_> {
         known.is_some_and(|(stored, newest)| stored.floor < newest.version)
     }
 
-    fn refuse_number(&self, access: &Access, record: RecordId, level: Level) -> Option<Refusal> {
+    fn refuse_number(&self, access: &Access, record: RecordId) -> Option<Refusal> {
         let is_generated = self.parts.catalog.record(record).is_some_and(|vtable| vtable.generated);
-        if !is_generated || self.parts.replica.versions().level() < level {
+        if !is_generated {
             return Some(Refusal::UnknownRecord { record });
         }
         (!access.may_write_any(record)).then_some(Refusal::NotAllowed { record })
@@ -217,7 +196,7 @@ impl Authorizer<'_> {
 
             // The rules come first: the other refusal would reveal something about a record that they hide.
             let forbidden = match seen.forbidden(&self.parts.write_rules, vtable, &write) {
-                // An error would also fail the other commands of the request. Each release reports this as `UpgradePending`.
+                // An error would also fail the other commands of the request. The client reports this as `UpgradePending`.
                 Err(Error::MigrationPending { record }) => {
                     Some(Refusal::UnknownRecord { record: RecordId::named(&record) })
                 }

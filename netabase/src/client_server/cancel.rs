@@ -9,27 +9,25 @@ use std::rc::Rc;
 use libp2p::PeerId;
 use tokio::sync::watch;
 
-use crate::cluster::client_message::Request;
+use crate::cluster::client_message::{Conclude, DependOnType, Execute, Get, Request, Source, StepGet, StepPage};
+use crate::cluster::rpc::Head;
 use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE, ToolRequest};
 use crate::collections::HashMap;
-use crate::schema::codec;
 
-/// Decodes a request, with the id by which its client can release it. Returns `None` if it is invalid.
-pub(super) fn decode_request(payload: &[u8]) -> Option<(Request, Option<u64>)> {
-    match codec::decode(payload).ok()? {
-        Request::Cancellable { id, request } => {
-            codec::decode(&request).ok().filter(Request::may_take_long).map(|request| (request, Some(id)))
+/// Returns the id by which its client can release a request.
+pub(super) fn cancel_id(head: Head, request: &Request) -> Option<u64> {
+    match request {
+        Request::StepGet(StepGet { writes, .. })
+        | Request::StepPage(StepPage { writes, .. })
+        | Request::DependOnType(DependOnType { writes, .. })
+        | Request::Conclude(Conclude { writes }) => Some(writes.lease.id),
+        Request::Get(Get { source: Source::Leased(lease), .. })
+        | Request::Execute(Execute { source: Source::Leased(lease), .. }) => Some(lease.id),
+        Request::Tool(ToolRequest::Admin(AdminRequest::BeginBackup(_) | AdminRequest::BackupChunk(_))) => {
+            Some(BACKUP_LEASE)
         }
-        request => {
-            let id = match &request {
-                Request::Transact { lease, .. } | Request::Read { view: Some(lease), .. } => Some(lease.id),
-                Request::Tool(ToolRequest::Admin(
-                    AdminRequest::BeginBackup | AdminRequest::BeginChosenBackup | AdminRequest::BackupChunk,
-                )) => Some(BACKUP_LEASE),
-                _ => None,
-            };
-            Some((request, id))
-        }
+        // A write must not end halfway.
+        _ => head.cancel_id.filter(|_| request.may_take_long()),
     }
 }
 

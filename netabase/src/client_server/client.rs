@@ -3,8 +3,8 @@
 use libp2p::PeerId;
 
 use super::older_clients::OlderVersions;
+use crate::cluster::Round;
 use crate::cluster::client_message::Permission;
-use crate::level::Level;
 use crate::rights::Access;
 
 /// A client whose request is being served.
@@ -16,7 +16,8 @@ pub(super) struct Client {
     pub(super) shared: Option<PeerId>,
     pub(super) permission: Permission,
     pub(super) access: Access,
-    pub(super) level: Level,
+    /// The greatest round that the client had seen when it sent the request.
+    pub(super) seen: Round,
     /// `None` if the client has not greeted this member, or no record type has several versions.
     pub(super) older_versions: Option<OlderVersions>,
 }

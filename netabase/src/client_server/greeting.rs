@@ -14,9 +14,8 @@ use super::in_use::ClientsInUse;
 use super::logins::{LOGIN_DURATION, Logins};
 use super::older_clients::OlderClients;
 use super::parts::ClientServerParts;
-use crate::cluster::client_message::{Hello, Permission, ServerError, Welcome};
+use crate::cluster::client_message::{Hello, Permission, Rest, ServerError, Welcome};
 use crate::collections::HashMap;
-use crate::level::Level;
 use crate::rights::LoginError;
 use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
@@ -30,9 +29,7 @@ pub(super) struct Greeting {
     pub(super) hello: Hello,
     /// The identity of the connection, which clients with a shared invite have in common.
     pub(super) from: PeerId,
-    pub(super) level: Level,
     pub(super) permission: Permission,
-    pub(super) is_lasting: bool,
 }
 
 /// What this member has learned from greetings.
@@ -98,8 +95,8 @@ impl Clients {
     }
 
     /// Waits, and returns whether the client must greet again.
-    pub(super) async fn rest(&self, client: &Client, news: [u8; 8], wait: Duration) -> bool {
-        let end = Instant::now() + wait.min(REST_MAX);
+    pub(super) async fn rest(&self, client: &Client, Rest { news, wait_ms }: Rest) -> bool {
+        let end = Instant::now() + Duration::from_millis(wait_ms.into()).min(REST_MAX);
         while Instant::now() < end {
             time::sleep_until(end.min(Instant::now() + REPEAT_INTERVAL)).await;
             let Some((greeting, _)) = self.greetings.borrow_mut().remove(&client.peer) else { return true };
@@ -113,33 +110,32 @@ impl Clients {
     }
 
     fn answer(&self, peer: PeerId, greeting: &Greeting) -> Result<Welcome, ServerError> {
-        let Greeting { ref hello, level, permission, is_lasting, .. } = *greeting;
+        let Greeting { ref hello, permission, .. } = *greeting;
         if hello.cluster != self.parts.cluster {
             return Err(ServerError::OtherCluster { cluster: self.parts.cluster });
         }
         let catalog = &self.parts.catalog;
         let versions = self.parts.replica.versions();
-        if let Some((member, client)) = catalog.unreadable_for(&hello.schema, &versions.stored(), level >= Level::THIRD)
-        {
+        if let Some((member, client)) = catalog.unreadable_for(&hello.schema, &versions.stored(), true) {
             return Err(ServerError::SchemaMismatch { member, client });
         }
         if let Some(name) = hello.schema.first_missing_in(&catalog.summary()) {
             let (member, client) = (format!("no `{name}`"), format!("with `{name}`"));
             return Err(ServerError::SchemaMismatch { member, client });
         }
-        let older = self.older.borrow_mut().greet(Instant::now(), (peer, level), catalog, &hello.schema);
+        let older = self.older.borrow_mut().greet(Instant::now(), peer, catalog, &hello.schema);
         let eventual = catalog.records().filter(|(_, known)| known.eventual);
         let eventual = eventual.map(|(id, known)| (id, older.get(&id).copied().unwrap_or(known.version))).collect();
         if permission != Permission::Admin {
             self.logins.borrow_mut().log_in(Instant::now(), &self.parts.gate, peer, &hello.token)?;
         }
-        self.in_use.note(peer, &self.logins.borrow().access(Instant::now(), peer, permission)?, is_lasting);
+        self.in_use.note(peer, &self.logins.borrow().access(Instant::now(), peer, permission)?, hello.has_stored_key);
 
         let mut active = versions.all_active();
         if self.parts.is_trial {
             active.insert(RecordId::TRIAL, 1);
         }
-        if level >= Level::FOURTH && versions.preparation().is_some_and(|it| !it.violations.is_empty()) {
+        if versions.preparation().is_some_and(|it| !it.violations.is_empty()) {
             // One record holds all types back.
             let rising =
                 self.parts.catalog.records().filter(|(record, it)| versions.active(*record) < Some(it.version));

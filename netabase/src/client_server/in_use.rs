@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 use super::parts::ClientServerParts;
 use crate::command::{KEPT_CLIENTS_MAX, KeptClient, MembershipChange, OwnerId};
 use crate::consensus::member_id;
-use crate::level::Level;
 use crate::rights::Access;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,8 +38,7 @@ impl ClientsInUse {
                 self.noted.notified().await;
             }
             due.extend(self.clients.take().into_values());
-            if due.is_empty() || parts.replica.versions().level() < Level::FOURTH {
-                due.clear();
+            if due.is_empty() {
                 continue;
             }
 

@@ -6,21 +6,16 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
-use crate::cluster::tool_message::{Health, StuckRecords};
-use crate::cluster::{BackupStatus, Invite, Role, Round};
+use crate::cluster::tool_message::Health;
+use crate::cluster::{Invite, Role, Round};
 use crate::command::InviteHash;
 use crate::error::Result;
 use crate::machine::PlannedChange;
-use crate::network::PeerConnection;
 use crate::storage::archive::RandomAccessFile;
 
 /// The calls that need the whole node.
 pub(crate) trait ManagedNode: Send + Sync {
     fn health(&self) -> Result<Health>;
-    fn stuck(&self) -> Result<Vec<StuckRecords>>;
-    fn connections(&self) -> Vec<PeerConnection>;
-    fn lost_files(&self) -> Vec<String>;
-    fn scheduled_backups(&self) -> Option<BackupStatus>;
     /// Returns the problem and its remedy, if the check in the background has found damaged rows.
     fn damaged_rows(&self) -> Option<String>;
     fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>>;

@@ -21,7 +21,6 @@ use super::vtables::record_vtable;
 use crate::cluster::client_message::{Request, ServerError, ValueHash};
 use crate::collections::{HashMap, SortedMap};
 use crate::command::Write;
-use crate::level::Level;
 use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::evolution::for_reader;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
@@ -43,21 +42,10 @@ pub(super) struct OlderClients {
     converted: VecDeque<(ValueHash, ValueHash)>,
 }
 
-/// Returns whether a client with this level may have an earlier version. The switch of an agreed type ends the clients of 0.1.2.
-fn has_versions(vtable: &RecordVtable, level: Level) -> bool {
-    vtable.before.is_some() && (vtable.eventual || level >= Level::THIRD)
-}
-
 impl OlderClients {
     /// Notes the versions in a greeting, and returns them.
-    pub(super) fn greet(
-        &mut self,
-        now: Instant,
-        (client, level): (PeerId, Level),
-        ours: &Catalog,
-        theirs: &Summary,
-    ) -> OlderVersions {
-        let mut versioned = ours.records().filter(|(_, vtable)| has_versions(vtable, level)).peekable();
+    pub(super) fn greet(&mut self, now: Instant, client: PeerId, ours: &Catalog, theirs: &Summary) -> OlderVersions {
+        let mut versioned = ours.records().filter(|(_, vtable)| vtable.before.is_some()).peekable();
         if versioned.peek().is_none() {
             return OlderVersions::default();
         }
@@ -110,7 +98,7 @@ impl Client {
     pub(super) fn older_version(&self, record: RecordId, newest: &RecordVtable) -> Result<Option<u8>, ServerError> {
         match &self.older_versions {
             Some(versions) => Ok(versions.get(&record).copied()),
-            None if has_versions(newest, self.level) => {
+            None if newest.before.is_some() => {
                 Err(ServerError::Elsewhere { reason: "this client has not greeted the member".into() })
             }
             None => Ok(None),
@@ -118,7 +106,7 @@ impl Client {
     }
 }
 
-/// Adds the client's version to the plan of its request. A plan without an index, in JSON or of a release states none.
+/// Adds the client's version to the plan of its request. A plan without an index, or in JSON, states none.
 pub(super) fn with_version(parts: &ClientServerParts, client: &Client, request: Request) -> Request {
     let plan = request.plan().and_then(|plan| {
         let version = *client.older_versions.as_ref()?.get(&plan.record)?;
@@ -134,7 +122,7 @@ pub(super) fn converts_for_client(parts: &ClientServerParts, client: &Client, re
     let version = match &client.older_versions {
         Some(versions) => versions.get(&record).copied(),
         // After a restart of this member, a write may arrive before the next greeting.
-        None => (client.level >= Level::THIRD).then_some(written),
+        None => Some(written),
     };
     version.is_some_and(|version| converts_for(parts, record, version))
 }

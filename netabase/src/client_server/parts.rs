@@ -10,11 +10,11 @@ use tokio::sync::watch;
 use super::client::Client;
 use super::managed_node::NodeSlot;
 use super::replica_status::ReplicaStatus;
-use crate::cluster::client_message::{Confirmed, ServerError};
+use crate::cluster::client_message::ServerError;
+use crate::cluster::rpc::Rpc;
 use crate::cluster::{Invite, Round, Submitter};
 use crate::command::{Refusal, Write};
 use crate::consensus::{Addresses, LocalStatus, ReadQueue, invite_of, member_id};
-use crate::level::Level;
 use crate::machine::{Rehearsals, WriteRules};
 use crate::network::{ClusterId, Network, Reply};
 use crate::rights::{Access, Gate, LargeRemovals, Reader};
@@ -58,31 +58,26 @@ impl ClientServerParts {
         }
     }
 
-    pub(super) async fn confirm(&self) -> Result<Confirmed, ServerError> {
+    pub(super) async fn confirm(&self) -> Result<Round, ServerError> {
         self.reads.wait().await.ok_or_else(stopping_error)??;
-        Ok(Confirmed { applied: self.gate.applied() })
+        Ok(self.gate.applied())
     }
 
     /// Waits briefly for all agreed writes so far, and returns whether there are any after `round`. Then a rule that has refused a
     /// write in that round must be asked again: the user may have got the right at another member.
     pub(super) async fn catches_up_from(&self, round: Round) -> bool {
         let confirmed = tokio::time::timeout(CATCH_UP_TIMEOUT, self.confirm()).await;
-        matches!(confirmed, Ok(Ok(Confirmed { applied })) if applied > round)
+        matches!(confirmed, Ok(Ok(applied)) if applied > round)
     }
 
     /// Returns the newest view of the records of this type. It includes everything that the client has seen, except for
     /// eventually consistent records: there, this member may lack writes that the client has seen at another one.
-    pub(super) async fn reader_of(
-        &self,
-        access: &Access,
-        vtable: &RecordVtable,
-        seen: Round,
-    ) -> Result<Reader, ServerError> {
+    pub(super) async fn reader_of(&self, client: &Client, vtable: &RecordVtable) -> Result<Reader, ServerError> {
         if vtable.eventual {
             // In a box, so that the future of an agreed get stays small.
-            Box::pin(self.gate.eventual(access)?.confirmed(vtable, self.confirm())).await
+            Box::pin(self.gate.eventual(&client.access)?.confirmed(vtable, self.confirm())).await
         } else {
-            self.reader_since(access, seen).await
+            self.reader_since(&client.access, client.seen).await
         }
     }
 
@@ -115,23 +110,22 @@ impl ClientServerParts {
     }
 }
 
-pub(super) fn send_later<'r, T: Serialize>(
+/// Answers a request with the reply of its type. Each kind has a future of its own. Otherwise a get would allocate and move as much as
+/// the largest request.
+pub(super) fn respond<'r, R: Rpc, F: Future<Output = Result<R::Reply, ServerError>> + 'r>(
     reply: Reply,
-    answer: impl Future<Output = Result<T, ServerError>> + 'r,
+    request: R,
+    answer: impl FnOnce(R) -> F,
 ) -> LocalBoxFuture<'r, ()> {
-    Box::pin(answer.map(|answer| send(reply, answer)))
+    Box::pin(answer(request).map(|answer| send(reply, answer)))
 }
 
-pub(super) fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
-    let answer = answer.map_err(|error| match error {
-        // An earlier release cannot decode this error. With the one below, it also stops waiting and shows the reason.
-        ServerError::ConversionStuck { record, reason, .. } if reply.level() < Level::SECOND => {
-            ServerError::Codec { record, reason }
-        }
-        // The watch of an earlier release waits after this error, too.
-        ServerError::MigrationPending { .. } if reply.level() < Level::FIFTH => ServerError::Overloaded { limit: 0 },
-        error => error,
-    });
+/// Answers a request of any type.
+pub(super) fn send_error(reply: Reply, error: ServerError) {
+    send::<()>(reply, Err(error));
+}
+
+fn send<T: Serialize>(reply: Reply, answer: Result<T, ServerError>) {
     match codec::encode(&answer) {
         Ok(bytes) => reply.send(bytes.into()),
         Err(error) => tracing::warn!(%error, "an answer to a client cannot be encoded"),

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use libp2p::PeerId;
-use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::cluster::client_message::{ServerError, WRITES_MAX, WriteId};
@@ -17,13 +16,26 @@ const CLIENTS_MAX: usize = 1_024;
 
 pub(super) type WriteResult = Result<WriteAnswer, ServerError>;
 
-/// A message has only the content of the variant.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(untagged)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum WriteAnswer {
-    /// `None` if the record had another value than the one to be replaced.
-    Outcome(Option<Outcome>),
+    Outcome(Outcome),
     Text(Box<TextOutcome>),
+}
+
+impl WriteAnswer {
+    pub(super) fn into_outcome(self) -> Result<Outcome, ServerError> {
+        let WriteAnswer::Outcome(outcome) = self else { return Err(reused_id()) };
+        Ok(outcome)
+    }
+
+    pub(super) fn into_text(self) -> Result<TextOutcome, ServerError> {
+        let WriteAnswer::Text(outcome) = self else { return Err(reused_id()) };
+        Ok(*outcome)
+    }
+}
+
+fn reused_id() -> ServerError {
+    ServerError::malformed("another kind of write has this id")
 }
 
 /// The last write in each slot of the clients that wrote last.

@@ -47,7 +47,7 @@ impl Devices {
         self.scope_usage.borrow_mut().expire(now);
     }
 
-    pub(super) async fn scopes(&self, client: &Client, request: &[u8]) -> Result<Bytes, ServerError> {
+    pub(super) async fn scopes(&self, client: &Client, request: Bytes) -> Result<Bytes, ServerError> {
         let catalog = self.parts.gate.eventual_catalog().filter(|catalog| catalog.scope().is_some());
         let catalog = catalog.ok_or_else(|| ServerError::SchemaMismatch {
             member: "no record with `scope`".to_owned(),
@@ -56,10 +56,8 @@ impl Devices {
         // An upload of an older device must not be taken for a complete record.
         catalog.records().try_for_each(|(record, vtable)| client.older_version(record, vtable).map(drop))?;
         let _in_progress = self.requests.take(client.peer, 1)?;
-        // A device of 0.1.3 does not say that it has stored its key.
-        self.clients.in_use.note(client.peer, &client.access, true);
         let user = User { devices: self, client, uploader: RefCell::new(client.access.clone()) };
-        let answer = self.parts.gate.serve_device(&user, request).await.map_err(write_error)?;
+        let answer = self.parts.gate.serve_device(&user, &request).await.map_err(write_error)?;
         self.parts.check_still_admitted(client)?;
         answer.ok_or_else(|| ServerError::malformed("not a request about scopes"))
     }

@@ -5,29 +5,27 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{FutureExt, LocalBoxFuture};
+use futures::future::{FutureExt, LocalBoxFuture, ready};
 use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot};
 
-use super::cancel::{CancellableRequests, decode_request};
+use super::cancel::{CancellableRequests, cancel_id};
 use super::client::{Client, derived_id};
 use super::greeting::{Clients, Greeting};
 use super::lease::Leases;
 use super::older_clients::with_version;
-use super::parts::{ClientServerParts, send, send_later};
+use super::parts::{ClientServerParts, respond, send_error};
 use super::quota::Quota;
 use super::read::Reads;
 use super::scopes::Devices;
 use super::submit::Commands;
 use super::tools::Tools;
 use super::transact::Transactions;
-use super::transaction_run::Writes;
 use super::watch::Watches;
 use super::write::EventualWrites;
 use crate::cluster::Invite;
 use crate::cluster::client_message::{
-    FIRST_SYNC_PENDING, INVITE_EXPIRED, NOT_A_CLIENT, Permission, REQUESTS_MAX, Request, ServerError, Step,
-    WatchRequest, Welcome,
+    FIRST_SYNC_PENDING, Hello, Permission, REQUESTS_MAX, Release, Request, ServerError, Submit, Welcome,
 };
 use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::command::MemberRole;
@@ -36,7 +34,6 @@ use crate::error::Result;
 use crate::machine::Roster;
 use crate::machine::{Rehearsals, is_upgrade_pending};
 use crate::network::{Inbound, NetworkEvent, RefusalReason, Reply};
-use crate::schema::codec;
 use crate::tasks;
 use crate::tasks::time::Instant;
 
@@ -161,40 +158,27 @@ impl Router {
         }
         let (roster, id) = (self.parts.replica.roster(), member_id(&from));
         if roster.has_left(&id) {
-            send::<()>(reply, Err(ServerError::Removed));
+            send_error(reply, ServerError::Removed);
             return;
         }
         let (role, shared) = match invite_of(&from).and_then(|invite| roster.shared_invite(&invite)) {
             Some((_, expires_at_ms)) if Invite::has_expired(expires_at_ms) => {
-                return reply.refuse(INVITE_EXPIRED);
+                return send_error(reply, ServerError::InviteExpired);
             }
             Some((role, _)) => (Some(role), Some(from)),
             None => (roster.member(&id).map(|member| member.role), None),
         };
         let peer = shared.map_or(from, |shared| derived_id(shared, connection));
-        if role.is_some_and(MemberRole::is_node) {
-            match codec::decode(&payload) {
-                Ok(Request::Tool(ToolRequest::Health)) => return send(reply, self.tools.health()),
-                Ok(Request::Tool(ToolRequest::Stuck)) => return send(reply, self.tools.stuck()),
-                Ok(Request::Tool(ToolRequest::Connections)) => return send(reply, self.tools.connections()),
-                Ok(Request::Tool(ToolRequest::Stalls)) => return self.tools.send_stalls(reply),
-                Ok(Request::Tool(ToolRequest::RoundTrips)) => return send(reply, Ok(self.parts.network.round_trips())),
-                Ok(Request::Tool(ToolRequest::Backups)) => return send(reply, self.tools.full_backups()),
-                Ok(Request::Tool(ToolRequest::AllBackups)) => return send(reply, self.tools.scheduled_backups()),
-                Ok(Request::Tool(ToolRequest::FirstSync)) => {
-                    return send(reply, Ok(self.parts.gate.first_sync().is_complete()));
-                }
-                Ok(Request::Tool(ToolRequest::PauseWrites { id, seconds })) => {
-                    return self.pause_writes(peer, id, seconds, reply);
-                }
-                Ok(Request::Tool(ToolRequest::LostFiles)) => return send(reply, self.tools.lost_files()),
-                _ => {}
-            }
+        let decoded = Request::decode(&payload);
+        if role.is_some_and(MemberRole::is_node)
+            && let Some((_, Request::Tool(request))) = decoded
+        {
+            return self.answer_node(peer, request, reply);
         }
         let Some(permission) = role.and_then(Permission::of) else {
             return self.refuse_stranger(from, roster, reply);
         };
-        let Some((mut request, id)) = decode_request(&payload) else {
+        let Some((head, mut request)) = decoded else {
             self.parts.network.report_bad_message(&from, RefusalReason::Malformed);
             reply.refuse("not a valid request");
             return;
@@ -202,18 +186,19 @@ impl Router {
         request.find_referrers(&self.parts.catalog);
 
         // A copy then selects another member at once. Other clients can use the agreed records here.
-        let may_have_copy = matches!(request, Request::LastingHello(_)) && permission != Permission::Admin;
+        let may_have_copy =
+            matches!(request, Request::Hello(Hello { has_stored_key: true, .. })) && permission != Permission::Admin;
         if may_have_copy && !self.parts.gate.first_sync().is_complete() {
             return reply.refuse(FIRST_SYNC_PENDING);
         }
 
-        let is_of_tool = matches!(request, Request::Hello(_) | Request::LastingHello(_) | Request::Tool(_));
+        let is_of_tool = matches!(request, Request::Hello(_) | Request::Tool(_));
         if !(is_of_tool && permission == Permission::Admin) && self.is_upgrading_alone() {
             return reply.refuse("this node is upgrading its records");
         }
 
         // Before the limit below, since this is how a client gets under it again.
-        if let Request::Release { leases } | Request::Commit { leases, .. } = &request {
+        if let Request::Release(Release { leases }) | Request::Submit(Submit { ended_leases: leases, .. }) = &request {
             leases.iter().for_each(|id| self.release(peer, *id));
         }
         let Ok(in_progress) = self.requests.take(peer, 1) else {
@@ -221,25 +206,25 @@ impl Router {
             reply.refuse("too many unanswered requests");
             return;
         };
+        let id = cancel_id(head, &request);
         let router = Rc::clone(self);
         let serve = async move {
             // Read rows only for a client that has received its earlier answers: a slow client must not make this thread
             // collect them without limit.
             reply.wait_for_answer_capacity().await;
-            let is_lasting = matches!(request, Request::LastingHello(_));
-            if let Request::Hello(hello) | Request::LastingHello(hello) = request {
-                let greeting = Greeting { hello, from, level: reply.level(), permission, is_lasting };
-                let welcome = Box::pin(router.clients.greet(peer, greeting)).await;
-                send(reply, welcome.map(|welcome| Welcome { delayed_requests, ..welcome }));
+            if let Request::Hello(hello) = request {
+                let greet = |hello| router.clients.greet(peer, Greeting { hello, from, permission });
+                let complete = |welcome| Welcome { delayed_requests, ..welcome };
+                respond(reply, hello, |hello| greet(hello).map(|welcome| welcome.map(complete))).await;
             } else {
                 let access = router.clients.logins.borrow().access(Instant::now(), peer, permission);
                 match access {
                     Ok(access) => {
                         let older_versions = router.clients.older.borrow().versions_of(peer);
-                        let client = Client { peer, shared, permission, access, level: reply.level(), older_versions };
+                        let client = Client { peer, shared, permission, access, seen: head.seen, older_versions };
                         router.answer(&client, with_version(&router.parts, &client, request), reply).await
                     }
-                    Err(error) => send::<()>(reply, Err(error)),
+                    Err(error) => send_error(reply, error),
                 }
             }
             drop(in_progress);
@@ -250,11 +235,11 @@ impl Router {
         };
     }
 
-    fn pause_writes(&self, node: PeerId, id: u64, seconds: u8, reply: Reply) {
+    fn answer_node(self: &Rc<Self>, node: PeerId, request: ToolRequest, reply: Reply) {
         let Ok(in_progress) = self.requests.take(node, 1) else { return reply.refuse("too many unanswered requests") };
-        let parts = Rc::clone(&self.parts);
+        let router = Rc::clone(self);
         tasks::spawn_local(async move {
-            send(reply, parts.gate.pause_writes(id, seconds).await.map_err(ServerError::from));
+            router.tools.answer_node(request, reply).await;
             drop(in_progress);
         });
     }
@@ -266,10 +251,10 @@ impl Router {
         tasks::spawn_local(async move {
             let has_leader = parts.local_status.borrow().working_leader().is_some();
             if has_leader && parts.confirm().await.is_ok() && Arc::ptr_eq(&roster, &parts.replica.roster()) {
-                reply.refuse(NOT_A_CLIENT);
+                send_error(reply, ServerError::NotAClient);
             } else {
                 let reason = "the member may lack the admission of this client".to_owned();
-                send::<()>(reply, Err(ServerError::Elsewhere { reason }));
+                send_error(reply, ServerError::Elsewhere { reason });
             }
             drop(in_progress);
         });
@@ -283,75 +268,47 @@ impl Router {
         }
     }
 
-    /// Each kind has a future of its own. Otherwise a get would allocate and move as much as the largest request.
     fn answer<'r>(&'r self, client: &'r Client, request: Request, reply: Reply) -> LocalBoxFuture<'r, ()> {
+        let Router { reads, commands, transactions, writes, tools, .. } = self;
         match request {
-            Request::Hello(_) | Request::LastingHello(_) | Request::Cancellable { .. } => Box::pin(async {}),
-            Request::Tool(request) => Box::pin(self.tools.answer_tool(client, request, reply)),
-            Request::Read { seen, linearizable, view, read } => {
-                Box::pin(self.reads.answer(client, seen, linearizable, view, read, reply))
-            }
-            Request::Rest { news, wait_ms } => {
-                send_later(reply, self.clients.rest(client, news, Duration::from_millis(wait_ms.into())).map(Ok))
-            }
-            Request::Confirm => send_later(reply, self.parts.confirm()),
-            Request::Submit { commands } | Request::Commit { commands, .. } => {
-                send_later(reply, self.commands.submit(client, commands))
-            }
-            Request::Outcomes { ticket } => send_later(reply, self.commands.outcomes(client, ticket)),
-            Request::Watch { seen, plan, log, start, wait_ms } => {
-                send_later(reply, self.watches.watch(client, WatchRequest { seen, plan, log, start, wait_ms }, None))
-            }
-            Request::Follow { watch, follower } => send_later(reply, self.watches.watch(client, watch, Some(follower))),
-            Request::Transact { seen, lease, first, writes, step } => {
-                self.take_step(client, Writes { seen, lease, first, bytes: writes }, step, reply)
-            }
-            Request::Release { .. } => send_later(reply, async { Ok(()) }),
-            Request::Write { id, replaces, write } => {
-                send_later(reply, self.writes.write(client, id, None, replaces, write))
-            }
-            Request::WriteOnce { id, request, replaces, write } => {
-                send_later(reply, self.writes.write(client, id, Some(request), replaces, write))
-            }
-            Request::SaveText { id, request, save } => {
-                send_later(reply, self.writes.save_text(client, id, request, save))
-            }
-            Request::Remove { id, plan, keys } => send_later(reply, self.writes.remove(client, id, plan, keys)),
-            Request::MarkRemoval { roots } => send_later(reply, self.commands.mark_removal(client, roots)),
-            Request::EndRemoval { seen, ticket } => send_later(reply, self.commands.end_removal(client, seen, ticket)),
-            Request::Scopes { request, .. } => {
-                send_later(reply, async move { self.devices.scopes(client, &request).await })
-            }
-            Request::Close => {
-                self.commands.close_sessions(client);
-                send_later(reply, async { Ok(()) })
-            }
-        }
-    }
+            Request::Hello(_) => unreachable!("`begin` answers a greeting"),
+            Request::Rest(it) => respond(reply, it, |it| self.clients.rest(client, it).map(Ok)),
+            Request::Release(it) => respond(reply, it, |_| ready(Ok(()))),
+            Request::Close(it) => respond(reply, it, |_| {
+                commands.close_sessions(client);
+                ready(Ok(()))
+            }),
 
-    fn take_step<'r>(&'r self, client: &'r Client, writes: Writes, step: Step, reply: Reply) -> LocalBoxFuture<'r, ()> {
-        let transactions = &self.transactions;
-        match step {
-            Step::Get { record, key } => send_later(
-                reply,
-                transactions.step(client, writes, move |run| transactions.get(client, run, record, &key)),
-            ),
-            Step::GetAll { keys } => send_later(
-                reply,
-                transactions.step(client, writes, move |run| transactions.get_all(client, run, &keys)),
-            ),
-            Step::Page { plan } => {
-                send_later(reply, transactions.step(client, writes, move |run| transactions.page(client, run, &plan)))
-            }
-            Step::NotedGetAll { keys } => send_later(
-                reply,
-                transactions.noted(client, writes, move |run| transactions.get_all(client, run, &keys)),
-            ),
-            Step::NotedPage { plan } => {
-                send_later(reply, transactions.noted(client, writes, move |run| transactions.page(client, run, &plan)))
-            }
-            Step::DependOnType { record } => send_later(reply, transactions.depend_on_type(client, writes, record)),
-            Step::Conclude => send_later(reply, transactions.conclude(client, writes)),
+            Request::Confirm(it) => respond(reply, it, |_| self.parts.confirm()),
+            Request::Get(it) => respond(reply, it, |it| reads.get(client, it)),
+            Request::Execute(it) => respond(reply, it, |it| reads.execute(client, it)),
+            Request::Load(it) => respond(reply, it, |it| reads.load(client, it)),
+            Request::Watch(it) => respond(reply, it, |it| self.watches.watch(client, it)),
+            Request::StateHash(it) => respond(reply, it, |_| reads.hash(client)),
+            Request::FindRecorded(it) => respond(reply, it, |it| reads.recorded(client, it)),
+            Request::NewestVersion(it) => respond(reply, it, |it| ready(reads.newest_version(it.record))),
+
+            Request::Submit(it) => respond(reply, it, |it| commands.submit(client, it.commands)),
+            Request::Outcomes(it) => respond(reply, it, |it| commands.outcomes(client, it.ticket)),
+            Request::MarkRemoval(it) => respond(reply, it, |it| commands.mark_removal(client, it.roots)),
+            Request::EndRemoval(it) => respond(reply, it, |it| commands.end_removal(client, it.ticket)),
+
+            Request::StepGet(it) => respond(reply, it, |it| transactions.get(client, it)),
+            Request::StepPage(it) => respond(reply, it, |it| transactions.page(client, it)),
+            Request::DependOnType(it) => respond(reply, it, |it| transactions.depend_on_type(client, it)),
+            Request::Conclude(it) => respond(reply, it, |it| transactions.conclude(client, it.writes)),
+
+            Request::WriteEventual(it) => respond(reply, it, |it| writes.write(client, it)),
+            Request::IsRemovable(it) => respond(reply, it, |it| reads.is_removable(client, it.plan)),
+            Request::RemoveEventual(it) => respond(reply, it, |it| writes.remove(client, it)),
+            Request::LaterFields(it) => respond(reply, it, |it| reads.later_fields(client, it)),
+            Request::ReadText(it) => respond(reply, it, |it| reads.text(client, it)),
+            Request::SaveText(it) => respond(reply, it, |it| writes.save_text(client, it)),
+            Request::Scopes(it) => respond(reply, it, |it| self.devices.scopes(client, it.request)),
+
+            Request::AskType(it) => respond(reply, it, |it| tools.ask_type(client, it)),
+            Request::Example(it) => respond(reply, it, |it| ready(tools.example(client, it))),
+            Request::Tool(request) => Box::pin(tools.answer_tool(client, request, reply)),
         }
     }
 }

@@ -30,7 +30,7 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum SubmittedCommand {
     Relayed(RelayedCommand),
     Settled(CommandStatus),
-    /// For a lock or a turn. Only from protocol level 5 on.
+    /// For a lock or a turn.
     Waiting(oneshot::Receiver<SubmittedCommand>),
 }
 
@@ -81,19 +81,18 @@ impl Submission {
         let _ = timeout_at(asked_at + SETTLE_TIMEOUT, tokio::task::coop::unconstrained(any)).await;
     }
 
-    /// Returns the status of each command. With a ticket, it keeps those that are still in progress. Without one, the client
-    /// has to send them again.
+    /// Returns the status of each command. Keeps those that are still in progress.
     pub(super) async fn settle(
         &mut self,
         parts: &Rc<ClientServerParts>,
         asked_at: Instant,
-        ticket: Option<u64>,
+        ticket: u64,
     ) -> Vec<CommandStatus> {
         let mut statuses = Vec::with_capacity(self.commands.len());
         for mut command in std::mem::take(&mut self.commands) {
             if let SubmittedCommand::Relayed(relayed) = command {
                 command = match self.settle_one(parts, relayed, asked_at, ticket).await {
-                    CommandStatus::Done(Err(refusal @ (Refusal::Locked | Refusal::Held))) if ticket.is_some() => {
+                    CommandStatus::Done(Err(refusal @ (Refusal::Locked | Refusal::Held))) => {
                         SubmittedCommand::after(report_when_unlocked(Rc::clone(parts), refusal, self.locks))
                     }
                     status => SubmittedCommand::Settled(status),
@@ -104,7 +103,7 @@ impl Submission {
                 statuses.push(status);
             } else {
                 self.commands.push(command);
-                statuses.push(ticket.map_or(CommandStatus::Unknown, |ticket| CommandStatus::Waiting { ticket }));
+                statuses.push(CommandStatus::Waiting { ticket });
             }
         }
         statuses
@@ -115,7 +114,7 @@ impl Submission {
         parts: &ClientServerParts,
         mut relayed: RelayedCommand,
         began: Instant,
-        ticket: Option<u64>,
+        ticket: u64,
     ) -> CommandStatus {
         let mut status = timeout_at(began + LEADERLESS_TIMEOUT, relayed.settled()).await;
         if status.is_err() {
@@ -127,14 +126,14 @@ impl Submission {
             status = timeout_at(began + SETTLE_TIMEOUT, relayed.settled()).await;
         }
 
-        match (status, ticket) {
-            (Ok(Some(status)), _) => status,
-            (Err(_), Some(ticket)) => {
+        match status {
+            Ok(Some(status)) => status,
+            Err(_) => {
                 self.commands.push(SubmittedCommand::Relayed(relayed));
                 let patience = parts.submitter.patience.extension(Instant::now());
                 CommandStatus::InProgress { ticket, patience_ms: patience.as_millis().try_into().unwrap_or(u32::MAX) }
             }
-            _ => relayed.cancel(),
+            Ok(None) => relayed.cancel(),
         }
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::authorize::Authorizer;
 use super::client::Client;
@@ -22,12 +22,11 @@ use super::parts::ClientServerParts;
 use super::quota::Quota;
 use super::submission::{Submission, SubmittedCommand};
 use super::vtables::vtable;
-use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, ServerError, Submitted};
+use crate::cluster::client_message::{AtRound, COMMANDS_IN_PROGRESS_MAX, CommandStatus, ServerError, Submitted};
 use crate::cluster::{CommandKey, MarkedRemoval, Roots, Round, Writer};
 use crate::collections::HashMap;
 use crate::command::{Command, EncodedCommand, OwnerId, Refusal, SessionId};
 use crate::entropy;
-use crate::level::Level;
 use crate::memory::Part;
 use crate::storage::Ticket;
 
@@ -37,10 +36,6 @@ const KEPT_TIME: Duration = Duration::from_secs(15);
 const SESSIONS_MAX: usize = 4_096;
 /// One user may have half of the commands of the relay in progress, or half of its bytes.
 const USER_COMMANDS_MAX: usize = 8_192;
-/// How long after its start a member waits for a higher protocol level than the first.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the request of a client below protocol level 5 waits for turns. It would take a longer wait for a failed member.
-const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct Commands {
     parts: Rc<ClientServerParts>,
@@ -53,7 +48,6 @@ pub(super) struct Commands {
     of_client: Quota<PeerId>,
     of_user: Quota<OwnerId>,
     user_bytes_max: usize,
-    started: Instant,
 }
 
 impl Commands {
@@ -67,7 +61,6 @@ impl Commands {
             of_client: Quota::new(COMMANDS_IN_PROGRESS_MAX),
             of_user: Quota::new(user_bytes_max),
             user_bytes_max,
-            started: Instant::now(),
         }
     }
 
@@ -81,14 +74,6 @@ impl Commands {
             && (self.parts.local_status.borrow().full || commands.iter().any(stores_records))
         {
             return Err(ServerError::Elsewhere { reason });
-        }
-
-        self.await_level().await;
-        if client.level < Level::FIFTH {
-            let deadline = Instant::now() + SILENT_WAIT_MAX;
-            for command in &commands {
-                let _ = timeout_at(deadline, wait_for_holders(&self.parts, command)).await;
-            }
         }
 
         let open = |bytes| Authorizer { parts: &self.parts, client }.check(bytes);
@@ -111,7 +96,7 @@ impl Commands {
         }
         // Queue all commands before waiting for the first one.
         let locks = self.parts.submitter.locks.current();
-        let may_wait = client.level >= Level::FIFTH && self.parts.submitter.turns.has_holders();
+        let may_wait = self.parts.submitter.turns.has_holders();
         let submit = |(name, checked)| match checked {
             Ok(command) if may_wait => SubmittedCommand::after(relay_in_turn(Rc::clone(&self.parts), name, command)),
             Ok(command) => relay(&self.parts, name, command),
@@ -140,24 +125,18 @@ impl Commands {
         let ticket = self.last_ticket.get().wrapping_add(1);
         self.last_ticket.set(ticket);
 
-        let mut settled =
-            submission.settle(&self.parts, asked_at, (client.level >= Level::FIFTH).then_some(ticket)).await;
+        let mut settled = submission.settle(&self.parts, asked_at, ticket).await;
         let duration = submission.began.elapsed();
         if !submission.commands.is_empty() {
             self.kept.borrow_mut().insert((client.peer, ticket), (submission, Instant::now() + KEPT_TIME));
         }
 
         for status in &mut settled {
-            if let CommandStatus::Done(Err(refusal)) = status {
-                *refusal = match *refusal {
-                    // The switch has overtaken the command. This member converts its repetition.
-                    Refusal::Outdated { record, version, .. }
-                        if converts_for_client(&self.parts, client, record, version) =>
-                    {
-                        Refusal::Conflict
-                    }
-                    _ => refusal.clone().for_level(client.level, &self.parts.catalog),
-                };
+            // The switch has overtaken the command. This member converts its repetition.
+            if let CommandStatus::Done(Err(Refusal::Outdated { record, version, .. })) = *status
+                && converts_for_client(&self.parts, client, record, version)
+            {
+                *status = CommandStatus::Done(Err(Refusal::Conflict));
             }
             if let CommandStatus::Opened(session) = status {
                 let mut sessions = self.sessions.borrow_mut();
@@ -190,39 +169,21 @@ impl Commands {
         &self,
         client: &Client,
         roots: Roots,
-    ) -> Result<(Round, MarkedRemoval), ServerError> {
+    ) -> Result<AtRound<MarkedRemoval>, ServerError> {
         client.permission.check_write()?;
         self.parts.confirm().await?;
         if let Roots::Query(plan) = &roots {
             vtable(&self.parts.catalog, self.parts.gate.agreed(&client.access)?.versions(), plan, client)?;
         }
-        if self.parts.replica.versions().level() < Level::THIRD {
-            return Err(ServerError::malformed("a large removal needs protocol level 3"));
-        }
 
         let marked = self.parts.removals.mark(roots, client.access.clone()).await?;
-        Ok((self.parts.gate.applied(), marked))
+        Ok(AtRound { applied: self.parts.gate.applied(), result: marked })
     }
 
-    pub(super) async fn end_removal(
-        &self,
-        client: &Client,
-        seen: Round,
-        ticket: Ticket,
-    ) -> Result<Confirmed, ServerError> {
-        drop(self.parts.reader_since(&client.access, seen).await?);
+    pub(super) async fn end_removal(&self, client: &Client, ticket: Ticket) -> Result<Round, ServerError> {
+        drop(self.parts.reader_since(&client.access, client.seen).await?);
         self.parts.removals.end(ticket).await?;
-        Ok(Confirmed { applied: self.parts.gate.applied() })
-    }
-
-    /// A new cluster activates its protocol level just after its start. A session from before that would have no secret id.
-    async fn await_level(&self) {
-        if self.parts.gate.has_rules() {
-            let mut applied = self.parts.replica.follow();
-            while self.parts.replica.versions().level() == Level::FIRST
-                && matches!(timeout_at(self.started + LEVEL_TIMEOUT, applied.changed()).await, Ok(Ok(())))
-            {}
-        }
+        Ok(self.parts.gate.applied())
     }
 }
 
@@ -231,17 +192,13 @@ fn relay(parts: &ClientServerParts, name: CommandKey, command: EncodedCommand) -
     relayed.map_or(SubmittedCommand::Settled(CommandStatus::NotTaken), SubmittedCommand::Relayed)
 }
 
+/// A client does not apply the log, so its member waits for the holders of turns.
 async fn relay_in_turn(parts: Rc<ClientServerParts>, name: CommandKey, command: EncodedCommand) -> SubmittedCommand {
-    wait_for_holders(&parts, command.as_bytes()).await;
-    relay(&parts, name, command)
-}
-
-/// A client does not apply the log, so its member waits for it.
-async fn wait_for_holders(parts: &ClientServerParts, command: &Bytes) {
     let turns = &parts.submitter.turns;
     if turns.has_holders()
-        && let Ok(Command::Execute { session, action, .. }) = Command::decode(command.clone())
+        && let Ok(Command::Execute { session, action, .. }) = Command::decode(command.as_bytes().clone())
     {
         turns.wait_to_write(Writer::Client(session), &action, &parts.catalog).await;
     }
+    relay(&parts, name, command)
 }

@@ -8,18 +8,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
-use serde::de::DeserializeOwned;
 
 use crate::cluster::Role;
 use crate::cluster::client_message::{
-    COMMANDS_IN_PROGRESS_MAX, CommandStatus, Confirmed, Hello, LEASES_MAX, LeaseRef, Page, REQUESTS_MAX, Read, Request,
-    ServerError, Step, StepResult, Submitted, Values, Watched, Welcome,
+    COMMANDS_IN_PROGRESS_MAX, CommandStatus, Conclude, Confirm, Execute, Get, Hello, LEASES_MAX, LeaseRef,
+    REQUESTS_MAX, Release, Request, ServerError, Source, StateHash, StepGet, StepPage, StepResult, StepWrites, Submit,
+    Watch, Watched,
 };
+use crate::cluster::rpc::{Head, Rpc, decode_answer};
 use crate::command::{Action, COMMANDS_MAX, Command, SessionId, Transaction, Write};
 use crate::event::Start;
 use crate::handle::ClientRules;
 use crate::network::{Channel, Identity, Network, NetworkEvent, RequestError};
-use crate::schema::{After, Catalog, IndexId, Plan, RecordId, Schema, Summary, codec};
+use crate::read::execute::{All, Count, History, HistoryStart, Values};
+use crate::read::{Part, Read, ReadKind};
+use crate::schema::{After, Catalog, IndexId, Plan, RecordId, Schema, Summary};
 use crate::storage::ChangePosition;
 use crate::testing::Cluster;
 use crate::testing::fixture::Item;
@@ -48,10 +51,16 @@ impl Peer {
         self.network.request(self.member, Channel::Client, payload, TIMEOUT)
     }
 
-    async fn ask<T: DeserializeOwned>(&self, request: Request) -> Result<T, ServerError> {
-        let payload = codec::encode(&request).expect("a request encodes");
-        let answer = self.send(payload.into()).await.expect("a client is answered");
-        codec::decode(&answer).expect("the answer decodes")
+    async fn ask<R: Rpc>(&self, request: R) -> Result<R::Reply, ServerError> {
+        self.ask_encoded(encoded(request)).await
+    }
+
+    async fn ask_encoded<T: serde::de::DeserializeOwned>(&self, payload: Bytes) -> Result<T, ServerError> {
+        decode_answer(&self.send(payload).await.expect("a client is answered")).expect("the answer decodes")
+    }
+
+    async fn page(&self, plan: Plan) -> Result<Part<Bytes>, ServerError> {
+        Ok(Values::output(self.ask(read(plan, Values {})).await?.result).expect("the answer has values"))
     }
 
     async fn is_refused(&self, payload: impl Into<Bytes>) -> bool {
@@ -72,8 +81,20 @@ fn value(id: u64) -> Bytes {
     item(id).__encode().expect("it encodes").into()
 }
 
-fn read(plan: Plan) -> Request {
-    Request::Read { seen: 0, linearizable: false, view: None, read: Read::Page { plan } }
+fn encoded(request: impl Into<Request>) -> Bytes {
+    request.into().encode(Head::default())
+}
+
+fn read(plan: Plan, kind: impl Into<Read>) -> Execute {
+    Execute { source: Source::Newest, plan, read: kind.into() }
+}
+
+fn watch(plan: Plan, start: Start, wait_ms: u32) -> Watch {
+    Watch { plan, log: None, start, wait_ms, follower: None }
+}
+
+fn submit(commands: Vec<Bytes>) -> Submit {
+    Submit { commands, ended_leases: Vec::new() }
 }
 
 fn execute(session: SessionId, number: u64) -> Bytes {
@@ -81,9 +102,9 @@ fn execute(session: SessionId, number: u64) -> Bytes {
     Command::Execute { session, number, floor: 0, action: write.into() }.encode().as_bytes().clone()
 }
 
-fn step(id: u64, new: bool, first: u32, writes: Vec<Write>, step: Step) -> Request {
-    let writes = Transaction { writes, ..Transaction::default() }.to_bytes();
-    Request::Transact { seen: 0, lease: LeaseRef { id, new }, first, writes, step }
+fn step(id: u64, new: bool, first: u32, writes: Vec<Write>) -> StepWrites {
+    let bytes = Transaction { writes, ..Transaction::default() }.to_bytes();
+    StepWrites { lease: LeaseRef { id, new }, first, bytes }
 }
 
 async fn assert_works_after(cluster: &Cluster<Item>, id: u64, what: &str) {
@@ -99,8 +120,8 @@ fn only_clients_get_answers() {
     simulated(async || {
         let cluster = Cluster::<Item>::start(1).await.unwrap();
         let stranger = Peer::join(&cluster, None).await;
-        for request in [Request::Confirm, read(all()), Request::Submit { commands: Vec::new() }] {
-            assert!(stranger.is_refused(codec::encode(&request).unwrap()).await, "{request:?}");
+        for request in [encoded(Confirm {}), encoded(read(all(), Values {})), encoded(submit(Vec::new()))] {
+            assert_eq!(stranger.ask_encoded::<()>(request).await, Err(ServerError::NotAClient));
         }
         assert_works_after(&cluster, 1, "a stranger").await;
         cluster.shutdown().await.unwrap();
@@ -114,16 +135,13 @@ fn a_wrong_cluster_or_schema_is_reported() {
         let peer = Peer::join(&cluster, Some(Role::Client)).await;
         let ours = Catalog::of::<Item>().unwrap().summary();
         let cluster_id = crate::network::ClusterId([9; 16]);
-        let hello = |cluster, schema| Request::Hello(Hello { cluster, schema, token: String::new() });
-        let told = peer.ask::<Welcome>(hello(cluster_id, ours.clone())).await;
+        let hello = |cluster, schema| Hello { cluster, schema, token: String::new(), has_stored_key: false };
+        let told = peer.ask(hello(cluster_id, ours.clone())).await;
         let Err(ServerError::OtherCluster { cluster: member }) = told else { panic!("{told:?}") };
-        assert!(peer.ask::<Welcome>(hello(member, ours)).await.is_ok());
-        assert!(
-            peer.ask::<Welcome>(hello(member, Summary::default())).await.is_ok(),
-            "an empty schema has no differences"
-        );
+        assert!(peer.ask(hello(member, ours)).await.is_ok());
+        assert!(peer.ask(hello(member, Summary::default())).await.is_ok(), "an empty schema has no differences");
         for schema in [("item", 1, "other"), ("item", 2, "later"), ("else", 1, "")] {
-            let told = peer.ask::<Welcome>(hello(member, Summary::from_versions(&[schema]))).await;
+            let told = peer.ask(hello(member, Summary::from_versions(&[schema]))).await;
             assert!(matches!(told, Err(ServerError::SchemaMismatch { .. })), "{told:?}");
         }
         cluster.shutdown().await.unwrap();
@@ -136,13 +154,15 @@ fn invalid_requests_are_refused() {
         let cluster = Cluster::<Item>::start(1).await.unwrap();
         cluster.node(0).put_records((0..100).map(item)).await.unwrap();
         let peer = Peer::join(&cluster, Some(Role::Client)).await;
-        let whole = codec::encode(&read(all())).unwrap();
+        let whole = encoded(read(all(), Values {}));
         for garbage in [&[][..], &[0xff; 40], &[7; 4_000], &whole[..whole.len() - 1], &[&whole[..], &[0]].concat()] {
             assert!(peer.is_refused(garbage.to_vec()).await, "{} bytes", garbage.len());
         }
-        let malformed = |answer: Result<Page, ServerError>| matches!(answer, Err(ServerError::Malformed { .. }));
-        assert!(malformed(peer.ask(read(Plan { record: RecordId(1), ..all() })).await));
-        assert!(malformed(peer.ask(read(Plan { index: Some(IndexId(1)), ..all() })).await));
+        let malformed = |answer: Result<Part<Bytes>, ServerError>| matches!(answer, Err(ServerError::Malformed { .. }));
+        assert!(malformed(peer.page(Plan { record: RecordId(1), ..all() }).await));
+        assert!(malformed(peer.page(Plan { index: Some(IndexId(1)), ..all() }).await));
+        let unbounded = peer.ask(read(all(), All { skipped_max: usize::MAX })).await;
+        assert!(matches!(unbounded, Err(ServerError::Malformed { .. })), "{unbounded:?}");
         // Reversed bounds and positions that do not exist are no errors.
         let name = Some(IndexId::named("name"));
         for index in [None, name] {
@@ -151,39 +171,27 @@ fn invalid_requests_are_refused() {
                     for after in [None, Some(After::Row { index_key: vec![0xff; 70], key: vec![1] })] {
                         let bounds = (Bound::Excluded(lower.clone()), Bound::Excluded(upper.clone()));
                         let plan = Plan { index, lower: bounds.0, upper: bounds.1, reverse, after, ..all() };
-                        peer.ask::<Page>(read(plan.clone())).await.unwrap();
+                        peer.page(plan.clone()).await.unwrap();
                         let start = Start::At(ChangePosition { round: u64::MAX, position: u32::MAX });
-                        let watch = Request::Watch { seen: 0, plan: plan.clone(), log: None, start, wait_ms: 0 };
-                        assert!(peer.ask::<Watched>(watch).await.unwrap().events.is_empty());
+                        assert!(peer.ask(watch(plan.clone(), start, 0)).await.unwrap().events.is_empty());
                         let start = Start::Rest { base: 1, last: Some((vec![0xff; 3], Bytes::from_static(b"\xff"))) };
-                        let watch = Request::Watch { seen: 0, plan, log: None, start, wait_ms: 0 };
-                        peer.ask::<Watched>(watch).await.unwrap();
+                        peer.ask(watch(plan, start, 0)).await.unwrap();
                     }
                 }
             }
         }
         let huge = vec![0xee; 1 << 20];
         let plan = Plan { lower: Bound::Included(huge.clone()), upper: Bound::Included(huge), limit: Some(0), ..all() };
-        assert_eq!(peer.ask::<Page>(read(plan)).await.unwrap().values.len(), 0);
-        let lookup = |record| Request::Read {
-            seen: 0,
-            linearizable: false,
-            view: None,
-            read: Read::Get { record, keys: vec![Bytes::new(); 100_000] },
-        };
-        let unknown = peer.ask::<Values>(lookup(RecordId(3))).await;
+        assert_eq!(peer.page(plan).await.unwrap().rows.len(), 0);
+        let lookup =
+            |record| Get { source: Source::Newest, record, keys: vec![Bytes::new(); 100_000], as_written: false };
+        let unknown = peer.ask(lookup(RecordId(3))).await;
         assert!(matches!(unknown, Err(ServerError::Malformed { .. })), "{unknown:?}");
-        let lookup = peer.ask::<Values>(lookup(RecordId::named("item"))).await.unwrap();
-        assert!(lookup.values.iter().all(Option::is_none));
+        let lookup = peer.ask(lookup(RecordId::named("item"))).await.unwrap();
+        assert!(lookup.result.iter().all(Option::is_none));
         // A round that is never reached.
-        let behind = peer
-            .ask::<Page>(Request::Read {
-                seen: u64::MAX,
-                linearizable: false,
-                view: None,
-                read: Read::Page { plan: all() },
-            })
-            .await;
+        let request = Request::from(read(all(), Values {})).encode(Head { seen: u64::MAX, cancel_id: None });
+        let behind = peer.ask_encoded::<()>(request).await;
         assert_eq!(behind, Err(ServerError::Behind));
         assert_works_after(&cluster, 1_000, "nonsense").await;
         cluster.shutdown().await.unwrap();
@@ -202,26 +210,20 @@ fn a_client_without_rights_reads_and_writes_nothing() {
         let before = node.state_hash().await.unwrap();
         let session = SessionId { round: 1, position: 0 };
         let (item, key) = (RecordId::named("item"), Bytes::from_static(&[0; 8]));
-        let current = Start::Current;
-        let requests = [
-            read(all()),
-            Request::Read {
-                seen: 0,
-                linearizable: false,
-                view: None,
-                read: Read::Get { record: item, keys: vec![key.clone()] },
-            },
-            Request::Read { seen: 0, linearizable: false, view: None, read: Read::Count { plan: all() } },
-            Request::Read { seen: 0, linearizable: false, view: None, read: Read::Hash },
-            Request::Confirm,
-            Request::Submit { commands: vec![execute(session, 1)] },
-            Request::Watch { seen: 0, plan: all(), log: None, start: current, wait_ms: 0 },
-            step(1, true, 0, Vec::new(), Step::Get { record: item, key }),
-            step(2, true, 0, Vec::new(), Step::Page { plan: all() }),
+        let requests: [Request; _] = [
+            read(all(), Values {}).into(),
+            Get { source: Source::Newest, record: item, keys: vec![key.clone()], as_written: false }.into(),
+            read(all(), Count {}).into(),
+            StateHash {}.into(),
+            Confirm {}.into(),
+            submit(vec![execute(session, 1)]).into(),
+            watch(all(), Start::Current, 0).into(),
+            StepGet { writes: step(1, true, 0, Vec::new()), keys: vec![(item, key)] }.into(),
+            StepPage { writes: step(2, true, 0, Vec::new()), plan: all() }.into(),
         ];
         for request in requests {
             // No answer has any content.
-            let told = peer.ask::<()>(request.clone()).await;
+            let told = peer.ask_encoded::<()>(encoded(request.clone())).await;
             assert!(matches!(told, Err(ServerError::Elsewhere { .. })), "{request:?}: {told:?}");
         }
         assert_eq!(node.state_hash().await.unwrap(), before);
@@ -239,36 +241,39 @@ fn no_answer_contains_the_key_of_a_hidden_record() {
         cluster.node(0).put_records((0..2_000).map(long)).await.unwrap();
         let peer = Peer::join(&cluster, Some(Role::Client)).await;
         let schema = Catalog::of::<Item>().unwrap().summary();
-        let hello = |cluster| Request::Hello(Hello { cluster, schema: schema.clone(), token: String::new() });
-        let Err(ServerError::OtherCluster { cluster: id }) =
-            peer.ask::<Welcome>(hello(crate::network::ClusterId([9; 16]))).await
+        let hello = |cluster| Hello { cluster, schema: schema.clone(), token: String::new(), has_stored_key: false };
+        let Err(ServerError::OtherCluster { cluster: id }) = peer.ask(hello(crate::network::ClusterId([9; 16]))).await
         else {
             panic!("it is another cluster")
         };
-        peer.ask::<Welcome>(hello(id)).await.unwrap();
+        peer.ask(hello(id)).await.unwrap();
         let is_readable = |key: &[u8]| key.last().unwrap().is_multiple_of(4);
 
-        let first = Page { applied: 0, values: Vec::new(), next: None };
+        let first = Part { rows: Vec::new(), next: None };
         let (mut pages, mut in_transaction) = (vec![first.clone()], vec![first]);
         for (paged, pages) in [&mut pages, &mut in_transaction].into_iter().enumerate() {
             while pages.len() == 1 || pages.last().unwrap().next.is_some() {
                 let plan = Plan { after: pages.last().unwrap().next.clone(), ..all() };
                 pages.push(if paged == 0 {
-                    peer.ask(read(plan)).await.unwrap()
+                    peer.page(plan).await.unwrap()
                 } else {
                     let new = pages.len() == 1;
-                    peer.ask::<StepResult<Page>>(step(1, new, 0, Vec::new(), Step::Page { plan })).await.unwrap().result
+                    peer.ask(StepPage { writes: step(1, new, 0, Vec::new()), plan }).await.unwrap().result.found
                 });
             }
-            assert!(pages.len() > 2 && pages.iter().map(|page| page.values.len()).sum::<usize>() == 500);
+            assert!(pages.len() > 2 && pages.iter().map(|page| page.rows.len()).sum::<usize>() == 500);
             let mut positions = pages.iter().filter_map(|page| page.next.as_ref());
             assert!(positions.all(|next| matches!(next, After::Key(key) if is_readable(key))));
         }
 
+        for of_all_records in [Read::from(History { key: None, before: None, limit: 10 }), HistoryStart {}.into()] {
+            let told = peer.ask(read(all(), of_all_records)).await;
+            assert!(matches!(told, Err(ServerError::NotAuthorized { .. })), "{told:?}");
+        }
+
         let (mut start, mut changes) = (Start::Current, 0);
         while changes < 500 {
-            let watch = Request::Watch { seen: 0, plan: all(), log: None, start, wait_ms: 0 };
-            let watched = peer.ask::<Watched>(watch).await.unwrap();
+            let watched = peer.ask(watch(all(), start, 0)).await.unwrap();
             changes += watched.events.len();
             assert!(watched.events.iter().all(|change| is_readable(&change.key)));
             if let Start::Rest { last: Some((_, key)), .. } = &watched.next {
@@ -287,10 +292,10 @@ fn leases_are_limited_and_private_to_their_client() {
         cluster.node(0).put_records((0..100).map(item)).await.unwrap();
         let (greedy, other) =
             (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Client)).await);
-        let key = || Step::Get { record: RecordId::named("item"), key: Bytes::from_static(&[0; 8]) };
+        let get = |writes| StepGet { writes, keys: vec![(RecordId::named("item"), Bytes::from_static(&[0; 8]))] };
         let mut begun = 0;
         for id in 0..10_000 {
-            match greedy.ask::<StepResult<Option<Bytes>>>(step(id, true, 0, Vec::new(), key())).await {
+            match greedy.ask(get(step(id, true, 0, Vec::new()))).await {
                 Ok(_) => begun += 1,
                 Err(ServerError::Overloaded { limit }) => assert_eq!(limit, LEASES_MAX as u64),
                 Err(error) => panic!("{error:?}"),
@@ -298,26 +303,18 @@ fn leases_are_limited_and_private_to_their_client() {
         }
         // More than the limit, since some leases have expired in the meantime.
         assert!(begun >= LEASES_MAX, "{begun}");
-        let unknown = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 0, Vec::new(), key())).await;
+        let unknown = other.ask(get(step(0, false, 0, Vec::new()))).await;
         assert_eq!(unknown, Err(ServerError::NoLease), "the lease of another client");
-        assert!(
-            other.ask::<StepResult<Option<Bytes>>>(step(0, true, 0, Vec::new(), key())).await.is_ok(),
-            "there is room"
-        );
-        let missing = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 7, Vec::new(), key())).await;
+        assert!(other.ask(get(step(0, true, 0, Vec::new()))).await.is_ok(), "there is room");
+        let missing = other.ask(get(step(0, false, 7, Vec::new()))).await;
         assert!(matches!(missing, Err(ServerError::Malformed { .. })), "{missing:?}");
-        let moment = Request::Read {
-            seen: 0,
-            linearizable: false,
-            view: Some(LeaseRef { id: 0, new: false }),
-            read: Read::Page { plan: all() },
-        };
+        let moment = Execute { source: Source::Leased(LeaseRef { id: 0, new: false }), ..read(all(), Values {}) };
         assert!(
-            matches!(other.ask::<Page>(moment).await, Err(ServerError::Malformed { .. })),
+            matches!(other.ask(moment).await, Err(ServerError::Malformed { .. })),
             "the lease belongs to a transaction"
         );
-        other.ask::<()>(Request::Release { leases: (0..10_000).collect() }).await.unwrap();
-        let released = other.ask::<StepResult<Option<Bytes>>>(step(0, false, 0, Vec::new(), key())).await;
+        other.ask(Release { leases: (0..10_000).collect() }).await.unwrap();
+        let released = other.ask(get(step(0, false, 0, Vec::new()))).await;
         assert_eq!(released, Err(ServerError::NoLease));
         assert_works_after(&cluster, 1_000, "10,000 transactions begun").await;
         cluster.shutdown().await.unwrap();
@@ -332,11 +329,11 @@ fn a_transaction_too_large_for_an_entry_is_refused() {
         let key = |n: u32| {
             let mut key = vec![0; 100_000];
             key[..4].copy_from_slice(&n.to_be_bytes());
-            Step::Get { record: RecordId::named("item"), key: key.into() }
+            vec![(RecordId::named("item"), key.into())]
         };
         let mut refused = None;
         for n in 0..100 {
-            if let Err(error) = peer.ask::<StepResult<Option<Bytes>>>(step(1, n == 0, 0, Vec::new(), key(n))).await {
+            if let Err(error) = peer.ask(StepGet { writes: step(1, n == 0, 0, Vec::new()), keys: key(n) }).await {
                 refused = Some((n, error));
                 break;
             }
@@ -346,16 +343,16 @@ fn a_transaction_too_large_for_an_entry_is_refused() {
         // A step that arrives twice is executed once.
         let insert = vec![Write::Insert { record: RecordId::named("item"), value: value(1) }];
         for new in [true, false, false] {
-            let told = peer.ask::<StepResult<Bytes>>(step(2, new, 0, insert.clone(), Step::Conclude)).await;
+            let told = peer.ask(Conclude { writes: step(2, new, 0, insert.clone()) }).await;
             match told {
                 Ok(StepResult { refusals, .. }) => assert_eq!((refusals, new), (vec![None], true)),
                 Err(error) => assert_eq!((error, new), (ServerError::NoLease, false)),
             }
         }
         for new in [true, false] {
-            let told = peer.ask::<StepResult<Page>>(step(3, new, 0, insert.clone(), Step::Page { plan: all() })).await;
+            let told = peer.ask(StepPage { writes: step(3, new, 0, insert.clone()), plan: all() }).await;
             let StepResult { refusals, result, .. } = told.unwrap();
-            assert_eq!((refusals, result.values), (vec![None], vec![value(1)]), "new: {new}");
+            assert_eq!((refusals, result.found.rows), (vec![None], vec![value(1)]), "new: {new}");
         }
         cluster.shutdown().await.unwrap();
     });
@@ -368,9 +365,9 @@ fn only_commands_that_a_client_may_send_are_accepted() {
         let (writer, reader) =
             (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Reader)).await);
         let open = Command::Open { nonce: [7; 16] }.encode().as_bytes().clone();
-        let opened: Submitted = writer.ask(Request::Submit { commands: vec![open.clone()] }).await.unwrap();
+        let opened = writer.ask(submit(vec![open.clone()])).await.unwrap();
         let [CommandStatus::Opened(session)] = opened.settled[..] else { panic!("{opened:?}") };
-        let forbidden = reader.ask::<Submitted>(Request::Submit { commands: vec![execute(session, 1)] }).await;
+        let forbidden = reader.ask(submit(vec![execute(session, 1)])).await;
         assert!(matches!(forbidden, Err(ServerError::NotAuthorized { .. })), "{forbidden:?}");
         let close = Command::Close { session }.encode().as_bytes().clone();
         let oversized = Write::Put { record: RecordId::named("item"), value: vec![0; 2 << 20].into() };
@@ -383,27 +380,27 @@ fn only_commands_that_a_client_may_send_are_accepted() {
         let malformed = Bytes::from_static(b"\xff");
         for bytes in [close, late, upgrade, upgrade_late, malformed, Bytes::new(), oversized.as_bytes().clone()] {
             // The valid command in the same request is not accepted either.
-            let refused = writer.ask::<Submitted>(Request::Submit { commands: vec![execute(session, 1), bytes] }).await;
+            let refused = writer.ask(submit(vec![execute(session, 1), bytes])).await;
             assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{refused:?}");
         }
-        let too_many = Request::Submit { commands: vec![open; COMMANDS_IN_PROGRESS_MAX + 1] };
+        let too_many = submit(vec![open; COMMANDS_IN_PROGRESS_MAX + 1]);
         assert_eq!(
-            writer.ask::<Submitted>(too_many).await,
+            writer.ask(too_many).await,
             Err(ServerError::Overloaded { limit: COMMANDS_IN_PROGRESS_MAX as u64 }),
             "of {COMMANDS_MAX} in an entry"
         );
         // Copies of a command are applied once, and each copy gets the outcome.
-        let done: Submitted = writer.ask(Request::Submit { commands: vec![execute(session, 1); 50] }).await.unwrap();
+        let done = writer.ask(submit(vec![execute(session, 1); 50])).await.unwrap();
         let first = done.settled[0].clone();
         assert!(
             matches!(first, CommandStatus::Done(Ok(_))) && done.settled.iter().all(|settled| *settled == first),
             "{done:?}"
         );
         let none = SessionId { round: 1 << 40, position: 0 };
-        let gone: Submitted = writer.ask(Request::Submit { commands: vec![execute(none, 1)] }).await.unwrap();
+        let gone = writer.ask(submit(vec![execute(none, 1)])).await.unwrap();
         assert_eq!(gone.settled, [CommandStatus::SessionGone]);
-        let read: Confirmed = reader.ask(Request::Confirm).await.unwrap();
-        assert!(read.applied >= gone.applied);
+        let confirmed = reader.ask(Confirm {}).await.unwrap();
+        assert!(confirmed >= gone.applied);
         assert_works_after(&cluster, 1_000, "commands that are not a client's").await;
         cluster.shutdown().await.unwrap();
     });
@@ -415,10 +412,9 @@ fn a_client_with_too_many_requests_does_not_delay_others() {
     simulated(async || {
         let cluster = Cluster::<Item>::start(1).await.unwrap();
         let peer = Peer::join(&cluster, Some(Role::Reader)).await;
-        let now: Watched =
-            peer.ask(Request::Watch { seen: 0, plan: all(), log: None, start: Start::Now, wait_ms: 0 }).await.unwrap();
-        let watch = Request::Watch { seen: 0, plan: all(), log: None, start: now.next, wait_ms: u32::MAX };
-        let watch: Bytes = codec::encode(&watch).unwrap().into();
+        let now: Watched = peer.ask(watch(all(), Start::Now, 0)).await.unwrap();
+        let watch = watch(all(), now.next, u32::MAX);
+        let watch = encoded(watch);
         let mut waiting: Vec<_> = (0..REQUESTS_MAX).map(|_| Box::pin(peer.send(watch.clone()))).collect();
         // The refusal shows that all requests before it have arrived.
         assert!(peer.is_refused(watch.clone()).await);
@@ -426,7 +422,7 @@ fn a_client_with_too_many_requests_does_not_delay_others() {
         // All waiting requests get the change.
         for waiting in &mut waiting {
             let answer = waiting.await.expect("a client is answered");
-            let watched: Result<Watched, ServerError> = codec::decode(&answer).unwrap();
+            let watched: Result<Watched, ServerError> = decode_answer(&answer).unwrap();
             assert_eq!(watched.unwrap().events.len(), 1);
         }
         cluster.shutdown().await.unwrap();
@@ -440,20 +436,20 @@ fn a_watch_advances_even_if_nothing_matches() {
         let cluster = Cluster::<Item>::start(1).await.unwrap();
         let peer = Peer::join(&cluster, Some(Role::Reader)).await;
         let plan = Plan { lower: Bound::Included(vec![0xff; 8]), ..all() };
-        let watch = |start, wait_ms| Request::Watch { seen: 0, plan: plan.clone(), log: None, start, wait_ms };
-        let begun: Watched = peer.ask(watch(Start::Now, 0)).await.unwrap();
+        let rare = |start, wait_ms| watch(plan.clone(), start, wait_ms);
+        let begun: Watched = peer.ask(rare(Start::Now, 0)).await.unwrap();
         let round = cluster.node(0).put_records((0..100).map(item)).await.unwrap().round().unwrap();
         let mut next = begun.next;
         let mut asked = 0;
         while !matches!(next, Start::At(place) if place.round > round) {
             asked += 1;
             assert!(asked < 50, "it stays at {next:?}");
-            let watched: Watched = peer.ask(watch(next, 100)).await.unwrap();
+            let watched: Watched = peer.ask(rare(next, 100)).await.unwrap();
             assert_eq!((watched.events.len(), watched.lagged), (0, None));
             next = watched.next;
         }
         // Another watcher continues where the previous one ended, and repeats nothing.
-        let all = |start| Request::Watch { seen: 0, plan: all(), log: None, start, wait_ms: 0 };
+        let all = |start| watch(all(), start, 0);
         let (mut told, mut next) = (0, Start::Current);
         while told < 100 {
             let watched: Watched = peer.ask(all(next)).await.unwrap();

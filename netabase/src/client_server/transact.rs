@@ -12,13 +12,16 @@ use super::client::Client;
 use super::lease::{Lease, Leases};
 use super::older_clients::complete;
 use super::parts::ClientServerParts;
-use super::transaction_run::{TransactionRun, Writes};
+use super::transaction_run::TransactionRun;
 use super::upgrading::{convert_answer, convert_selected};
 use super::vtables::{record_vtable, vtable};
-use crate::cluster::client_message::{Noted, PAGE_BYTES, Page, ServerError, StepResult};
-use crate::command::{RecordKey, Refusal, Transaction, Write, entry_bytes_max};
+use crate::cluster::client_message::{
+    DependOnType, Noted, PAGE_BYTES, ServerError, StepGet, StepPage, StepResult, StepWrites,
+};
+use crate::command::{Refusal, Transaction, Write, entry_bytes_max};
+use crate::read::Part;
 use crate::rights::{Completion, GuardedTransaction};
-use crate::schema::{Plan, RecordId};
+use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
 
 /// How much a read takes in an entry, in addition to its key.
@@ -48,18 +51,18 @@ impl Transactions {
     }
 
     /// Applies the writes to the transaction, then takes the step.
-    pub(super) async fn step<T>(
+    async fn step<T>(
         &self,
         client: &Client,
-        writes: Writes,
+        writes: StepWrites,
         step: impl FnOnce(&mut TransactionRun) -> Result<T, ServerError>,
     ) -> Result<StepResult<T>, ServerError> {
-        let Writes { seen, lease, first, bytes } = writes;
+        let StepWrites { lease, first, bytes } = writes;
         let transaction = Transaction::decode(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
         if !lease.new && first == 0 {
             self.wait_for_lease(client, lease.id).await;
         }
-        let newest = if lease.new { Some(self.parts.reader_since(&client.access, seen).await?) } else { None };
+        let newest = if lease.new { Some(self.parts.reader_since(&client.access, client.seen).await?) } else { None };
         let mut leases = self.leases.borrow_mut();
         let make = || {
             self.lease_created.notify_waiters();
@@ -108,18 +111,16 @@ impl Transactions {
             run.blocked_by_expired |= written.as_ref().is_err_and(|refused| refused.blocked_by_expired);
             run.refusals.push(written.err().map(|refused| refused.refusal));
         }
-        let refusals = run.refusals.get(first..).unwrap_or_default().iter();
-        let refusals =
-            refusals.map(|refusal| refusal.clone().map(|it| it.for_level(client.level, &self.parts.catalog))).collect();
+        let refusals = run.refusals.get(first..).unwrap_or_default().to_vec();
         let blocked_by_expired = run.blocked_by_expired;
         Ok(StepResult { refusals, blocked_by_expired, result: step(run)? })
     }
 
     /// Takes a step after which the client may commit without concluding.
-    pub(super) async fn noted<T>(
+    async fn noted<T>(
         &self,
         client: &Client,
-        writes: Writes,
+        writes: StepWrites,
         step: impl FnOnce(&mut TransactionRun) -> Result<T, ServerError>,
     ) -> Result<StepResult<Noted<T>>, ServerError> {
         self.step(client, writes, |run| {
@@ -132,31 +133,33 @@ impl Transactions {
     }
 
     /// Ends before a key that causes an error, since the keys may belong to different calls.
-    pub(super) fn get_all(
+    pub(super) async fn get(
         &self,
         client: &Client,
-        run: &mut TransactionRun,
-        keys: &[RecordKey],
-    ) -> Result<Vec<Option<Bytes>>, ServerError> {
-        let mut values = Vec::new();
-        let mut bytes = 0;
-        for (record, key) in keys {
-            let value = match self.get(client, run, *record, key) {
-                Ok(value) => value,
-                Err(error) if values.is_empty() => return Err(error),
-                Err(_) => break,
-            };
+        StepGet { writes, keys }: StepGet,
+    ) -> Result<StepResult<Noted<Vec<Option<Bytes>>>>, ServerError> {
+        self.noted(client, writes, |run| {
+            let mut values = Vec::new();
+            let mut bytes = 0;
+            for (record, key) in &keys {
+                let value = match self.get_one(client, run, *record, key) {
+                    Ok(value) => value,
+                    Err(error) if values.is_empty() => return Err(error),
+                    Err(_) => break,
+                };
 
-            bytes += READ_BYTES + value.as_ref().map_or(0, Bytes::len);
-            values.push(value);
-            if bytes >= PAGE_BYTES {
-                break;
+                bytes += READ_BYTES + value.as_ref().map_or(0, Bytes::len);
+                values.push(value);
+                if bytes >= PAGE_BYTES {
+                    break;
+                }
             }
-        }
-        Ok(values)
+            Ok(values)
+        })
+        .await
     }
 
-    pub(super) fn get(
+    fn get_one(
         &self,
         client: &Client,
         run: &mut TransactionRun,
@@ -170,27 +173,33 @@ impl Transactions {
         Ok(value)
     }
 
-    pub(super) fn page(&self, client: &Client, run: &mut TransactionRun, plan: &Plan) -> Result<Page, ServerError> {
-        let vtable = vtable(&self.parts.catalog, run.open_transaction.versions(), plan, client)?;
-        let (mut values, next) = run.open_transaction.page(plan, vtable)?;
-        convert_selected(run.open_transaction.versions(), client, (plan, vtable), &mut values)?;
+    pub(super) async fn page(
+        &self,
+        client: &Client,
+        StepPage { writes, plan }: StepPage,
+    ) -> Result<StepResult<Noted<Part<Bytes>>>, ServerError> {
+        self.noted(client, writes, |run| {
+            let vtable = vtable(&self.parts.catalog, run.open_transaction.versions(), &plan, client)?;
+            let (mut rows, next) = run.open_transaction.page(&plan, vtable)?;
+            convert_selected(run.open_transaction.versions(), client, (&plan, vtable), &mut rows)?;
 
-        let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
-        run.add_bytes(range_bytes, entry_bytes_max(self.parts.record_bytes_max))?;
-        Ok(Page { applied: 0, values, next })
+            let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
+            run.add_bytes(range_bytes, entry_bytes_max(self.parts.record_bytes_max))?;
+            Ok(Part { rows, next })
+        })
+        .await
     }
 
     pub(super) async fn depend_on_type(
         &self,
         client: &Client,
-        writes: Writes,
-        record: RecordId,
+        DependOnType { writes, record }: DependOnType,
     ) -> Result<StepResult<()>, ServerError> {
         record_vtable(&self.parts.catalog, record)?;
         self.step(client, writes, |run| Ok(run.open_transaction.depend_on_whole_type(record)?)).await
     }
 
-    pub(super) async fn conclude(&self, client: &Client, writes: Writes) -> Result<StepResult<Bytes>, ServerError> {
+    pub(super) async fn conclude(&self, client: &Client, writes: StepWrites) -> Result<StepResult<Bytes>, ServerError> {
         let id = writes.lease.id;
         let concluded = self.step(client, writes, |run| Ok(run.notes())).await?;
         self.leases.borrow_mut().take(client.peer, id);

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::cluster::Round;
-use crate::cluster::client_message::{LeaseRef, ServerError};
+use crate::cluster::client_message::ServerError;
 use crate::command::{Refusal, Transaction};
 use crate::rights::GuardedTransaction;
 
@@ -42,12 +41,4 @@ impl TransactionRun {
             ),
         })
     }
-}
-
-/// The writes of a step, and the transaction to which they belong.
-pub(super) struct Writes {
-    pub(super) seen: Round,
-    pub(super) lease: LeaseRef,
-    pub(super) first: u32,
-    pub(super) bytes: Bytes,
 }

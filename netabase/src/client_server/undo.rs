@@ -9,7 +9,7 @@ use super::client::Client;
 use super::parts::ClientServerParts;
 use super::vtables::record_vtable;
 use crate::cluster::client_message::ServerError;
-use crate::cluster::tool_message::{RemovedRecords, UndoRequest};
+use crate::cluster::tool_message::{ListRemovals, RemovedRecords, UndoRemoval};
 use crate::command::Action;
 use crate::error::{Error, Result};
 use crate::eventual::Basis;
@@ -24,8 +24,7 @@ const CONFLICTS_MAX: u32 = 256;
 pub(super) async fn list_removals(
     parts: &ClientServerParts,
     client: &Client,
-    removed: RemovedRecords,
-    limit: u32,
+    ListRemovals { removed, limit }: ListRemovals,
 ) -> Result<Vec<RemovalRounds>, ServerError> {
     let records = Records::latest(parts, client, &removed).await?;
     records.with_removals(removed, move |removals| Ok(removals.list(limit as usize))).await.map_err(server_error)
@@ -34,7 +33,7 @@ pub(super) async fn list_removals(
 pub(super) async fn undo(
     parts: &ClientServerParts,
     client: &Client,
-    request: UndoRequest,
+    request: UndoRemoval,
 ) -> Result<UndoReport, ServerError> {
     if !request.is_plan {
         tracing::info!(admin = %client.peer, rounds = ?request.rounds, "an admin undoes a removal");
@@ -79,7 +78,7 @@ impl<'r> Records<'r> {
         tasks::spawn_blocking(move || work(Removals::find(view, &catalog, record, key, &is_awaited)?)).await?
     }
 
-    async fn undo(&self, UndoRequest { removed, rounds, accepts_part, is_plan }: UndoRequest) -> Result<UndoReport> {
+    async fn undo(&self, UndoRemoval { removed, rounds, accepts_part, is_plan }: UndoRemoval) -> Result<UndoReport> {
         let bytes_max = self.parts.record_bytes_max;
         let undo = self.with_removals(removed, move |removals| removals.undo(rounds, accepts_part, bytes_max)).await?;
         if is_plan {

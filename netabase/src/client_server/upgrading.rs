@@ -3,19 +3,12 @@
 use bytes::Bytes;
 
 use super::client::Client;
-use crate::cluster::client_message::{ServerError, WatchedChange};
-use crate::level::Level;
+use crate::cluster::client_message::ServerError;
+use crate::read::execute::PlacedChange;
 use crate::rights::RowVersions;
 use crate::schema::evolution::{for_reader, raise_to_active};
-use crate::schema::{Plan, RecordId, RecordVtable, merge};
+use crate::schema::{Plan, RecordId, RecordVtable};
 use crate::storage::{EarlierReader, PAGE_BYTES};
-
-/// A client below protocol level 5 would take a stamp for a merged field.
-pub(super) fn hide_stamp(client: &Client, vtable: &RecordVtable, value: &mut Bytes) {
-    if vtable.merged.is_some() && client.level < Level::FIFTH {
-        *value = merge::without_stamp(value);
-    }
-}
 
 /// Converts the values of an answer to the version in which records are written.
 ///
@@ -33,8 +26,7 @@ pub(super) fn convert_answer<'v>(
             **value = for_reader(newest, value, version).unwrap_or_else(|| value.clone());
         }
     }
-    let stays = if newest.eventual { older_version.is_some() } else { client.level < Level::THIRD };
-    if newest.before.is_none() || stays {
+    if newest.before.is_none() || (newest.eventual && older_version.is_some()) {
         return Ok(());
     }
     let active = rows.versions_of(record)?.map(|(_, active)| active.min(older_version.unwrap_or(active)));
@@ -50,8 +42,6 @@ pub(super) fn convert_selected<'v>(
     (plan, newest): (&Plan, &RecordVtable),
     values: impl IntoIterator<Item = &'v mut Bytes>,
 ) -> Result<(), ServerError> {
-    let mut values = Vec::from_iter(values);
-    values.iter_mut().for_each(|value| hide_stamp(client, newest, value));
     match EarlierReader::of(plan, newest) {
         Some(EarlierReader::WithRetiredFields) => Ok(()),
         _ => convert_answer(rows, client, (plan.record, newest), values),
@@ -64,7 +54,7 @@ pub(super) fn convert_changes(
     rows: RowVersions<'_>,
     client: &Client,
     (plan, newest): (&Plan, &RecordVtable),
-    changes: &mut Vec<WatchedChange>,
+    changes: &mut Vec<PlacedChange>,
 ) -> Result<(), ServerError> {
     let older_version = client.older_version(plan.record, newest)?;
     if !newest.eventual && older_version.is_none() {
@@ -77,12 +67,11 @@ pub(super) fn convert_changes(
             change.after = change.after.take().and_then(|value| for_reader(newest, &value, version));
             change.before.is_some() || change.after.is_some()
         });
-        values_in(changes).for_each(|value| hide_stamp(client, newest, value));
         return Ok(());
     }
     convert_selected(rows, client, (plan, newest), values_in(changes))
 }
 
-fn values_in(changes: &mut [WatchedChange]) -> impl Iterator<Item = &mut Bytes> {
+fn values_in(changes: &mut [PlacedChange]) -> impl Iterator<Item = &mut Bytes> {
     changes.iter_mut().flat_map(|change| change.before.iter_mut().map(|(_, value)| value).chain(&mut change.after))
 }

@@ -3,10 +3,8 @@
 use super::client::Client;
 use crate::cluster::client_message::ServerError;
 use crate::error::Error;
-use crate::level::Level;
 use crate::rights::RowVersions;
 use crate::schema::{Catalog, IndexId, Plan, RecordId, RecordVtable};
-use crate::storage::not_ready;
 
 /// Returns the vtable of this record type.
 pub(super) fn record_vtable(catalog: &Catalog, record: RecordId) -> Result<&'static RecordVtable, ServerError> {
@@ -23,14 +21,10 @@ pub(super) fn vtable(
     let newest = record_vtable(catalog, plan.record)?;
     client.older_version(plan.record, newest)?;
     // First, since a later version may have indexes that this member lacks.
-    check_version(rows, plan, newest, client.level)?;
+    check_version(rows, plan, newest)?;
     let is_inner = plan.indexes().any(|index| index == IndexId::expiry());
     if is_inner || plan.index.is_some_and(|index| newest.newest_with_index(index).is_none()) {
         return Err(ServerError::malformed("a plan over an unknown index"));
-    }
-    // The `wait_for_index` of such a client waits until its query succeeds.
-    if client.level < Level::FOURTH {
-        rows.check_built(plan, newest)?;
     }
     rows.check_plan(plan, newest)?;
     Ok(newest)
@@ -54,22 +48,15 @@ pub(super) fn check_removal(plan: &Plan, newest: &RecordVtable, active: Option<u
 }
 
 /// Refuses a plan whose keys this member could misread.
-fn check_version(rows: RowVersions<'_>, plan: &Plan, newest: &RecordVtable, level: Level) -> Result<(), ServerError> {
-    match (plan.version, plan.index) {
-        (Some(version), _) if version != newest.version => {
-            let active = rows.versions_of(plan.record)?.map_or(version, |(_, active)| active);
-            let is_converted =
-                if newest.eventual { newest.at(version).is_some() } else { newest.converts_for(version, active) };
-            if (active..newest.version).contains(&version) || is_converted {
-                return Ok(());
-            }
-            let [member, client] = [newest.version, version].map(|it| format!("`{}` version {it}", newest.name));
-            Err(ServerError::SchemaMismatch { member, client })
-        }
-        // Such a client does not state its version. Just after the switch, it may still have the old one.
-        (None, Some(index)) if level < Level::THIRD && rows.has_other_keys(plan, newest) => {
-            Err(not_ready(newest, index).into())
-        }
-        _ => Ok(()),
+fn check_version(rows: RowVersions<'_>, plan: &Plan, newest: &RecordVtable) -> Result<(), ServerError> {
+    let Some(version) = plan.version.filter(|version| *version != newest.version) else { return Ok(()) };
+    let active = rows.versions_of(plan.record)?.map_or(version, |(_, active)| active);
+    let is_converted =
+        if newest.eventual { newest.at(version).is_some() } else { newest.converts_for(version, active) };
+    if (active..newest.version).contains(&version) || is_converted {
+        return Ok(());
     }
+
+    let [member, client] = [newest.version, version].map(|it| format!("`{}` version {it}", newest.name));
+    Err(ServerError::SchemaMismatch { member, client })
 }

@@ -21,14 +21,13 @@ use super::parts::{ClientServerParts, stopping_error};
 use super::upgrading::convert_changes;
 use super::vtables::{check_watched_fields, record_vtable, vtable};
 use super::watch_table::{Earlier, WatchTable};
-use crate::cluster::client_message::{
-    Follower, PAGE_BYTES, ServerError, TokenHash, WatchRequest, Watched, WatchedChange,
-};
+use crate::cluster::client_message::{Follower, PAGE_BYTES, ServerError, TokenHash, Watch, Watched};
 use crate::error::Error;
-use crate::event::{Event, Start};
+use crate::event::Start;
+use crate::read::execute::PlacedChange;
 use crate::rights::{Access, Filtered, GuardedWatcher, Selection, WatchRights};
 use crate::schema::RecordId;
-use crate::storage::{Change, ChangePosition};
+use crate::storage::ChangePosition;
 use crate::tasks::time::Instant;
 
 /// How long a request may wait for a change.
@@ -64,29 +63,19 @@ impl Watches {
         self.watches.borrow().of_client(client.peer)
     }
 
-    pub(super) async fn watch(
-        &self,
-        client: &Client,
-        request: WatchRequest,
-        follower: Option<Follower>,
-    ) -> Result<Watched, ServerError> {
-        let watched = self.next_changes(client, request, follower).await;
+    pub(super) async fn watch(&self, client: &Client, request: Watch) -> Result<Watched, ServerError> {
+        let watched = self.next_changes(client, request).await;
         self.parts.check_still_admitted(client).and(watched)
     }
 
-    async fn next_changes(
-        &self,
-        client: &Client,
-        request: WatchRequest,
-        follower: Option<Follower>,
-    ) -> Result<Watched, ServerError> {
-        let WatchRequest { seen, plan, log: client_log, start, wait_ms } = request;
+    async fn next_changes(&self, client: &Client, request: Watch) -> Result<Watched, ServerError> {
+        let Watch { plan, log: client_log, start, wait_ms, follower } = request;
         let wait = Duration::from_millis(wait_ms.into());
         let base = if let Start::Rest { base, .. } = &start { *base } else { 0 };
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
         let (log, view) = match newest.eventual {
             true => self.parts.gate.durable_eventual(&client.access)?,
-            false => (self.parts.cluster, self.parts.reader_since(&client.access, seen.max(base)).await?),
+            false => (self.parts.cluster, self.parts.reader_since(&client.access, client.seen.max(base)).await?),
         };
         let (applied, vtable) = (view.applied(), vtable(&self.parts.catalog, view.versions(), &plan, client)?);
         drop(view);
@@ -184,7 +173,7 @@ impl Watches {
         &self,
         client: &Client,
         record: RecordId,
-        events: &[WatchedChange],
+        events: &[PlacedChange],
     ) -> Result<bool, ServerError> {
         if events.is_empty() {
             return Ok(true);
@@ -241,7 +230,11 @@ impl Watches {
                 Poll::Ready(Some(Ok(Filtered::Shown(event)))) => {
                     watched.next = watcher.start_after(&event);
                     bytes += event.change.encoded_bytes();
-                    watched.events.push(watched_change(event));
+                    watched.events.push(PlacedChange::new(
+                        event.place,
+                        event.round,
+                        Arc::unwrap_or_clone(event.change),
+                    ));
                     if bytes >= ANSWER_BYTES {
                         break;
                     }
@@ -305,9 +298,4 @@ fn next_start(next: &Start, frontier: ChangePosition) -> Start {
 /// Resolves when this task is polled again.
 async fn polled_again() {
     futures::pending!();
-}
-
-fn watched_change(event: Event) -> WatchedChange {
-    let Change { key, before, after, .. } = Arc::unwrap_or_clone(event.change);
-    WatchedChange { place: event.place, round: event.round, key, before, after }
 }

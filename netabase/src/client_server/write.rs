@@ -18,16 +18,15 @@ use super::greeting::Clients;
 use super::older_clients::hash;
 use super::parts::ClientServerParts;
 use super::recent_writes::{RecentWrites, WriteAnswer, WriteResult};
-use super::upgrading::hide_stamp;
 use super::vtables::{check_removal, record_vtable, vtable};
-use crate::cluster::client_message::{ServerError, ValueHash, WriteId};
+use crate::cluster::client_message::{
+    RemoveEventual, SaveText, SentBasis, ServerError, ValueHash, WriteEventual, WriteId,
+};
 use crate::command::{Outcome, Refusal, RequestId, Write};
 use crate::error::Error;
-use crate::eventual::{Basis, REMOVAL_KEYS_MAX, TextSave};
-use crate::level::Level;
+use crate::eventual::{Basis, REMOVAL_KEYS_MAX, TextOutcome};
 use crate::rights::ValueForm;
-use crate::schema::merge::EditedFields;
-use crate::schema::{Plan, ValueVersion, merge};
+use crate::schema::{ValueVersion, merge};
 use crate::tasks::time::Instant;
 
 pub(super) struct EventualWrites {
@@ -41,41 +40,21 @@ impl EventualWrites {
         EventualWrites { parts: Rc::clone(parts), clients: Rc::clone(clients), recent_writes: RefCell::default() }
     }
 
-    pub(super) async fn write(
-        &self,
-        client: &Client,
-        id: WriteId,
-        request: Option<RequestId>,
-        replaces: Option<ValueHash>,
-        write: Write,
-    ) -> WriteResult {
+    pub(super) async fn write(&self, client: &Client, request: WriteEventual) -> Result<Outcome, ServerError> {
+        let WriteEventual { id, request, basis, write } = request;
         client.permission.check_write()?;
-        let is_undo = matches!(write, Write::Insert { .. })
-            && replaces.is_some_and(|mark| EditedFields::of_mark(&mark).is_some());
-        self.check_write(&write, replaces.is_some() && !is_undo)?;
+        self.check_write(&write, basis)?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
+
         let client = &self.with_confirmed_login(client).await?;
-        let make = async {
-            let mut outcome = self.make_write(client, older_version, request, replaces, write).await?;
-            if let Some(Ok(applied)) = &mut outcome
-                && client.level < Level::FIFTH
-            {
-                applied.number = None;
-            }
-            let for_client = |refusal: Refusal| refusal.for_level(client.level, &self.parts.catalog);
-            Ok(WriteAnswer::Outcome(outcome.map(|outcome| outcome.map_err(for_client))))
-        };
-        self.once(client, id, make).await
+        let make =
+            async { self.make_write(client, older_version, request, basis, write).await.map(WriteAnswer::Outcome) };
+        self.once(client, id, make).await?.into_outcome()
     }
 
-    pub(super) async fn save_text(
-        &self,
-        client: &Client,
-        id: WriteId,
-        request: Option<RequestId>,
-        save: TextSave,
-    ) -> WriteResult {
+    pub(super) async fn save_text(&self, client: &Client, request: SaveText) -> Result<TextOutcome, ServerError> {
+        let SaveText { id, request, save } = request;
         client.permission.check_write()?;
         let vtable = record_vtable(&self.parts.catalog, save.field.record)?;
         if vtable.merged.is_none() {
@@ -88,11 +67,12 @@ impl EventualWrites {
             let saved = self.parts.gate.save_text(&client.access, request, save, catch_up).await;
             Ok(WriteAnswer::Text(Box::new(saved.map_err(write_error)?)))
         };
-        self.once(client, id, store).await
+        self.once(client, id, store).await?.into_text()
     }
 
     /// Makes a step of a removal by query.
-    pub(super) async fn remove(&self, client: &Client, id: WriteId, plan: Plan, keys: Vec<Bytes>) -> WriteResult {
+    pub(super) async fn remove(&self, client: &Client, request: RemoveEventual) -> Result<Outcome, ServerError> {
+        let RemoveEventual { id, plan, keys } = request;
         client.permission.check_write()?;
         let is_valid = record_vtable(&self.parts.catalog, plan.record)?.eventual && keys.len() <= REMOVAL_KEYS_MAX;
         if !is_valid {
@@ -105,9 +85,9 @@ impl EventualWrites {
                 vtable(&self.parts.catalog, self.parts.gate.eventual(&client.access)?.versions(), &plan, client)?;
             check_removal(&plan, vtable, self.parts.replica.versions().active(plan.record))?;
             let applied = self.parts.gate.remove_eventual(&client.access, plan, vtable, keys).await;
-            Ok(WriteAnswer::Outcome(Some(Ok(applied.map_err(write_error)?))))
+            Ok(WriteAnswer::Outcome(Ok(applied.map_err(write_error)?)))
         };
-        self.once(client, id, remove).await
+        self.once(client, id, remove).await?.into_outcome()
     }
 
     /// No log checks the login of such a write. It may be a repetition, so the error must not say that it was not made.
@@ -127,12 +107,13 @@ impl EventualWrites {
     }
 
     /// Checks everything that the handle of a node checks.
-    fn check_write(&self, write: &Write, is_replacement: bool) -> Result<(), ServerError> {
+    fn check_write(&self, write: &Write, basis: SentBasis) -> Result<(), ServerError> {
         let vtable = record_vtable(&self.parts.catalog, write.record())?;
         if !vtable.eventual || !write.is_plain() {
             return Err(ServerError::malformed("the write needs consensus"));
         }
-        if is_replacement && !matches!(write, Write::Put { .. }) {
+        let is_undo = matches!((write, basis), (Write::Insert { .. }, SentBasis::Edit(_)));
+        if basis != SentBasis::Nothing && !is_undo && !matches!(write, Write::Put { .. }) {
             return Err(ServerError::malformed("only a new value can replace a record"));
         }
         // Other members refuse larger records, and could then never catch up with this one.
@@ -149,9 +130,9 @@ impl EventualWrites {
         client: &Client,
         older_version: Option<u8>,
         request: Option<RequestId>,
-        replaces: Option<ValueHash>,
+        basis: SentBasis,
         write: Write,
-    ) -> Result<Option<Outcome>, ServerError> {
+    ) -> Result<Outcome, ServerError> {
         let access = &client.access;
         if let Some(refusal) = self.parts.unread(access, &write) {
             return Err(refusal.into_error(&self.parts.catalog).into());
@@ -160,26 +141,26 @@ impl EventualWrites {
         if let Some(newest) = self.parts.catalog.record(record).map(|vtable| vtable.version)
             && write.value().is_some_and(|value| ValueVersion::of(value) > newest)
         {
-            return Ok(Some(Err(Refusal::NotActive { record, active: newest })));
+            return Ok(Err(Refusal::NotActive { record, active: newest }));
         }
         let is_retired = self.parts.catalog.record(record).is_some_and(|vtable| vtable.retired);
         if is_retired && self.parts.replica.versions().active(record).is_none() {
-            return Ok(Some(Err(Refusal::UnknownRecord { record })));
+            return Ok(Err(Refusal::UnknownRecord { record }));
         }
-        let basis = match replaces.map(|seen| (seen, EditedFields::of_mark(&seen))) {
-            None => Basis::Nothing,
-            Some((_, Some(edited))) => Basis::Edit(edited),
-            Some((seen, None)) if seen == hash(&[]) => Basis::EarlierRead,
+        let basis = match basis {
+            SentBasis::Nothing => Basis::Nothing,
+            SentBasis::Edit(edited) => Basis::Edit(edited),
+            SentBasis::EarlierRead => Basis::EarlierRead,
             // The answer must not confirm a guess of a value that the client may not read.
-            Some((seen, None)) => match self.value_behind(client, &write, seen, older_version)? {
+            SentBasis::Stored(seen) => match self.value_behind(client, &write, seen, older_version)? {
                 Some(value) => Basis::Stored(value),
-                None => return Ok(None),
+                None => return Ok(Err(Refusal::Conflict)),
             },
         };
 
         let catch_up = self.parts.catches_up_from(self.parts.replica.applied());
         let outcome = self.parts.gate.write_eventual(access, older_version, request, basis, write, catch_up).await;
-        Ok(Some(outcome.map_err(write_error)?).filter(|outcome| *outcome != Err(Refusal::Conflict)))
+        outcome.map_err(write_error)
     }
 
     /// Returns the current value of the record, if a get would return it with this hash.
@@ -194,22 +175,17 @@ impl EventualWrites {
         let vtable = record_vtable(&self.parts.catalog, record)?;
         let key =
             self.parts.write_rules.key(write).ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-        let as_sent = |value: &Bytes| {
-            let mut value = value.clone();
-            hide_stamp(client, vtable, &mut value);
-            value
-        };
 
         let view = self.parts.gate.eventual(&client.access)?;
         let Some(stored) = view.get(record, vtable, &key, ValueForm::Converted)? else { return Ok(None) };
-        if hash(&as_sent(&stored)) == seen {
+        if hash(&stored) == seen {
             return Ok(Some(stored));
         }
 
         let written = view.get(record, vtable, &key, ValueForm::AsWritten)?.unwrap_or(stored);
         let is_current = match older_version {
-            Some(version) => self.clients.older.borrow().is_converted_from(seen, vtable, &as_sent(&written), version),
-            None => hash(&as_sent(&written)) == seen,
+            Some(version) => self.clients.older.borrow().is_converted_from(seen, vtable, &written, version),
+            None => hash(&written) == seen,
         };
         Ok(is_current.then_some(written))
     }

@@ -1,4 +1,4 @@
-//! The report of a node about its scheduled backups. It is also a message, so its fields keep their order.
+//! The report of a node about its scheduled backups.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,25 +31,4 @@ pub struct ContinuousBackup {
     /// It would have each agreed write up to this round. It is `None` after a start, until the backup has all writes from before
     /// that. Meanwhile, the lag counts from the start.
     pub round: Option<u64>,
-}
-
-/// The fields of a [`BackupStatus`] that protocol level 5 has.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FullBackups {
-    last: Option<PathBuf>,
-    age: Option<Duration>,
-    failure: Option<String>,
-    is_on_data_disk: bool,
-}
-
-impl From<BackupStatus> for FullBackups {
-    fn from(BackupStatus { last, age, failure, is_on_data_disk, .. }: BackupStatus) -> Self {
-        FullBackups { last, age, failure, is_on_data_disk }
-    }
-}
-
-impl From<FullBackups> for BackupStatus {
-    fn from(FullBackups { last, age, failure, is_on_data_disk }: FullBackups) -> Self {
-        BackupStatus { last, age, failure, is_on_data_disk, continuous: None }
-    }
 }

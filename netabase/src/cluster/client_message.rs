@@ -1,7 +1,6 @@
-//! All messages between a client and a member, on channel `Client`. A new one needs a protocol level (`level`).
+//! The requests of a client to its member, on channel `Client`, and their replies.
 //!
-//! A request is one [`Request`]. Its answer is `Result<T, ServerError>`, with the `T` that the variant names. Both are
-//! encoded with `schema::codec`. Each fits into the channel's limit, since rows and changes are sent in pages.
+//! Each call has one request. A reply fits into the channel's limit, since rows and changes are sent in pages.
 
 mod server_error;
 
@@ -12,17 +11,20 @@ use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::server_error::ServerError;
-use super::removal_message::Roots;
-use super::tool_message::ToolRequest;
+use super::removal_message::{MarkedRemoval, Roots};
+use super::rpc::requests;
 use crate::cluster::Round;
 use crate::collections::SortedMap;
-use crate::command::{Call, MemberRole, Outcome, Refusal, RequestId, SessionId, Write};
+use crate::command::{Call, MemberRole, Outcome, RecordKey, Refusal, RequestId, SessionId, Write};
 use crate::event::Start;
-use crate::eventual::{RecordVersion, TextField, TextSave};
+use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave};
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
-use crate::schema::{After, IndexId, KeyForm, Plan, RecordId, Summary};
-use crate::storage::{ChangePosition, Ticket};
+use crate::read::execute::PlacedChange;
+use crate::read::{Found, Part, Read};
+use crate::schema::merge::EditedFields;
+use crate::schema::{IndexId, Plan, Question, RecordId, Summary};
+use crate::storage::Ticket;
 
 /// The most bytes of rows or changes in one answer. The last of them may exceed it by any size.
 pub(crate) const PAGE_BYTES: usize = crate::storage::PAGE_BYTES;
@@ -46,9 +48,6 @@ pub(crate) const REQUESTS_MAX: usize = 512;
 /// After this time, a member reports the status of commands even if they have no outcome yet.
 pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The reasons with which a member refuses every request of a client from now on. Clients recognise them by their text.
-pub(crate) const INVITE_EXPIRED: &str = "the shared invite has expired: ask for a new one";
-pub(crate) const NOT_A_CLIENT: &str = "not a client of this cluster";
 /// The login function has returned no user.
 pub(crate) const LOGIN_REFUSED: &str =
     "the login was refused: connect with a valid `token`, or renew it with `set_token`";
@@ -58,62 +57,99 @@ pub(crate) const LOGIN_FAILED: &str = "the login function has failed: retry late
 pub(crate) const FIRST_SYNC_PENDING: &str =
     "the node has not finished its first sync of the eventually consistent records: use another node, or retry later";
 
-/// A request of a client. `seen` is the greatest round that the client has seen; the answer must not be older.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Request {
-    /// Checks that the client and the member belong together, and asks for the member's status: [`Welcome`].
-    Hello(Hello),
-    /// Reads from the view of a lease, or from the newest view. With `linearizable`, the newest view includes everything that
-    /// was acknowledged before the request.
-    Read { seen: Round, linearizable: bool, view: Option<LeaseRef>, read: Read },
-    /// Asks for a round at which reads include everything that was acknowledged before the request: [`Confirmed`].
-    Confirm,
-    /// Submits commands to the log: [`Submitted`].
-    Submit { commands: Vec<Bytes> },
-    /// Asks for the next changes, or records, that a plan selects. Waits `wait_ms` for them at most: [`Watched`]. `log`
-    /// is the log in which `start` is a position. The client does not know it before the first answer.
-    Watch { seen: Round, plan: Plan, log: Option<ClusterId>, start: Start, wait_ms: u32 },
-    /// Applies writes to the transaction of a lease, then takes a step. `first` is the number of the first write, and
-    /// `writes` an encoded [`Transaction`](crate::command::Transaction).
-    Transact { seen: Round, lease: LeaseRef, first: u32, writes: Bytes, step: Step },
-    /// Ends leases, and the unanswered requests that use them or have one of these ids: `()`.
-    Release { leases: Vec<u64> },
-    /// Makes a write to an eventually consistent record: `Option<Outcome>`. With `replaces`, only if the current value has
-    /// this hash. Otherwise the answer is `None`.
-    Write { id: WriteId, replaces: Option<ValueHash>, write: Write },
-    /// Ends the session that the client has opened through this member: `()`.
-    Close,
-    /// A request of a tool.
-    Tool(ToolRequest),
-    /// An encoded request that [may take long](Request::may_take_long), with an id by which `Release` ends it. The answer is
-    /// that of the inner request. From protocol level 2 on.
-    Cancellable { id: u64, request: Bytes },
-    /// An encoded request of a device about its scopes (`eventual::scopes`): the encoded answer, as `Bytes`. From protocol
-    /// level 2 on.
-    Scopes { waits: bool, request: Bytes },
-    /// Like `Watch`, and reports a change of the user's rights as a lag of 0 rounds: [`Watched`]. From protocol level 3 on.
-    Follow { watch: WatchRequest, follower: Follower },
-    /// Removes those of these eventually consistent records that the plan still selects, or none if the rules refuse one:
-    /// `Option<Outcome>`, whose `number` counts them. From protocol level 3 on.
-    Remove { id: WriteId, plan: Plan, keys: Vec<Bytes> },
-    /// Checks a large removal and marks its records: `(Round, MarkedRemoval)`. From protocol level 3 on.
-    MarkRemoval { roots: Roots },
-    /// Waits for the end of that removal, or gives it up if it is not decided: [`Confirmed`]. From protocol level 3 on.
-    EndRemoval { seen: Round, ticket: Ticket },
-    /// Like `Write`, but this member makes it once for each `request`, from whichever client it comes. From protocol level 3 on.
-    WriteOnce { id: WriteId, request: RequestId, replaces: Option<ValueHash>, write: Write },
-    /// Like `Hello`, from a client that has stored its key. The cluster keeps it while it is offline. From protocol level 4 on.
-    LastingHello(Hello),
-    /// Lets the member repeat the last greeting of a copy for this long, until its answer has other [`Welcome::news`]: whether it
-    /// has, as a `bool`. From protocol level 4 on.
-    Rest { news: [u8; 8], wait_ms: u32 },
-    /// Continues to wait for the commands that were [in progress](CommandStatus::InProgress) under this ticket: [`Submitted`], only
-    /// for those. From protocol level 5 on.
-    Outcomes { ticket: u64 },
-    /// `Release` and `Submit` in one, for transactions that end without [`Step::Conclude`]: [`Submitted`]. From protocol level 6 on.
-    Commit { leases: Vec<u64>, commands: Vec<Bytes> },
-    /// Stores the edits of an editor, once for each `request`: `TextOutcome`. From protocol level 6 on.
-    SaveText { id: WriteId, request: Option<RequestId>, save: TextSave },
+requests! {
+    enum Request {
+        /// The last variant, so that the others have the same bytes in a web page.
+        #[cfg(feature = "paxos")]
+        Tool(super::tool_message::ToolRequest),
+    } as std::convert::identity;
+
+    /// Checks that the client and the member belong together, and asks for the member's status.
+    Hello {
+        cluster: ClusterId,
+        /// The client's record types, each with a short hash of its schema.
+        schema: Summary,
+        /// Identifies the user, for the rules of the application. Empty if there is none.
+        token: String,
+        /// The cluster keeps such a client while it is offline.
+        has_stored_key: bool,
+    } -> Welcome;
+    /// Lets the member repeat the last greeting of a copy for this long. Returns whether its answer has other [`Welcome::news`].
+    Rest { news: [u8; 8], wait_ms: u32 } -> bool;
+    /// Ends leases, and the unanswered requests that use them or have one of these ids.
+    Release { leases: Vec<u64> } -> ();
+    /// Ends the session that the client has opened through this member.
+    Close {} -> ();
+
+    /// Asks for a round at which reads include everything that was acknowledged before the request.
+    Confirm {} -> Round;
+    /// The values under these keys, or under as many of them as fit into one answer.
+    Get {
+        source: Source,
+        record: RecordId,
+        keys: Vec<Bytes>,
+        /// Eventually consistent records then keep the version in which they were written, and so their retired fields.
+        as_written: bool,
+    } -> AtRound<Vec<Option<Bytes>>>;
+    /// Any read of a plan.
+    Execute { source: Source, plan: Plan, read: Read } -> AtRound<Found>;
+    /// The first values of a plan, with the values of these record types to which they refer in these indexes.
+    Load { source: Source, plan: Plan, links: Vec<(IndexId, RecordId)> } -> AtRound<PageWithTargets>;
+    /// Waits up to `wait_ms` for the next changes, or records, that a plan selects.
+    Watch {
+        plan: Plan,
+        /// The log in which `start` is a position. The client does not know it before the first answer.
+        log: Option<ClusterId>,
+        start: Start,
+        wait_ms: u32,
+        /// With it, the answer reports a change of the user's rights.
+        follower: Option<Follower>,
+    } -> Watched;
+    /// The hash of the replicated state.
+    StateHash {} -> AtRound<[u8; 32]>;
+    /// The outcome of a call with a request id, or a refusal if the id was used for another call. `None` if the call has not run yet,
+    /// or its outcome is no longer kept.
+    FindRecorded { id: RequestId, call: Option<Call> } -> AtRound<Option<Recorded>>;
+    /// The newest version of a record type in the member's program.
+    NewestVersion { record: RecordId } -> u8;
+
+    /// Submits commands to the log. First ends the leases of transactions that have sent no `Conclude`.
+    Submit { commands: Vec<Bytes>, ended_leases: Vec<u64> } -> Submitted;
+    /// Continues to wait for the commands that were [in progress](CommandStatus::InProgress) under this ticket.
+    Outcomes { ticket: u64 } -> Submitted;
+    /// Checks a large removal and marks its records.
+    MarkRemoval { roots: Roots } -> AtRound<MarkedRemoval>;
+    /// Waits for the end of that removal, or gives it up if it is not decided.
+    EndRemoval { ticket: Ticket } -> Round;
+
+    /// Reads the values under the first of these keys in a transaction, at least one.
+    StepGet { writes: StepWrites, keys: Vec<RecordKey> } -> StepResult<Noted<Vec<Option<Bytes>>>>;
+    /// Reads the first values of a plan in a transaction.
+    StepPage { writes: StepWrites, plan: Plan } -> StepResult<Noted<Part<Bytes>>>;
+    /// Makes each write to this record type a conflict. Later pages of it then have no limit.
+    DependOnType { writes: StepWrites, record: RecordId } -> StepResult<()>;
+    /// Ends a transaction, and returns everything that it has read, as an encoded transaction.
+    Conclude { writes: StepWrites } -> StepResult<Bytes>;
+
+    /// Makes a write to an eventually consistent record: once for each `request`, from whichever client it comes.
+    WriteEventual { id: WriteId, request: Option<RequestId>, basis: SentBasis, write: Write } -> Outcome;
+    /// Whether the rules allow the removal of all eventually consistent records that a plan selects.
+    IsRemovable { plan: Plan } -> bool;
+    /// Removes those of these records that the plan still selects, or none if the rules refuse one. The outcome has their number.
+    RemoveEventual { id: WriteId, plan: Plan, keys: Vec<Bytes> } -> Outcome;
+    /// The plain fields of a record, if they were written in a later version than the client has.
+    LaterFields { record: RecordId, key: Bytes } -> Option<Bytes>;
+    /// A text with the identities of its characters, unless its record has the version `last`.
+    ReadText { field: TextField, last: Option<RecordVersion> } -> TextRead;
+    /// Stores the edits of an editor, once for each `request`.
+    SaveText { id: WriteId, request: Option<RequestId>, save: TextSave } -> TextOutcome;
+    /// An encoded request of a device about its scopes (`eventual::scopes`), and its encoded answer.
+    Scopes { waits: bool, request: Bytes } -> Bytes;
+
+    /// For a client without Rust types: the answer for each value, or why it is invalid. Ends early if the reply is full.
+    AskType { record: RecordId, question: Question, values: Vec<Bytes> } -> Vec<Result<Bytes, String>>;
+    /// A made-up value that this version accepts.
+    Example { record: RecordId, version: u8 } -> Option<Bytes>;
 }
 
 impl Request {
@@ -121,52 +157,40 @@ impl Request {
     pub(crate) fn may_take_long(&self) -> bool {
         matches!(
             self,
-            Request::Watch { wait_ms: 1.., .. }
-                | Request::Follow { watch: WatchRequest { wait_ms: 1.., .. }, .. }
-                | Request::Confirm
-                | Request::Rest { .. }
-                | Request::MarkRemoval { .. }
-                | Request::EndRemoval { .. }
-                | Request::Scopes { waits: true, .. }
-                | Request::Read {
-                    read: Read::Count { .. }
-                        | Read::Groups { .. }
-                        | Read::Explain { .. }
-                        | Read::Totals { .. }
-                        | Read::Hash
-                        | Read::Load { .. }
-                        | Read::Page { .. }
-                        | Read::Removable { .. },
-                    view: None,
-                    ..
-                }
+            Request::Watch(Watch { wait_ms: 1.., .. })
+                | Request::Confirm(_)
+                | Request::Rest(_)
+                | Request::MarkRemoval(_)
+                | Request::EndRemoval(_)
+                | Request::Scopes(Scopes { waits: true, .. })
+                | Request::Execute(Execute { source: Source::Newest | Source::Linearizable, .. })
+                | Request::Load(_)
+                | Request::StateHash(_)
+                | Request::IsRemovable(_)
         )
     }
 }
 
+/// The view that a request reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Source {
+    Newest,
+    /// The newest one, once it includes everything that was acknowledged before the request.
+    Linearizable,
+    Leased(LeaseRef),
+}
+
+/// A result, and the round of its view. That is 0 for eventually consistent records, since each member numbers its own batches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Hello {
-    pub(crate) cluster: ClusterId,
-    /// The client's record types, each with a short hash of its schema.
-    pub(crate) schema: Summary,
-    /// Identifies the user, for the rules of the application. Empty if there is none.
-    pub(crate) token: String,
+pub(crate) struct AtRound<T> {
+    pub(crate) applied: Round,
+    pub(crate) result: T,
 }
 
 pub(crate) type TokenHash = [u8; 32];
 
 pub(crate) fn token_hash(token: &str) -> TokenHash {
     blake3::hash(token.as_bytes()).into()
-}
-
-/// The fields of [`Request::Watch`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WatchRequest {
-    pub(crate) seen: Round,
-    pub(crate) plan: Plan,
-    pub(crate) log: Option<ClusterId>,
-    pub(crate) start: Start,
-    pub(crate) wait_ms: u32,
 }
 
 /// Connects the requests of one watch, so that the member can compare the rights of its user with the earlier ones.
@@ -204,69 +228,26 @@ pub(crate) struct WriteId {
 /// The blake3 hash of a stored value.
 pub(crate) type ValueHash = [u8; 32];
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Read {
-    /// The values under these keys, or under as many of them as fit into one answer: [`Values`].
-    Get { record: RecordId, keys: Vec<Bytes> },
-    /// The first page of the values that a plan selects: [`Page`].
-    Page { plan: Plan },
-    /// How many records a plan selects: [`Count`].
-    Count { plan: Plan },
-    /// The hash of the replicated state: [`Hash`].
-    Hash,
-    /// The recorded outcome of a call with a request id: [`RecordedCall`].
-    Recorded { id: RequestId },
-    /// The first page of the keys that a plan selects: `(Round, PageKeys)`. From protocol level 2 on.
-    Keys { plan: Plan },
-    /// How many records a plan selects for each value of the first fields, which have this layout: `(Round, Vec<Group>)`. From
-    /// protocol level 2 on.
-    Groups { plan: Plan, form: KeyForm },
-    /// Whether the rules allow the removal of all eventually consistent records that a plan selects: `(Round, bool)`. From
-    /// protocol level 3 on.
-    Removable { plan: Plan },
-    /// The greatest generated number that is used up: `u64`. From protocol level 3 on.
-    LastNumber { record: RecordId },
-    /// The newest version of a record type in the member's program: `u8`. From protocol level 3 on.
-    Version { record: RecordId },
-    /// Like `Get`, but eventually consistent records keep the version in which they were written, and so their retired fields.
-    /// From protocol level 3 on.
-    GetAsWritten { record: RecordId, keys: Vec<Bytes> },
-    /// Like `Page`, with the values of these record types to which it refers in these indexes, as far as they fit into the answer:
-    /// [`PageWithTargets`]. From protocol level 3 on.
-    Load { plan: Plan, links: Vec<(IndexId, RecordId)> },
-    /// Which rows a plan reads: `(Round, Explained)`. From protocol level 3 on.
-    Explain { plan: Plan },
-    /// The totals that a plan names: `(Round, EncodedGroups)`. From protocol level 4 on.
-    Totals { plan: Plan },
-    /// Like `Recorded`, with a refusal as the outcome if the id was used for another call. From protocol level 5 on.
-    RecordedFor { id: RequestId, call: Call },
-    /// The plain fields of a record, if they were written in a later version than the client has: `Option<Bytes>`. From protocol
-    /// level 5 on.
-    LaterFields { record: RecordId, key: Bytes },
-    /// A text with the identities of its characters, unless its record has the version `last`: `TextRead`. From protocol level 6 on.
-    Text { field: TextField, last: Option<RecordVersion> },
+/// A [`Basis`](crate::eventual::Basis), with a hash in the place of the stored value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SentBasis {
+    Nothing,
+    Stored(ValueHash),
+    EarlierRead,
+    Edit(EditedFields),
 }
 
+/// The writes of a transaction since its last step. The member applies them before it takes the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Step {
-    /// `StepResult<Option<Bytes>>`
-    Get { record: RecordId, key: Bytes },
-    /// `StepResult<Page>`
-    Page { plan: Plan },
-    /// Ends the transaction and returns everything that it read: `StepResult<Bytes>`, an encoded transaction.
-    Conclude,
-    /// Makes each write to this record type a conflict. Later pages of it then have no limit: `StepResult<()>`. From protocol
-    /// level 3 on.
-    DependOnType { record: RecordId },
-    /// The values under the first of these keys, at least one: `StepResult<Vec<Option<Bytes>>>`. From protocol level 5 on.
-    GetAll { keys: Vec<(RecordId, Bytes)> },
-    /// Like `GetAll`: `StepResult<Noted<Vec<Option<Bytes>>>>`. From protocol level 6 on.
-    NotedGetAll { keys: Vec<(RecordId, Bytes)> },
-    /// Like `Page`: `StepResult<Noted<Page>>`. From protocol level 6 on.
-    NotedPage { plan: Plan },
+pub(crate) struct StepWrites {
+    pub(crate) lease: LeaseRef,
+    /// The number of the first write.
+    pub(crate) first: u32,
+    /// An encoded [`Transaction`](crate::command::Transaction).
+    pub(crate) bytes: Bytes,
 }
 
-/// The result of a step, with what [`Step::Conclude`] would return after it.
+/// The result of a step, with what [`Conclude`] would return after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Noted<T> {
     pub(crate) found: T,
@@ -275,10 +256,6 @@ pub(crate) struct Noted<T> {
 }
 
 impl<T> Noted<T> {
-    pub(crate) fn without_notes(found: T) -> Self {
-        Noted { found, notes: None }
-    }
-
     pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Noted<U> {
         Noted { found: convert(self.found), notes: self.notes }
     }
@@ -327,49 +304,10 @@ impl Welcome {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Values {
-    /// The round of the view, as in the answers below. 0 for eventually consistent records.
-    pub(crate) applied: Round,
-    pub(crate) values: Vec<Option<Bytes>>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PageWithTargets {
-    pub(crate) page: Page,
-    /// Record types with keys, and the values of the first ones.
+    pub(crate) page: Part<Bytes>,
+    /// Record types with keys, and the values of as many of them as fit into the answer.
     pub(crate) targets: Vec<(RecordId, Vec<Bytes>, Vec<Option<Bytes>>)>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Page {
-    pub(crate) applied: Round,
-    pub(crate) values: Vec<Bytes>,
-    /// Where the next page continues; `None` if this is the last one.
-    pub(crate) next: Option<After>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Count {
-    pub(crate) applied: Round,
-    pub(crate) count: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Hash {
-    pub(crate) applied: Round,
-    pub(crate) hash: [u8; 32],
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RecordedCall {
-    pub(crate) applied: Round,
-    /// `None` if the call has not run yet, or its outcome is no longer kept.
-    pub(crate) recorded: Option<Recorded>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Confirmed {
-    pub(crate) applied: Round,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -393,13 +331,12 @@ pub(crate) enum CommandStatus {
     NoQuorum,
     /// The command may still be applied.
     Unknown,
-    /// The member keeps the command for [`Request::Outcomes`]. The last progress of the cluster justifies waiting for `patience_ms`.
-    /// From protocol level 5 on.
+    /// The member keeps the command for [`Outcomes`]. The last progress of the cluster justifies waiting for `patience_ms`.
     InProgress {
         ticket: u64,
         patience_ms: u32,
     },
-    /// Like `InProgress`, while the command waits for a lock or for the turn of a transaction. From protocol level 5 on.
+    /// Like `InProgress`, while the command waits for a lock or for the turn of a transaction.
     Waiting {
         ticket: u64,
     },
@@ -410,7 +347,7 @@ pub(crate) struct Watched {
     pub(crate) applied: Round,
     /// The log that numbers these changes. If the request named another one, the answer starts at the newest change.
     pub(crate) log: ClusterId,
-    pub(crate) events: Vec<WatchedChange>,
+    pub(crate) events: Vec<PlacedChange>,
     /// Where the next request starts.
     pub(crate) next: Start,
     /// The number of rounds whose changes were missed before these events; `None` if none were.
@@ -420,16 +357,6 @@ pub(crate) struct Watched {
 impl Watched {
     /// The value of `lagged` that reports a change of the rights.
     pub(crate) const RIGHTS_CHANGED: Option<u64> = Some(0);
-}
-
-/// A change of a record of the plan's type.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WatchedChange {
-    pub(crate) place: ChangePosition,
-    pub(crate) round: Round,
-    pub(crate) key: Bytes,
-    pub(crate) before: Option<(Round, Bytes)>,
-    pub(crate) after: Option<Bytes>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

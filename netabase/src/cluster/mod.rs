@@ -49,14 +49,14 @@ mod removal_message;
 #[cfg(feature = "client")]
 mod request_plan;
 #[cfg(feature = "client")]
-pub(crate) mod submit;
+pub(crate) mod rpc;
 #[cfg(feature = "client")]
+pub(crate) mod submit;
+#[cfg(feature = "paxos")]
 pub(crate) mod tool_message;
 #[cfg(feature = "client")]
 mod turns;
 
-#[cfg(feature = "paxos")]
-pub(crate) use self::backup_status::FullBackups;
 #[cfg(feature = "paxos")]
 pub use self::backup_status::{BackupStatus, ContinuousBackup};
 pub(crate) use self::network_source::NetworkSource;

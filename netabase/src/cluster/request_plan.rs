@@ -1,23 +1,19 @@
 //! Finds and replaces the plan in the request of a client.
 
-use super::client_message::{Read, Request, Step, WatchRequest};
+use super::client_message::{Execute, IsRemovable, Load, MarkRemoval, RemoveEventual, Request, StepPage, Watch};
 use super::removal_message::Roots;
-use super::tool_message::ToolRequest;
 use crate::schema::Plan;
 
 /// The pattern of each request with a plan.
 macro_rules! with_plan {
     ($plan:ident) => {
-        Request::Read { read: Read::Page { plan: $plan } | Read::Count { plan: $plan }, .. }
-            | Request::Read { read: Read::Keys { plan: $plan } | Read::Removable { plan: $plan }, .. }
-            | Request::Read { read: Read::Groups { plan: $plan, .. } | Read::Load { plan: $plan, .. }, .. }
-            | Request::Read { read: Read::Explain { plan: $plan } | Read::Totals { plan: $plan }, .. }
-            | Request::Watch { plan: $plan, .. }
-            | Request::Follow { watch: WatchRequest { plan: $plan, .. }, .. }
-            | Request::Transact { step: Step::Page { plan: $plan } | Step::NotedPage { plan: $plan }, .. }
-            | Request::Remove { plan: $plan, .. }
-            | Request::MarkRemoval { roots: Roots::Query($plan) }
-            | Request::Tool(ToolRequest::Entries { plan: $plan, .. })
+        Request::Execute(Execute { plan: $plan, .. })
+            | Request::Load(Load { plan: $plan, .. })
+            | Request::Watch(Watch { plan: $plan, .. })
+            | Request::StepPage(StepPage { plan: $plan, .. })
+            | Request::IsRemovable(IsRemovable { plan: $plan })
+            | Request::RemoveEventual(RemoveEventual { plan: $plan, .. })
+            | Request::MarkRemoval(MarkRemoval { roots: Roots::Query($plan) })
     };
 }
 

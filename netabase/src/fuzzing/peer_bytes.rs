@@ -12,11 +12,12 @@ use serde::de::DeserializeOwned;
 use super::input::Input;
 use super::sample::{catalog, entry_of, eventual_catalog, machine};
 use super::seeds::page_put;
+use crate::cluster::Roots;
 use crate::cluster::client_message::{
-    Confirmed, Count, Hash, Page, Read, Request, ServerError, Step, StepResult, Submitted, Values, Watched, Welcome,
+    self as message, Execute, IsRemovable, Load, MarkRemoval, RemoveEventual, Request, ServerError,
 };
-use crate::cluster::tool_message::ToolRequest;
-use crate::command::{Batch, BatchBuilder, Command, EncodedCommand, Outcome, Transaction};
+use crate::cluster::rpc::{Head, Rpc};
+use crate::command::{Batch, BatchBuilder, Command, EncodedCommand, Transaction};
 use crate::consensus::fuzz::{self, KINDS};
 use crate::event::{Hub, Start, Watcher};
 use crate::eventual::TextSave;
@@ -24,6 +25,7 @@ use crate::eventual::fuzz::apply_any;
 use crate::eventual::fuzz::edit_any;
 use crate::machine::{OpenTransaction, WriteRules, recorded};
 use crate::network;
+use crate::read::execute;
 use crate::schema::{IndexId, Plan, RecordVtable, codec};
 use crate::storage::{ChangePosition, Pages, RowsExt, View};
 
@@ -102,87 +104,64 @@ fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: 
 
 /// A request of a client, with the reads that the client server does for it.
 fn request(bytes: &[u8]) {
-    let Some(request) = check_round_trip::<Request>(bytes) else { return };
+    let Some((_, request)) = check_round_trip::<(Head, Request)>(bytes) else { return };
     let view = machine().views().view();
     match request {
-        Request::Tool(ToolRequest::History { record, key, limit, .. }) => {
-            drop(view.history(record, key.as_deref(), None, limit as usize).expect("reads cannot fail"));
-        }
-        Request::Read { read: Read::Page { plan } | Read::Keys { plan } | Read::Removable { plan }, .. }
-        | Request::Read { read: Read::Load { plan, .. }, .. }
-        | Request::Remove { plan, .. }
-        | Request::MarkRemoval { roots: crate::cluster::Roots::Query(plan) }
-        | Request::Tool(ToolRequest::Entries { plan, .. }) => page(&view, plan),
-        Request::Read { read: Read::Count { plan }, .. } => {
+        Request::Execute(Execute { plan, read, .. }) => {
             if let Some(vtable) = vtable(&plan) {
-                let _ = view.count(&plan, vtable);
+                let _ = execute(&view, None, &plan, vtable, &read);
             }
+            page(&view, plan);
         }
-        Request::Read { read: Read::Explain { plan }, .. } => {
-            if let Some(vtable) = vtable(&plan) {
-                let _ = view.select(&plan, vtable).and_then(|records| records.explain(&plan));
-            }
+        Request::Load(Load { plan, .. })
+        | Request::IsRemovable(IsRemovable { plan })
+        | Request::RemoveEventual(RemoveEventual { plan, .. })
+        | Request::MarkRemoval(MarkRemoval { roots: Roots::Query(plan) }) => page(&view, plan),
+        Request::Get(get) => {
+            let Some(vtable) = catalog().record(get.record) else { return };
+            get.keys.iter().for_each(|key| drop(view.record(get.record, vtable, key).expect("reads cannot fail")));
         }
-        Request::Read { read: Read::Totals { plan }, .. } => {
-            if let Some(vtable) = vtable(&plan) {
-                let _ = crate::storage::totals(&view, &plan, vtable, None);
-            }
+        Request::LaterFields(later) => {
+            let Some(vtable) = catalog().record(later.record) else { return };
+            view.record(later.record, vtable, &later.key).expect("reads cannot fail");
         }
-        Request::Read { read: Read::Groups { plan, form }, .. } => {
-            if let Some(vtable) = vtable(&plan) {
-                let _ = crate::storage::groups(&view, (&plan, vtable), &form, None);
-            }
+        Request::FindRecorded(find) => {
+            drop(recorded(&view, find.id, crate::command::RequestOwner::Trusted).expect("reads cannot fail"))
         }
-        Request::Read { read: Read::Get { record, keys } | Read::GetAsWritten { record, keys }, .. } => {
-            let Some(vtable) = catalog().record(record) else { return };
-            keys.iter().for_each(|key| drop(view.record(record, vtable, key).expect("reads cannot fail")));
+        Request::Submit(submit) => submit.commands.into_iter().for_each(|bytes| drop(command(bytes))),
+        Request::Watch(request) => watch(&request.plan, request.start),
+        Request::StepGet(step) => {
+            let _ = transaction(step.writes.bytes);
+            get_in_transaction(view, &step.keys);
         }
-        Request::Read { read: Read::LaterFields { record, key }, .. } => {
-            let Some(vtable) = catalog().record(record) else { return };
-            view.record(record, vtable, &key).expect("reads cannot fail");
+        Request::StepPage(step) => {
+            let _ = transaction(step.writes.bytes);
+            page(&view, step.plan);
         }
-        Request::Read { read: Read::Recorded { id } | Read::RecordedFor { id, .. }, .. } => {
-            drop(recorded(&view, id, crate::command::RequestOwner::Trusted).expect("reads cannot fail"))
+        Request::DependOnType(step) => {
+            OpenTransaction::new(view).depend_on_whole_type(step.record).expect("reads cannot fail");
         }
-        Request::Read { read: Read::LastNumber { record } | Read::Version { record }, .. } => {
-            crate::machine::last_number(&view, record).expect("reads cannot fail");
-        }
-        Request::Submit { commands } | Request::Commit { commands, .. } => {
-            commands.into_iter().for_each(|bytes| drop(command(bytes)))
-        }
-        Request::Watch { plan, start, .. } => watch(&plan, start),
-        Request::Follow { watch: request, .. } => watch(&request.plan, request.start),
-        Request::Transact { writes, step, .. } => {
-            let _ = transaction(writes);
-            match step {
-                Step::Page { plan } | Step::NotedPage { plan } => page(&view, plan),
-                Step::Get { record, key } => get_in_transaction(view, &[(record, key)]),
-                Step::GetAll { keys } | Step::NotedGetAll { keys } => get_in_transaction(view, &keys),
-                Step::DependOnType { record } => {
-                    OpenTransaction::new(view).depend_on_whole_type(record).expect("reads cannot fail");
-                }
-                Step::Conclude => {}
-            }
-        }
-        Request::Cancellable { request, .. } => drop(crate::schema::codec::decode::<Request>(&request)),
-        Request::Write { write, .. } | Request::WriteOnce { write, .. } => apply_any(&eventual_catalog(), &write),
-        Request::SaveText { save, .. } => edit_any(&eventual_catalog(), &page_put(), &save),
-        Request::Read { read: Read::Text { field, .. }, .. } => {
-            let save = TextSave { field, generation: Default::default(), edits: Default::default() };
+        Request::Conclude(step) => drop(transaction(step.writes.bytes)),
+        Request::WriteEventual(request) => apply_any(&eventual_catalog(), &request.write),
+        Request::SaveText(request) => edit_any(&eventual_catalog(), &page_put(), &request.save),
+        Request::ReadText(request) => {
+            let save = TextSave { field: request.field, generation: Default::default(), edits: Default::default() };
             edit_any(&eventual_catalog(), &page_put(), &save);
         }
         Request::Hello(_)
-        | Request::LastingHello(_)
-        | Request::Rest { .. }
-        | Request::Outcomes { .. }
-        | Request::Confirm
-        | Request::MarkRemoval { .. }
-        | Request::EndRemoval { .. }
-        | Request::Close
-        | Request::Tool(_)
-        | Request::Release { .. }
-        | Request::Scopes { .. }
-        | Request::Read { read: Read::Hash, .. } => {}
+        | Request::Rest(_)
+        | Request::Release(_)
+        | Request::Close(_)
+        | Request::Confirm(_)
+        | Request::StateHash(_)
+        | Request::NewestVersion(_)
+        | Request::Outcomes(_)
+        | Request::MarkRemoval(_)
+        | Request::EndRemoval(_)
+        | Request::Scopes(_)
+        | Request::AskType(_)
+        | Request::Example(_)
+        | Request::Tool(_) => {}
     }
 }
 
@@ -231,20 +210,21 @@ fn watch(plan: &Plan, start: Start) {
     hub.close(None);
 }
 
-/// The answer of a member to each kind of request.
 fn answer(kind: u8, bytes: &[u8]) {
-    match kind % 11 {
-        0 => drop(check_round_trip::<Result<Welcome, ServerError>>(bytes)),
-        1 => drop(check_round_trip::<Result<Values, ServerError>>(bytes)),
-        2 => drop(check_round_trip::<Result<Page, ServerError>>(bytes)),
-        3 => drop(check_round_trip::<Result<Count, ServerError>>(bytes)),
-        4 => drop(check_round_trip::<Result<Hash, ServerError>>(bytes)),
-        5 => drop(check_round_trip::<Result<Confirmed, ServerError>>(bytes)),
-        6 => drop(check_round_trip::<Result<Submitted, ServerError>>(bytes)),
-        7 => drop(check_round_trip::<Result<Watched, ServerError>>(bytes)),
-        8 => drop(check_round_trip::<Result<StepResult<Option<Bytes>>, ServerError>>(bytes)),
-        9 => drop(check_round_trip::<Result<StepResult<Page>, ServerError>>(bytes)),
-        _ => drop(check_round_trip::<Result<Option<Outcome>, ServerError>>(bytes)),
+    fn check<R: Rpc<Reply: PartialEq + Debug>>(bytes: &[u8]) {
+        check_round_trip::<Result<R::Reply, ServerError>>(bytes);
+    }
+    match kind % 10 {
+        0 => check::<message::Hello>(bytes),
+        1 => check::<message::Get>(bytes),
+        2 => check::<Execute>(bytes),
+        3 => check::<Load>(bytes),
+        4 => check::<message::StateHash>(bytes),
+        5 => check::<message::Submit>(bytes),
+        6 => check::<message::Watch>(bytes),
+        7 => check::<message::StepGet>(bytes),
+        8 => check::<message::StepPage>(bytes),
+        _ => check::<message::WriteEventual>(bytes),
     }
 }
 

@@ -11,10 +11,12 @@ use super::sample::{
 };
 use super::{archive, json, records, texts};
 use crate::cluster::client_message::{
-    CommandStatus, Confirmed, Count, Hash, Hello, LeaseRef, Page, Permission, Read as Ask, Request, ServerError, Step,
-    StepResult, Submitted, Values, Watched, WatchedChange, Welcome, WriteId,
+    AskType, AtRound, CommandStatus, Conclude, Confirm, DependOnType, EndRemoval, Execute, FindRecorded, Get, Hello,
+    IsRemovable, LeaseRef, MarkRemoval, Noted, Outcomes, PageWithTargets, Permission, ReadText, Release,
+    RemoveEventual, Request, SaveText, SentBasis, ServerError, Source, StateHash, StepGet, StepPage, StepResult,
+    StepWrites, Submit, Submitted, Watch, Watched, Welcome, WriteEventual, WriteId,
 };
-use crate::cluster::tool_message::ToolRequest;
+use crate::cluster::rpc::Head;
 use crate::command::{
     Action, Applied, Batch, Command, Conversion, ConvertedValue, Digest, MemberId, Outcome, RangeRead, Read, Refusal,
     RequestId, Seal, Transaction, Write,
@@ -23,6 +25,8 @@ use crate::consensus::fuzz::log;
 use crate::event::Start;
 use crate::network::ClusterId;
 use crate::node::fuzz;
+use crate::read::execute::{Count, Groups, History, Keys, LastNumber, PlacedChange, Values};
+use crate::read::{Found, Part};
 use crate::schema::{After, Condition, IndexId, KeyForm, Plan, Record as _, RecordId, codec};
 use crate::storage::ChangePosition;
 use crate::{Counter, Set, Text, consensus, network};
@@ -227,63 +231,53 @@ fn transaction() -> Transaction {
     }
 }
 
-fn requests(commands: &[Bytes]) -> Vec<Request> {
-    let view = Some(LeaseRef { id: 3, new: true });
-    let lease = LeaseRef { id: 4, new: true };
-    let read = |read: Ask| Request::Read { seen: 1, linearizable: false, view, read };
+fn requests(commands: &[Bytes]) -> Vec<(Head, Request)> {
+    let source = Source::Leased(LeaseRef { id: 3, new: true });
+    let read = |plan, read| Request::from(Execute { source, plan, read });
     let key = Bytes::from_static(b"aa\0\0");
-    let transact = |step: Step| Request::Transact { seen: 1, lease, first: 0, writes: transaction().to_bytes(), step };
+    let writes = || StepWrites { lease: LeaseRef { id: 4, new: true }, first: 0, bytes: transaction().to_bytes() };
     let log = Some(ClusterId([1; 16]));
-    let watch =
-        |index: Option<&str>, start: Start| Request::Watch { seen: 1, plan: plan(index), log, start, wait_ms: 100 };
+    let watch = |index, start| Request::from(Watch { plan: plan(index), log, start, wait_ms: 100, follower: None });
     let id = WriteId { client: 1, slot: 2, number: 3, repeated: true };
-    let written = |write: Write, replaces| Request::Write { id, replaces, write };
+    let written = |write, basis| Request::from(WriteEventual { id, request: None, basis, write });
     let page = RecordId::named(WebPage::NAME);
-    vec![
-        Request::Hello(Hello { cluster: ClusterId([1; 16]), schema: catalog().summary(), token: "ada".into() }),
-        read(Ask::Get { record: record_id::<Person>(), keys: vec![key.clone(), Bytes::new()] }),
-        read(Ask::Page { plan: plan(None) }),
-        read(Ask::Page { plan: plan(Some("city")) }),
-        read(Ask::Count { plan: Plan { after: None, ..plan(Some("city_age")) } }),
-        read(Ask::Keys { plan: Plan { conditions: vec![Condition::Not(vec![has_city()])], ..plan(None) } }),
-        read(Ask::Groups {
-            plan: Plan { conditions: vec![has_city()], ..plan(Some("city_age")) },
-            form: KeyForm::Text,
-        }),
-        read(Ask::Hash),
-        read(Ask::Recorded { id: RequestId([4; 16]) }),
-        Request::Confirm,
-        Request::Outcomes { ticket: 7 },
-        Request::Tool(ToolRequest::History { seen: 1, record: record_id::<Person>(), key: None, limit: 3 }),
-        Request::Tool(ToolRequest::Complete { record: page, values: vec![page_value()] }),
-        Request::Submit { commands: commands[..4].to_vec() },
+    let requests = [
+        Hello { cluster: ClusterId([1; 16]), schema: catalog().summary(), token: "ada".into(), has_stored_key: true }
+            .into(),
+        Get { source, record: record_id::<Person>(), keys: vec![key.clone(), Bytes::new()], as_written: false }.into(),
+        read(plan(None), Values {}.into()),
+        read(plan(Some("city")), Values {}.into()),
+        read(Plan { after: None, ..plan(Some("city_age")) }, Count {}.into()),
+        read(Plan { conditions: vec![Condition::Not(vec![has_city()])], ..plan(None) }, Keys {}.into()),
+        read(Plan { conditions: vec![has_city()], ..plan(Some("city_age")) }, Groups { form: KeyForm::Text }.into()),
+        read(plan(None), History { key: None, before: None, limit: 3 }.into()),
+        read(plan(None), LastNumber {}.into()),
+        StateHash {}.into(),
+        FindRecorded { id: RequestId([4; 16]), call: None }.into(),
+        Confirm {}.into(),
+        Outcomes { ticket: 7 }.into(),
+        AskType { record: page, question: crate::schema::Question::Complete, values: vec![page_value()] }.into(),
+        Submit { commands: commands[..4].to_vec(), ended_leases: vec![1] }.into(),
         watch(None, Start::Now),
         watch(Some("city"), Start::Current),
         watch(Some("email"), Start::At(ChangePosition { round: 2, position: 1 })),
         watch(None, Start::Rest { base: 3, last: Some((vec![1], key.clone())) }),
-        transact(Step::Get { record: record_id::<Note>(), key }),
-        transact(Step::Page { plan: plan(Some("city")) }),
-        transact(Step::Conclude),
-        Request::Release { leases: vec![1, 2, 3] },
-        Request::Cancellable {
-            id: 1,
-            request: crate::schema::codec::encode(&watch(None, Start::Now)).unwrap_or_default().into(),
-        },
-        written(Write::Put { record: page, value: page_value() }, None),
-        written(Write::Put { record: page, value: page_value() }, Some([1; 32])),
-        written(Write::Remove { record: page, key: Bytes::from_static(&[7]) }, None),
-        Request::Remove { id, plan: plan(Some("city")), keys: vec![Bytes::from_static(&[7])] },
-        Request::MarkRemoval { roots: crate::cluster::Roots::Query(plan(Some("city"))) },
-        Request::EndRemoval { seen: 1, ticket: [5; 16] },
-        read(Ask::Removable { plan: plan(None) }),
-        read(Ask::LastNumber { record: page }),
-        read(Ask::GetAsWritten { record: record_id::<Person>(), keys: vec![Bytes::new()] }),
-        transact(Step::DependOnType { record: record_id::<Person>() }),
-        transact(Step::NotedPage { plan: plan(Some("city")) }),
-        Request::Commit { leases: vec![1], commands: commands[..4].to_vec() },
-        Request::SaveText { id, request: None, save: text_save() },
-        read(Ask::Text { field: text_save().field, last: Some(1) }),
-    ]
+        StepGet { writes: writes(), keys: vec![(record_id::<Note>(), key)] }.into(),
+        StepPage { writes: writes(), plan: plan(Some("city")) }.into(),
+        DependOnType { writes: writes(), record: record_id::<Person>() }.into(),
+        Conclude { writes: writes() }.into(),
+        Release { leases: vec![1, 2, 3] }.into(),
+        written(Write::Put { record: page, value: page_value() }, SentBasis::Nothing),
+        written(Write::Put { record: page, value: page_value() }, SentBasis::Stored([1; 32])),
+        written(Write::Remove { record: page, key: Bytes::from_static(&[7]) }, SentBasis::Nothing),
+        RemoveEventual { id, plan: plan(Some("city")), keys: vec![Bytes::from_static(&[7])] }.into(),
+        MarkRemoval { roots: crate::cluster::Roots::Query(plan(Some("city"))) }.into(),
+        EndRemoval { ticket: [5; 16] }.into(),
+        IsRemovable { plan: plan(None) }.into(),
+        SaveText { id, request: None, save: text_save() }.into(),
+        ReadText { field: text_save().field, last: Some(1) }.into(),
+    ];
+    requests.map(|request| (Head { seen: 1, cancel_id: Some(1) }, request)).into()
 }
 
 /// Returns a value with changes in all merged fields.
@@ -328,8 +322,8 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
         eventual: catalog().newest(),
     };
     let bytes = || Bytes::from_static(b"value");
-    let page = || Page { applied: 1, values: vec![bytes()], next: Some(After::Key(vec![1, 2])) };
-    let told = WatchedChange {
+    let page = || Part { rows: vec![bytes()], next: Some(After::Key(vec![1, 2])) };
+    let told = PlacedChange {
         place: ChangePosition { round: 2, position: 1 },
         round: 2,
         key: bytes(),
@@ -346,15 +340,15 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
     vec![
         (0, good(welcome)),
         (0, codec::encode(&Err::<Welcome, _>(mismatch)).expect("the value is valid")),
-        (1, good(Values { applied: 1, values: vec![Some(bytes()), None] })),
-        (2, good(page())),
-        (3, good(Count { applied: 1, count: 7 })),
-        (4, good(Hash { applied: 1, hash: [1; 32] })),
-        (5, good(Confirmed { applied: 1 })),
-        (6, good(Submitted { applied: 1, settled })),
-        (6, good(Submitted { applied: 1, settled: vec![CommandStatus::InProgress { ticket: 7, patience_ms: 4_000 }] })),
+        (1, good(AtRound { applied: 1, result: vec![Some(bytes()), None] })),
+        (2, good(AtRound { applied: 1, result: Found::Values(page()) })),
+        (2, good(AtRound { applied: 1, result: Found::Count(7) })),
+        (3, good(AtRound { applied: 1, result: PageWithTargets { page: page(), targets: Vec::new() } })),
+        (4, good(AtRound { applied: 1, result: [1_u8; 32] })),
+        (5, good(Submitted { applied: 1, settled })),
+        (5, good(Submitted { applied: 1, settled: vec![CommandStatus::InProgress { ticket: 7, patience_ms: 4_000 }] })),
         (
-            7,
+            6,
             good(Watched {
                 applied: 1,
                 log: ClusterId([1; 16]),
@@ -363,8 +357,22 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
                 lagged: Some(3),
             }),
         ),
-        (8, good(StepResult { refusals: vec![Some(refusal)], blocked_by_expired: true, result: Some(bytes()) })),
-        (9, good(StepResult { refusals: vec![None], blocked_by_expired: false, result: page() })),
-        (10, good(Some::<Outcome>(Ok(Applied::new(3, true))))),
+        (
+            7,
+            good(StepResult {
+                refusals: vec![Some(refusal)],
+                blocked_by_expired: true,
+                result: Noted { found: vec![Some(bytes())], notes: None },
+            }),
+        ),
+        (
+            8,
+            good(StepResult {
+                refusals: vec![None],
+                blocked_by_expired: false,
+                result: Noted { found: page(), notes: Some(bytes()) },
+            }),
+        ),
+        (9, good::<Outcome>(Ok(Applied::new(3, true)))),
     ]
 }

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-pub(super) use self::reads::{Part, Reads, RecordSource};
+pub(super) use self::reads::{Reads, RecordSource};
 use super::{Origin, Status};
 use crate::cluster::Event;
 use crate::command::{Applied, RequestId, Write};

@@ -21,6 +21,7 @@ use super::{Answer, Netabase};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
+use crate::read::execute::{Count, Keys};
 use crate::read::{StoredType, UpdateProgress, UpdateStep, UpdateSteps};
 use crate::schema::{Key as _, KeyForm, Plan, Query, QueryInternal as _, RecordOf, Schema, apply_change, merge};
 
@@ -156,7 +157,7 @@ impl Update<'_, '_> {
         while let Some(plan) = steps.needed_page() {
             // A page without records never waits.
             tokio::task::coop::consume_budget().await;
-            steps.add_page(self.origin.records(vtable).keys(plan, vtable).await?)?;
+            steps.add_page(self.origin.records(vtable).read(plan, vtable, Keys {}).await?)?;
         }
         Ok(steps.next_step())
     }
@@ -184,7 +185,7 @@ impl Update<'_, '_> {
         let vtable = self.record.vtable;
         let change = |stored: Option<Bytes>| async move {
             let Some(stored) = stored else { return Ok(Change::None) };
-            if self.origin.records(vtable).count(step.plan_for(&[key.to_vec()]), vtable).await? == 0 {
+            if self.origin.records(vtable).read(step.plan_for(&[key.to_vec()]), vtable, Count {}).await? == 0 {
                 return Ok(Change::None);
             }
             Ok(Change::Replace((self.new_value)(stored).await?))

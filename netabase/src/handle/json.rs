@@ -31,9 +31,9 @@ pub use self::query::JsonQuery;
 pub use self::totals::JsonTotals;
 #[cfg(feature = "tools")]
 pub use self::write::CheckedRecord;
+use super::Netabase;
 use super::backend::{Backend, RecordSource};
 use super::origin::Origin;
-use super::{Answer, Netabase};
 use crate::command::RequestId;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
@@ -41,7 +41,6 @@ use crate::schema::{
     self, Catalog, Descriptor, EXPIRY, KeyForm, RecordDescriptor, RecordId, RecordVtable, Schema, ValueVersion,
     VersionDescriptor, key_from_json, key_to_json, unreadable_value,
 };
-use crate::tasks;
 
 /// Reads and writes records as JSON, by the stored name of their type. Returned by [`Netabase::json`]. Needs the cargo feature `json`.
 ///
@@ -323,21 +322,6 @@ impl JsonRecords {
 
     fn source(&self, record_type: RecordType<'_>) -> &dyn RecordSource {
         self.backend.records(record_type.vtable)
-    }
-
-    /// Makes a read that may pass over all records. If they are in this process, it runs on a thread that may block.
-    async fn read_long<T: Send + 'static>(
-        &self,
-        vtable: &'static RecordVtable,
-        read: impl FnOnce(&dyn RecordSource) -> Answer<T> + Send + 'static,
-    ) -> Result<T> {
-        let source = self.backend.records(vtable);
-        if source.local().is_none() {
-            return read(source).await;
-        }
-
-        let backend = Arc::clone(&self.backend);
-        tasks::spawn_blocking(move || read(backend.records(vtable))).await?.await
     }
 
     fn record_type(&self, name: &str) -> Result<RecordType<'_>> {

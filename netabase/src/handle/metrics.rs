@@ -12,7 +12,6 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::{MemoryPart, MemoryStatus, Netabase};
-use crate::client_server::ManagedNode as _;
 use crate::clock;
 use crate::cluster::Stall;
 use crate::error::Result;

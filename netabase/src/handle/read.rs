@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Answer, Netabase, Origin, Page, PageToken, QueryPlan, typed};
 use crate::error::{Error, Result};
+use crate::read::execute::{Count, Explain};
 use crate::read::{LoadPlan, Loaded};
 use crate::schema::{
     IntoKey, Key, Plan, Query, QueryInternal as _, RecordOf, RecordVtable, Schema, Totals, TotalsPlan,
@@ -156,7 +157,11 @@ impl<S: Schema> Netabase<S> {
             loop {
                 // The count of no record fails until a new index is built.
                 let count = |limit| {
-                    origin.records(&R::__VTABLE).count(Plan { limit: Some(limit), ..plan.clone() }, &R::__VTABLE)
+                    origin.records(&R::__VTABLE).read(
+                        Plan { limit: Some(limit), ..plan.clone() },
+                        &R::__VTABLE,
+                        Count {},
+                    )
                 };
                 let built = count(0).await;
                 match if built.is_ok() { count(1).await } else { built } {
@@ -191,7 +196,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As for [`query`](Self::query).
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<u64> {
-        self.origin.records(&R::__VTABLE).count(query.plan::<S>(), &R::__VTABLE)
+        typed::count::<S, R>(self.origin.records(&R::__VTABLE), &query)
     }
 
     /// Counts the records of a query for each value of its index, in the order of these values. Values without records are left out.
@@ -392,7 +397,7 @@ impl<S: Schema> Netabase<S> {
     /// As for [`count`](Self::count).
     pub fn explain<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<QueryPlan> {
         let plan = query.plan::<S>();
-        let read = self.origin.records(&R::__VTABLE).explain(plan.clone(), &R::__VTABLE);
+        let read = self.origin.records(&R::__VTABLE).read(plan.clone(), &R::__VTABLE, Explain {});
         read.map(move |read| QueryPlan::new(R::__NAME, &R::__VTABLE, &Query::<R>::form(read.index), &plan, read))
     }
 }

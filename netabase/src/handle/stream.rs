@@ -15,9 +15,9 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream};
 
 use super::Netabase;
-use super::backend::Part;
 use super::origin::Origin;
 use crate::error::Result;
+use crate::read::execute::Values;
 use crate::schema::{Plan, Query, QueryInternal as _, Record, RecordOf, RecordVtable, Schema};
 use crate::storage::Pages;
 
@@ -103,11 +103,13 @@ fn pages(origin: Origin, plan: Plan, vtable: &'static RecordVtable) -> BoxStream
                 yield_once().await;
             }
 
-            let part = origin.records(vtable).values(plan.clone(), vtable).await;
-            let Part { rows, next } = part.unwrap_or_else(|error| Part { rows: vec![Err(error)], next: None });
-            let limit = plan.limit.map(|limit| limit.saturating_sub(rows.len()));
-            let rest = next.map(|after| (origin, Plan { limit, after: Some(after), offset: 0, ..plan }));
-            Some((rows.into(), rest))
+            Some(match origin.records(vtable).read(plan.clone(), vtable, Values {}).await {
+                Ok(part) => {
+                    let rest = part.rest_of(plan).map(|plan| (origin, plan));
+                    (part.rows.into_iter().map(Ok).collect(), rest)
+                }
+                Err(error) => (Page::from([Err(error)]), None),
+            })
         }
     }))
 }

@@ -118,7 +118,7 @@ impl<S: Schema> Tx<S> {
     /// # Errors
     /// As for [`Tx::query`].
     pub fn count<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
-        self.run.count(query.plan::<S>(), &R::__VTABLE)
+        typed::count::<S, R>(&*self.run, &query)
     }
 
     /// Counts the records of a query for each value of its index, like [`Netabase::count_by`](crate::Netabase::count_by).

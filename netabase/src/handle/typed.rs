@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::Answer;
 use super::backend::Reads;
 use crate::error::Result;
+use crate::read::execute::{Count, Groups, Totals};
 use crate::read::typed::{decode_found, decode_values};
 use crate::read::{Page, PagePlan, PageToken, StoredType};
 use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordOf, Schema, TotalsPlan};
@@ -50,19 +51,25 @@ fn decode_result(values: Answer<Vec<Bytes>>, decode: fn(Vec<Bytes>) -> Result<Un
     })
 }
 
+pub(super) fn count<S: Schema, R: RecordOf<S>>(reads: &dyn Reads, query: &Query<R>) -> Answer<u64> {
+    reads.read(query.plan::<S>(), &R::__VTABLE, Count {})
+}
+
 pub(super) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
     reads: &dyn Reads,
     query: &Query<R>,
 ) -> Answer<Vec<(K, u64)>> {
     match query.group_form::<K>() {
-        Ok(form) => reads.groups(query.group_plan::<S>(), &R::__VTABLE, form).and_then(Query::<R>::decode_groups),
+        Ok(form) => {
+            reads.read(query.group_plan::<S>(), &R::__VTABLE, Groups { form }).and_then(Query::<R>::decode_groups)
+        }
         Err(error) => Answer::ready(Err(error)),
     }
 }
 
 pub(super) fn totals<R: Record, T: Send + 'static>(reads: &dyn Reads, read: Result<TotalsPlan<T>>) -> Answer<T> {
     match read {
-        Ok(read) => reads.totals(read.plan.clone(), &R::__VTABLE).and_then(move |groups| read.decode(groups)),
+        Ok(read) => reads.read(read.plan.clone(), &R::__VTABLE, Totals {}).and_then(move |groups| read.decode(groups)),
         Err(error) => Answer::ready(Err(error)),
     }
 }

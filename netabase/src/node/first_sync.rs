@@ -14,15 +14,13 @@ use libp2p::PeerId;
 use tokio::sync::watch;
 
 use crate::cluster::Round;
-use crate::cluster::client_message::{Request, ServerError};
-use crate::cluster::tool_message::ToolRequest;
+use crate::cluster::rpc::ask_once;
+use crate::cluster::tool_message::HasSynced;
 use crate::consensus::{LocalStatus, Replica};
 use crate::error::Result;
 use crate::eventual::{ClusterNodes, ExchangedRecords};
-use crate::level::Level;
-use crate::network::{Channel, Network};
+use crate::network::Network;
 use crate::rights::FirstSync;
-use crate::schema::codec;
 use crate::storage::Store;
 use crate::tasks::time::{self, Instant};
 
@@ -55,17 +53,9 @@ pub(super) enum Answer {
 }
 
 pub(super) async fn ask(network: &Network, node: PeerId) -> Answer {
-    // An earlier release serves its records from its start.
-    if network.level_with(node).is_some_and(|level| level < Level::FIFTH) {
-        return Answer::Complete;
-    }
-    let Ok(request) = codec::encode(&Request::Tool(ToolRequest::FirstSync)) else { return Answer::Missing };
-    let Ok(answer) = network.request_until_silent(node, Channel::Client, request.into(), ASK_SILENCE_MAX).await else {
-        return Answer::Missing;
-    };
-    match codec::decode::<Result<bool, ServerError>>(&answer) {
-        Ok(Ok(true)) => Answer::Complete,
-        Ok(Ok(false)) => Answer::Pending,
+    match ask_once(network, node, HasSynced {}, ASK_SILENCE_MAX).await {
+        Some(Ok(true)) => Answer::Complete,
+        Some(Ok(false)) => Answer::Pending,
         _ => Answer::Missing,
     }
 }

@@ -11,15 +11,12 @@ use libp2p::PeerId;
 
 use super::first_sync::{ASK_INTERVAL, Answer, POLL_INTERVAL, ask};
 use super::thread::Node;
-use crate::cluster::client_message::Request;
-use crate::cluster::tool_message::ToolRequest;
+use crate::cluster::rpc::ask_once;
+use crate::cluster::tool_message::PauseWrites;
 use crate::consensus::LeaderRequest;
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes as _;
-use crate::level::Level;
-use crate::network::Channel;
-use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
 
 const FIRST_SYNC_WAIT: Duration = Duration::from_secs(5);
@@ -72,11 +69,8 @@ impl Node {
             let Ok(Some(eventual)) = self.eventual() else { return };
             let pause = eventual.records.pause_writes(id, Duration::from_secs(seconds.into()));
             let _ = time::timeout(SILENCE_MAX, pause).await;
-        } else if self.network.is_connected(member)
-            && self.network.level_with(member) >= Some(Level::FIFTH)
-            && let Ok(request) = codec::encode(&Request::Tool(ToolRequest::PauseWrites { id, seconds }))
-        {
-            let _ = self.network.request_until_silent(member, Channel::Client, request.into(), SILENCE_MAX).await;
+        } else if self.network.is_connected(member) {
+            ask_once(&self.network, member, PauseWrites { id, seconds }, SILENCE_MAX).await;
         }
     }
 

@@ -13,12 +13,11 @@ use crate::backup::{NodeRecords as _, has_room_for_copy, must_choose};
 use crate::client_server::{ManagedNode, Spool, WriteBackup};
 use crate::clock;
 use crate::cluster::tool_message::{Health, PeerHealth, StuckRecords};
-use crate::cluster::{BackupStatus, Invite, Role, Round};
+use crate::cluster::{Invite, Role, Round};
 use crate::command::InviteHash;
 use crate::error::Result;
 use crate::eventual::{ClusterNodes as _, stuck_records};
 use crate::machine::{PlannedChange, Versions};
-use crate::network::PeerConnection;
 use crate::schema::Catalog;
 use crate::storage::View;
 use crate::storage::archive::RandomAccessFile;
@@ -26,6 +25,13 @@ use crate::tasks::time;
 
 /// The connections to a machine that has lost its power stay open for half a minute. The doctor ignores them after this time.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+impl Node {
+    pub(crate) fn stuck(&self) -> Result<Vec<StuckRecords>> {
+        let eventual = self.eventual()?.map(|exchanged| exchanged.records.view());
+        stuck_in(&self.catalog, &self.replica()?.versions(), eventual.as_ref())
+    }
+}
 
 impl ManagedNode for Node {
     #[expect(clippy::disallowed_methods, reason = "reports the time, so that the doctor finds a wrong clock")]
@@ -40,6 +46,8 @@ impl ManagedNode for Node {
             seen: log.durable(|log| log.seen(&peer)).map(|seen| (seen.start, seen.durable)),
         };
         let (store_bytes, log_bytes) = volume.file_bytes();
+        let lost_files = volume.watched_files().map(|files| files.lost()).unwrap_or_default();
+
         Ok(Health {
             clock_ms: clock::now_ms(),
             leads: status.has_quorum,
@@ -53,25 +61,13 @@ impl ManagedNode for Node {
             log_bytes,
             schema: self.catalog.summary(),
             peers: replica.list().into_iter().filter(|peer| *peer != self.peer_id).map(peer).collect(),
+            connections: self.network.connections(),
+            round_trips: self.network.round_trips(),
+            stalls: status.stalls.to_vec(),
+            stuck: self.stuck().map_err(Into::into),
+            lost_files: lost_files.iter().map(|name| name.display().to_string()).collect(),
+            backups: self.backups.status(),
         })
-    }
-
-    fn stuck(&self) -> Result<Vec<StuckRecords>> {
-        let eventual = self.eventual()?.map(|exchanged| exchanged.records.view());
-        stuck_in(&self.catalog, &self.replica()?.versions(), eventual.as_ref())
-    }
-
-    fn connections(&self) -> Vec<PeerConnection> {
-        self.network.connections()
-    }
-
-    fn lost_files(&self) -> Vec<String> {
-        let files = self.volume().ok().and_then(|volume| volume.watched_files());
-        files.iter().flat_map(|files| files.lost()).map(|name| name.display().to_string()).collect()
-    }
-
-    fn scheduled_backups(&self) -> Option<BackupStatus> {
-        self.backups.status()
     }
 
     fn damaged_rows(&self) -> Option<String> {

@@ -6,7 +6,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::typed::decode_found;
+use super::typed::{self, decode_found};
 use super::{Page, PagePlan, PageToken};
 use crate::error::{Error, Result};
 use crate::schema::{
@@ -114,7 +114,7 @@ impl LoadPlan {
 
     /// Reads rows in this process.
     pub(crate) fn read(&self, rows: &impl RowsExt) -> Result<LoadedValues> {
-        let mut loaded = LoadedValues::of(rows.select(self.plan(), self.vtable)?.values()?);
+        let mut loaded = LoadedValues::of(typed::values(rows, self.plan(), self.vtable)?);
         for link in &self.links {
             let keys = self.keys(link, &loaded.selected)?;
             let values = keys.iter().map(|key| Ok(rows.record(link.record, link.vtable, key)?.map(|(_, value)| value)));

@@ -2,10 +2,13 @@
 
 use bytes::Bytes;
 
-use super::{LoadPlan, Loaded, Page, PagePlan, PageToken};
+use super::execute::{All, Count, Groups, Totals};
+use super::{LoadPlan, Loaded, Page, PagePlan, PageToken, ReadKind, execute};
 use crate::error::Result;
-use crate::schema::{IntoKey, Key, Query, QueryInternal as _, Record, RecordId, RecordOf, Schema, TotalsPlan};
-use crate::storage::{RowsExt, groups};
+use crate::schema::{
+    IntoKey, Key, Plan, Query, QueryInternal as _, Record, RecordId, RecordOf, RecordVtable, Schema, TotalsPlan,
+};
+use crate::storage::RowsExt;
 
 pub(crate) fn decode_found<R: Record>(value: Option<Bytes>) -> Result<Option<R>> {
     let Some(value) = value else { return Ok(None) };
@@ -22,6 +25,15 @@ pub(crate) fn decode_values<R: Record>(values: Vec<Bytes>) -> Result<Vec<R>> {
     Ok(records)
 }
 
+/// Reads with all rights.
+pub(crate) fn read<K: ReadKind>(rows: &impl RowsExt, plan: &Plan, vtable: &RecordVtable, kind: K) -> Result<K::Output> {
+    K::output(execute(rows, None, plan, vtable, &kind.into())?)
+}
+
+pub(crate) fn values(rows: &impl RowsExt, plan: &Plan, vtable: &RecordVtable) -> Result<Vec<Bytes>> {
+    Ok(read(rows, plan, vtable, All { skipped_max: usize::MAX })?.rows)
+}
+
 pub(crate) fn get<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, key: &R::Key) -> Result<Option<R>> {
     let row = rows.record(RecordId::of_member::<S, R>(), &R::__VTABLE, &key.to_bytes())?;
     decode_found(row.map(|(_round, value)| value))
@@ -35,25 +47,24 @@ pub(crate) fn get_all<S: Schema, R: RecordOf<S>>(
 }
 
 pub(crate) fn query<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, query: &Query<R>) -> Result<Vec<R>> {
-    let mut records = Vec::new();
-    for row in rows.select(&query.plan::<S>(), &R::__VTABLE)? {
-        records.push(R::__decode(&row?.value)?);
-    }
-    Ok(records)
+    decode_values(values(rows, &query.plan::<S>(), &R::__VTABLE)?)
+}
+
+pub(crate) fn count<S: Schema, R: RecordOf<S>>(rows: &impl RowsExt, query: &Query<R>) -> Result<u64> {
+    read(rows, &query.plan::<S>(), &R::__VTABLE, Count {})
 }
 
 pub(crate) fn count_by<S: Schema, K: Key, R: RecordOf<S>>(
     rows: &impl RowsExt,
     query: &Query<R>,
 ) -> Result<Vec<(K, u64)>> {
-    let vtable = &R::__VTABLE;
     let form = query.group_form::<K>()?;
-    let groups = groups(rows, (&query.group_plan::<S>(), vtable), &form, None)?;
+    let groups = read(rows, &query.group_plan::<S>(), &R::__VTABLE, Groups { form })?;
     Query::<R>::decode_groups(groups)
 }
 
-pub(crate) fn totals<R: Record, T>(rows: &impl RowsExt, read: &TotalsPlan<T>) -> Result<T> {
-    read.decode(crate::storage::totals(rows, &read.plan, &R::__VTABLE, None)?)
+pub(crate) fn totals<R: Record, T>(rows: &impl RowsExt, totals: &TotalsPlan<T>) -> Result<T> {
+    totals.decode(read(rows, &totals.plan, &R::__VTABLE, Totals {})?)
 }
 
 pub(crate) fn page<S: Schema, R: RecordOf<S>>(
@@ -62,7 +73,7 @@ pub(crate) fn page<S: Schema, R: RecordOf<S>>(
     token: Option<&PageToken>,
 ) -> Result<Page<R>> {
     let page = PagePlan::of_query::<S, R>(query, token)?;
-    let values = rows.select(&page.plan, &R::__VTABLE)?.values()?;
+    let values = values(rows, &page.plan, &R::__VTABLE)?;
     page.decode(values)
 }
 

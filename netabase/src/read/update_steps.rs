@@ -8,10 +8,12 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 
+use super::Part;
 use crate::collections::HashSet;
 use crate::error::{Error, Result};
+use crate::schema::After;
 use crate::schema::{Bounds, Condition, Plan};
-use crate::storage::{PageKeys, Pages};
+use crate::storage::Pages;
 
 #[derive(Debug)]
 pub(crate) struct UpdateSteps {
@@ -60,13 +62,10 @@ impl UpdateSteps {
         if self.steps.is_empty() || needs_all { self.unread.clone() } else { None }
     }
 
-    pub(crate) fn add_page(&mut self, (rows, next): PageKeys) -> Result<()> {
-        let Some(mut unread) = self.unread.take() else { return Ok(()) };
-        if next.is_some() {
-            unread.limit = unread.limit.map(|limit| limit.saturating_sub(rows.len()));
-            unread.continue_after(next);
-            self.unread = Some(unread);
-        }
+    pub(crate) fn add_page(&mut self, page: Part<(After, u64)>) -> Result<()> {
+        let Some(unread) = self.unread.take() else { return Ok(()) };
+        self.unread = page.rest_of(unread);
+        let rows = page.rows;
 
         let mut keys = Vec::from_iter(rows.iter().map(|(position, _)| position.key().to_vec()));
         if let Some(cut) = &mut self.cut {

@@ -8,17 +8,13 @@ use super::access::Access;
 use super::row_versions::RowVersions;
 use super::turns::Turn;
 use super::watch_rights::WatchRights;
-use crate::batch_size::batch_size;
-use crate::command::{Read, RequestId, RequestOwner};
+use crate::command::{self, RequestId, RequestOwner};
 use crate::error::{Error, Result};
 use crate::eventual::{UserRights as _, check_not_stuck};
-use crate::machine::{Recorded, are_unchanged, last_number, recorded};
-use crate::read::long;
-use crate::schema::{After, Catalog, EncodedGroups, KeyForm, Plan, RecordId, RecordVtable};
-use crate::storage::{
-    Explained, Group, MayRead, PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, Select, View, as_written, count, groups,
-    totals,
-};
+use crate::machine::{Recorded, are_unchanged, recorded};
+use crate::read::{Found, Read, execute, long};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
+use crate::storage::{MayRead, Row, RowsExt, Select, View, as_written};
 
 /// How a get returns an eventually consistent record of an earlier version.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,28 +92,18 @@ impl Reader {
         Ok(shown.map(|written| if form == ValueForm::AsWritten { written } else { stored }))
     }
 
-    /// Returns the first selected records, and where the next page begins. Reports the rights in each scope to these watches of the user.
-    pub(crate) fn page(
+    /// Also reports the rights in each scope to these watches of the user.
+    pub(crate) fn execute(
         &self,
         plan: &Plan,
         vtable: &RecordVtable,
+        read: &Read,
         watches: &[WatchRights],
-    ) -> Result<(Vec<Row>, Option<After>)> {
+    ) -> Result<Found> {
         if self.access.is_unlimited() {
-            let mut pages = Pages::of(plan.clone());
-            let rows = pages.read(&self.view, vtable).into_iter().collect::<Result<_>>()?;
-            return Ok((rows, pages.next().cloned()));
+            return execute(&self.view, None, plan, vtable, read);
         }
-        self.rows(plan, vtable, watches)
-    }
 
-    /// Like `page`, but the next page always begins at the last of these records.
-    pub(crate) fn rows(
-        &self,
-        plan: &Plan,
-        vtable: &RecordVtable,
-        watches: &[WatchRights],
-    ) -> Result<(Vec<Row>, Option<After>)> {
         let reported = RefCell::new(None);
         let may_read = |record, key: &[u8], value: &[u8]| {
             let is_readable = self.access.may_read(record, value);
@@ -131,35 +117,7 @@ impl Reader {
             }
             is_readable
         };
-
-        let mut rows = Vec::new();
-        let mut bytes = 0;
-        for row in self.view.select(plan, vtable)?.readable(Some(&may_read)).at_most(batch_size(PAGE_ROWS)) {
-            let row = row?;
-            bytes += row.key.len() + row.index_key.as_ref().map_or(0, Bytes::len) + row.value.len();
-            rows.push(row);
-            if Some(rows.len()) != plan.limit && (rows.len() == batch_size(PAGE_ROWS) || bytes >= PAGE_BYTES) {
-                let next = rows.last().map(Row::place);
-                return Ok((rows, next));
-            }
-        }
-        Ok((rows, None))
-    }
-
-    pub(crate) fn count(&self, plan: &Plan, vtable: &RecordVtable) -> Result<u64> {
-        self.with_rights(|may_read| count(&self.view, plan, vtable, may_read))
-    }
-
-    pub(crate) fn groups(&self, plan: &Plan, vtable: &RecordVtable, form: &KeyForm) -> Result<Vec<Group>> {
-        self.with_rights(|may_read| groups(&self.view, (plan, vtable), form, may_read))
-    }
-
-    pub(crate) fn totals(&self, plan: &Plan, vtable: &RecordVtable) -> Result<EncodedGroups> {
-        self.with_rights(|may_read| totals(&self.view, plan, vtable, may_read))
-    }
-
-    pub(crate) fn explain(&self, plan: &Plan, vtable: &RecordVtable) -> Result<Explained> {
-        self.select(plan, vtable, |records| records.explain(plan))
+        execute(&self.view, Some(&may_read), plan, vtable, read)
     }
 
     /// Returns whether the user may remove all eventually consistent records that it gets from a plan.
@@ -183,12 +141,7 @@ impl Reader {
         recorded(&self.view, id, RequestOwner::of(self.access.login()))
     }
 
-    /// The number could be the key of a hidden record, so a user of the rules gets 0.
-    pub(crate) fn last_number(&self, record: RecordId) -> Result<u64> {
-        if self.access.is_unlimited() { last_number(&self.view, record) } else { Ok(0) }
-    }
-
-    pub(crate) fn are_unchanged(&self, reads: &[Read], catalog: &Catalog) -> Result<bool> {
+    pub(crate) fn are_unchanged(&self, reads: &[command::Read], catalog: &Catalog) -> Result<bool> {
         are_unchanged(&self.view, reads, |record| catalog.record(record))
     }
 
@@ -219,11 +172,8 @@ impl Reader {
         vtable: &RecordVtable,
         read: impl FnOnce(Select<'_, View>) -> Result<T>,
     ) -> Result<T> {
-        self.with_rights(|may_read| read(self.view.select(plan, vtable)?.readable(may_read)))
-    }
-
-    fn with_rights<T>(&self, read: impl FnOnce(Option<MayRead<'_>>) -> T) -> T {
         let may_read = |record, _: &[u8], value: &[u8]| self.access.may_read(record, value);
-        read((!self.access.is_unlimited()).then_some(&may_read))
+        let may_read: Option<MayRead<'_>> = if self.access.is_unlimited() { None } else { Some(&may_read) };
+        read(self.view.select(plan, vtable)?.readable(may_read))
     }
 }

@@ -17,13 +17,8 @@ impl RowVersions<'_> {
         self.rows.versions_of(record)
     }
 
-    /// Returns whether an upgrade is changing the keys in the index of a plan.
-    pub(crate) fn has_other_keys(self, plan: &Plan, vtable: &RecordVtable) -> bool {
-        matches!(MixedIndex::of(self.rows, plan, vtable), Ok(Some(mixed)) if mixed.has_other_keys())
-    }
-
     /// Fails if the index of a plan is new, and not built yet.
-    pub(crate) fn check_built(self, plan: &Plan, vtable: &RecordVtable) -> Result<()> {
+    fn check_built(self, plan: &Plan, vtable: &RecordVtable) -> Result<()> {
         MixedIndex::check_built(self.rows, plan, vtable).map_err(|error| self.without_keys(error))
     }
 

@@ -6,10 +6,11 @@ use super::{Inner, Store, StoreTx, Writer, encode};
 use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::read::execute::Keys;
+use crate::read::typed;
 use crate::read::{UpdateProgress, UpdateSteps};
 use crate::receipt::Receipt;
 use crate::schema::{Key as _, Query, QueryInternal as _, RecordId, RecordOf, Schema};
-use crate::storage::Pages;
 
 /// The most records in one part. The memory budget limits its size.
 const PART_RECORDS: usize = 16_384;
@@ -90,7 +91,7 @@ impl<S: Schema> Store<S> {
         let mut bytes = 0;
         while records < batch_size(PART_RECORDS) as u64 && bytes < view.memory().budget().batch_bytes() {
             while let Some(plan) = steps.needed_page() {
-                steps.add_page(Pages::of(plan).read_keys(&view, &R::__VTABLE)?)?;
+                steps.add_page(typed::read(&view, &plan, &R::__VTABLE, Keys {})?)?;
             }
             let Some(step) = steps.next_step() else { return Ok(false) };
             let updated = tx.update_selected(&step.plan_for(&step.keys), &mut change)?;

@@ -113,7 +113,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::count`].
     pub fn count<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        self.draft.borrow().count(&query.plan::<S>(), &R::__VTABLE)
+        typed::count::<S, R>(&*self.draft.borrow(), &query)
     }
 
     /// Counts the records of a query for each value of its index, like [`Store::count_by`].
@@ -193,8 +193,7 @@ impl<S: Schema> StoreTx<'_, S> {
         plan: &Plan,
         mut change: impl FnMut(&mut R),
     ) -> Result<Updated> {
-        let selected: Vec<_> =
-            self.draft.borrow().select(plan, &R::__VTABLE)?.map(|row| Ok(row?.value)).collect::<Result<_>>()?;
+        let selected = typed::values(&*self.draft.borrow(), plan, &R::__VTABLE)?;
         let mut updated = Updated::default();
         for stored in &selected {
             updated.bytes += self.replace(stored, &mut change)?.1.max(stored.len());

@@ -20,11 +20,13 @@ use libp2p::{Multiaddr, noise, yamux};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::cluster::client_message::{Read, Request};
+use crate::cluster::client_message::{Execute, Request, Source, Watch};
+use crate::cluster::rpc::Head;
 use crate::cluster::{Envelope, Epoch, Greeting, HeartbeatMessage};
 use crate::consensus::{HeartbeatRequest, PaxosRequest};
 use crate::event::Start;
 use crate::network::Identity;
+use crate::read::execute::Values;
 use crate::schema::{Catalog, Plan, RecordId, Schema, codec};
 
 #[cfg(feature = "dht")]
@@ -312,7 +314,7 @@ impl VoterCredentials {
 /// If `S` is not a valid schema.
 #[must_use]
 pub fn page<S: Schema>() -> Vec<u8> {
-    encoded(&Request::Read { seen: 0, linearizable: false, view: None, read: Read::Page { plan: plan::<S>() } })
+    request(Execute { source: Source::Newest, plan: plan::<S>(), read: Values {}.into() })
 }
 
 /// Returns a client's request to watch all current and future records of the first record type.
@@ -321,7 +323,11 @@ pub fn page<S: Schema>() -> Vec<u8> {
 /// If `S` is not a valid schema.
 #[must_use]
 pub fn watch<S: Schema>() -> Vec<u8> {
-    encoded(&Request::Watch { seen: 0, plan: plan::<S>(), log: None, start: Start::Current, wait_ms: 30_000 })
+    request(Watch { plan: plan::<S>(), log: None, start: Start::Current, wait_ms: 30_000, follower: None })
+}
+
+fn request(request: impl Into<Request>) -> Vec<u8> {
+    request.into().encode(Head::default()).into()
 }
 
 fn plan<S: Schema>() -> Plan {

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::client_message::{self, Hello, ServerError, Welcome};
+use crate::cluster::client_message::{Hello, Scopes, ServerError};
+use crate::cluster::rpc::{Rpc, ask_once};
 use crate::eventual::ScopeId;
 use crate::eventual::device_protocol::{
     Answer, Content, Contribution, Decision, Generation, HybridTime, Known, Request, Row, Slot, Standing, Timestamp,
@@ -83,19 +84,17 @@ impl Hostile {
         let (network, events) = cluster.fabric().join(peer);
         let hostile = Hostile { network, _events: events, member: cluster.peer_id(member), secret };
         let (cluster, schema) = (cluster.running(0).cluster, Catalog::of::<Tally>()?.summary());
-        let hello = client_message::Request::Hello(Hello { cluster, schema, token: String::new() });
-        hostile.send::<Welcome>(&hello).await.expect("every token is valid");
+        let hello = Hello { cluster, schema, token: String::new(), has_stored_key: false };
+        hostile.send(hello).await.expect("every token is valid");
         Ok(hostile)
     }
 
-    async fn send<T: serde::de::DeserializeOwned>(&self, request: &client_message::Request) -> Result<T, ServerError> {
-        let payload = codec::encode(request).expect("it can be encoded").into();
-        let answer = self.network.request(self.member, Channel::Client, payload, Duration::from_secs(10)).await;
-        codec::decode(&answer.expect("a client is answered")).expect("the answer is valid")
+    async fn send<R: Rpc>(&self, request: R) -> Result<R::Reply, ServerError> {
+        ask_once(&self.network, self.member, request, Duration::from_secs(10)).await.expect("a client is answered")
     }
 
     async fn ask_bytes(&self, request: Vec<u8>) -> Result<Bytes, ServerError> {
-        self.send(&client_message::Request::Scopes { waits: false, request: request.into() }).await
+        self.send(Scopes { waits: false, request: request.into() }).await
     }
 
     async fn ask(&self, request: &Request) -> Answer {

@@ -6,7 +6,6 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::Inspector;
@@ -16,10 +15,9 @@ use crate::backup::{
     PartialBackup, Restore, Restored, choose, must_choose,
 };
 use crate::client::Shared;
-use crate::cluster::tool_message::{AdminRequest, BACKUP_LEASE};
+use crate::cluster::tool_message::{BackupChunk, BeginBackup};
 use crate::error::{Error, Result};
 use crate::handle::Backup;
-use crate::level::Level;
 use crate::network::Identity;
 use crate::node::{self, StoppedNode};
 use crate::schema::{Catalog, codec};
@@ -135,12 +133,10 @@ impl Inspector {
     ) -> Result<u64> {
         let member = Survey::of_client(client, self.connect_by).await?.best_member(None)?;
         let _running = RunningBackup { client, member };
-        // A member of an earlier release has no encrypted files.
-        let has_chosen = self.backup_encryption.is_some() && client.network().level_with(member) >= Some(Level::SIXTH);
-        let request = if has_chosen { AdminRequest::BeginChosenBackup } else { AdminRequest::BeginBackup };
+        let request = BeginBackup { has_chosen_encryption: self.backup_encryption.is_some() };
         let round = client.ask_as_admin(member, request).await?;
         let mut bytes = 0;
-        while let Some::<(u64, Bytes)>((at, chunk)) = client.ask_as_admin(member, AdminRequest::BackupChunk).await? {
+        while let Some((at, chunk)) = client.ask_as_admin(member, BackupChunk {}).await? {
             bytes += chunk.len() as u64;
             let file = Arc::clone(&file);
             tasks::spawn_blocking(move || file.write(at, &chunk)).await?.map_err(&failed)?;
@@ -158,7 +154,7 @@ struct RunningBackup<'c> {
 
 impl Drop for RunningBackup<'_> {
     fn drop(&mut self) {
-        self.client.release(self.member, BACKUP_LEASE);
+        self.client.end_backup(self.member);
     }
 }
 

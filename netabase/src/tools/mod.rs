@@ -40,7 +40,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
-use serde::de::DeserializeOwned;
 
 pub use self::backup::{restore, restore_as, restore_from, restore_from_as, restore_with};
 pub use self::backup_points::{BackupSeries, BackupSpan, list_backups};
@@ -57,13 +56,15 @@ pub use self::undo::Removals;
 pub use self::verify::Verification;
 use crate::backup::BackupEncryption;
 use crate::client::{Client, ClientParts, ClientTarget, Shared};
-use crate::cluster::tool_message::AdminRequest;
+use crate::cluster::rpc::Rpc;
+use crate::cluster::tool_message::{
+    CreateInvite, ForgetHistory, MoveLeader, RemoveMember, Revoke, Upgrade, UpgradePlan,
+};
 use crate::cluster::{Invite, NetworkSource, Role};
 use crate::error::{Error, Result};
 pub use crate::handle::CheckedRecord;
 use crate::handle::backend::Backend;
 use crate::handle::{JsonRecords, Netabase, Origin};
-use crate::level::Level;
 pub use crate::machine::{RemovalRounds, UndoGroup, UndoOutcome, UndoReport};
 use crate::memory::Memory;
 use crate::network::Sockets;
@@ -242,8 +243,8 @@ impl Inspector {
     /// # Errors
     /// [`Error::NotAuthorized`] unless this is a client with [`Role::Admin`]. Otherwise those of these calls.
     pub async fn invite(&self, role: Role, shared_for: Option<Duration>) -> Result<Invite> {
-        let request = AdminRequest::Invite { role, shared_for_s: shared_for.map(|duration| duration.as_secs()) };
-        self.manage::<String>(request, None).await?.parse()
+        let request = CreateInvite { role, shared_for_s: shared_for.map(|duration| duration.as_secs()) };
+        self.manage(request, None).await?.parse()
     }
 
     /// Revokes an invite, as [`Netabase::revoke`] does.
@@ -255,7 +256,7 @@ impl Inspector {
     /// As for [`invite`](Self::invite).
     pub async fn revoke(&self, invite: &Invite) -> Result<()> {
         invite.check_cluster(self.client()?.target().cluster)?;
-        self.manage(AdminRequest::Revoke { invite: invite.hash()? }, None).await
+        self.manage(Revoke { invite: invite.hash()? }, None).await
     }
 
     /// Removes a member, as [`Netabase::remove_member`] does.
@@ -267,7 +268,7 @@ impl Inspector {
     /// As for [`invite`](Self::invite).
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
         // The member itself would stop before it can answer.
-        self.manage(AdminRequest::Remove { member }, Some(member)).await
+        self.manage(RemoveMember { member }, Some(member)).await
     }
 
     /// Makes a voter the leader, as [`Netabase::move_leader`] does.
@@ -276,10 +277,9 @@ impl Inspector {
     /// If you drop the future, the change may still happen. It is safe to repeat the call.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] while a node has an earlier release of Netabase. Otherwise as for [`invite`](Self::invite).
+    /// As for [`invite`](Self::invite).
     pub async fn move_leader(&self, to: PeerId) -> Result<()> {
-        self.check_level("move_leader", Level::FIFTH)?;
-        self.manage(AdminRequest::MoveLeader { to }, None).await
+        self.manage(MoveLeader { to }, None).await
     }
 
     /// Returns what the upgrade to the program of one node does, as [`Netabase::upgrade_plan`] does.
@@ -288,10 +288,9 @@ impl Inspector {
     /// Dropping the future has no effect on the records.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] while a node has an earlier release of Netabase. Otherwise as for [`invite`](Self::invite).
+    /// As for [`invite`](Self::invite).
     pub async fn upgrade_plan(&self) -> Result<Vec<crate::PlannedChange>> {
-        self.check_level("upgrade_plan", Level::FOURTH)?;
-        self.manage(AdminRequest::UpgradePlan, None).await
+        self.manage(UpgradePlan {}, None).await
     }
 
     /// Erases removed and replaced values from the files of every node, as [`Netabase::forget_history`] does.
@@ -302,16 +301,7 @@ impl Inspector {
     /// # Errors
     /// Those of that call, and of [`invite`](Self::invite).
     pub async fn forget_history(&self) -> Result<()> {
-        self.check_level("forget_history", Level::FOURTH)?;
-        self.manage(AdminRequest::ForgetHistory, None).await
-    }
-
-    fn check_level(&self, call: &'static str, level: Level) -> Result<()> {
-        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(level.number()) {
-            let reason = "it needs this release of Netabase on every node: update them first".into();
-            return Err(Error::InvalidCall { call, reason });
-        }
-        Ok(())
+        self.manage(ForgetHistory {}, None).await
     }
 
     /// Checks a schema upgrade, as [`Netabase::check_upgrade`] does.
@@ -322,7 +312,7 @@ impl Inspector {
     /// # Errors
     /// [`Error::ConversionStuck`] names a record that prevents it. Otherwise as for [`invite`](Self::invite).
     pub async fn check_upgrade(&self) -> Result<()> {
-        self.upgrade(false).await
+        self.manage(Upgrade { finishes: false }, None).await
     }
 
     /// Finishes a schema upgrade, as [`Netabase::finish_upgrade`] does.
@@ -333,17 +323,7 @@ impl Inspector {
     /// # Errors
     /// [`Error::ConversionStuck`] names a record that prevents it. Otherwise as for [`invite`](Self::invite).
     pub async fn finish_upgrade(&self) -> Result<()> {
-        self.upgrade(true).await
-    }
-
-    async fn upgrade(&self, finishes: bool) -> Result<()> {
-        if self.client()?.active(crate::schema::RecordId::LEVEL) < Some(Level::THIRD.number()) {
-            return Err(Error::InvalidCall {
-                call: "upgrade",
-                reason: "it needs release 0.1.3 on every node: update them first".into(),
-            });
-        }
-        self.manage(AdminRequest::Upgrade { finishes }, None).await
+        self.manage(Upgrade { finishes: true }, None).await
     }
 
     /// Disconnects a client, so that its session ends at once. A node keeps running.
@@ -356,7 +336,7 @@ impl Inspector {
         }
     }
 
-    async fn manage<T: DeserializeOwned>(&self, request: AdminRequest, avoid: Option<PeerId>) -> Result<T> {
+    async fn manage<R: Rpc>(&self, request: R, avoid: Option<PeerId>) -> Result<R::Reply> {
         let client = self.client()?;
         let member = Survey::of_client(client, self.connect_by).await?.best_member(avoid)?;
         client.ask_as_admin(member, request).await

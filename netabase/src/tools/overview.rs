@@ -115,9 +115,9 @@ pub(super) fn members(survey: Survey) -> Vec<MemberOverview> {
         peer_id: node.peer,
         role: role(node.is_voter),
         addresses: node.addresses,
-        connections: node.connections,
-        round_trips: node.round_trips.into_iter().collect(),
-        backups: node.backups,
+        connections: node.health.iter().flat_map(|health| health.connections.clone()).collect(),
+        round_trips: node.health.iter().flat_map(|health| health.round_trips.clone()).collect(),
+        backups: node.health.as_ref().and_then(|health| health.backups.clone()),
         state: node.health.map(|health| NodeState {
             applied_round: health.applied,
             lag: round - health.applied,

@@ -5,13 +5,11 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use libp2p::{Multiaddr, PeerId};
 
-use crate::client::{Shared, ask_health, ask_list};
+use crate::client::{Shared, ask_health};
 use crate::client_server::ManagedNode as _;
 use crate::clock;
-use crate::cluster::tool_message::{Health, StuckRecords, ToolRequest};
-use crate::cluster::{BackupStatus, FullBackups, Stall};
+use crate::cluster::tool_message::Health;
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::network::{ClusterId, Network, PeerConnection};
 use crate::node::Node;
 use crate::tasks::time::{self, Instant};
@@ -33,12 +31,6 @@ pub(super) struct SurveyedNode {
     pub(super) addresses: Vec<Multiaddr>,
     /// `None` if the node does not answer.
     pub(super) health: Option<Health>,
-    pub(super) stuck: Vec<StuckRecords>,
-    pub(super) connections: Vec<PeerConnection>,
-    pub(super) stalls: Vec<Stall>,
-    pub(super) round_trips: Vec<(PeerId, Duration)>,
-    pub(super) lost_files: Vec<String>,
-    pub(super) backups: Option<BackupStatus>,
     /// How far its clock is ahead of that of this machine.
     pub(super) clock_offset_ms: i128,
 }
@@ -56,14 +48,8 @@ impl Survey {
         let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, time::now()).await?;
         if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
             this_node.health = Some(node.health()?);
-            this_node.stuck = node.stuck()?;
-            this_node.connections = node.connections();
-            this_node.stalls = node.local_status().stalls.to_vec();
-            this_node.round_trips = node.network.round_trips();
-            this_node.lost_files = node.lost_files();
-            this_node.backups = node.scheduled_backups();
         }
-        Ok(Survey { cluster: node.cluster, nodes, connections: node.connections() })
+        Ok(Survey { cluster: node.cluster, nodes, connections: node.network.connections() })
     }
 
     pub(super) fn answers(&self) -> impl Iterator<Item = (&SurveyedNode, &Health)> {
@@ -94,39 +80,13 @@ async fn ask_all(
         let clock_offset_ms = answer.as_ref().map_or(0, |(health, round_trip)| {
             i128::from(health.clock_ms) + (round_trip.as_millis() / 2) as i128 - i128::from(clock::now_ms())
         });
-        let (stuck, connections, stalls, round_trips, backups, lost_files) = if answer.is_some() {
-            futures::join!(
-                ask_list(network, peer, Level::THIRD, ToolRequest::Stuck),
-                ask_list(network, peer, Level::THIRD, ToolRequest::Connections),
-                ask_list(network, peer, Level::FIFTH, ToolRequest::Stalls),
-                ask_list(network, peer, Level::FIFTH, ToolRequest::RoundTrips),
-                ask_backups(network, peer),
-                ask_list(network, peer, Level::FIFTH, ToolRequest::LostFiles),
-            )
-        } else {
-            Default::default()
-        };
         Ok(SurveyedNode {
             peer,
             is_voter: voters.contains(&peer),
             addresses,
             health: answer.map(|(health, _)| health),
-            stuck,
-            connections,
-            stalls,
-            round_trips,
-            lost_files,
-            backups,
             clock_offset_ms,
         })
     };
     try_join_all(nodes.into_iter().map(ask)).await
-}
-
-async fn ask_backups(network: &Network, peer: PeerId) -> Option<BackupStatus> {
-    if network.level_with(peer) >= Some(Level::SIXTH) {
-        return ask_list(network, peer, Level::SIXTH, ToolRequest::AllBackups).await.pop();
-    }
-    let mut backups: Vec<FullBackups> = ask_list(network, peer, Level::FIFTH, ToolRequest::Backups).await;
-    backups.pop().map(BackupStatus::from)
 }

@@ -3,14 +3,13 @@
 use std::ops::RangeInclusive;
 
 use libp2p::PeerId;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::Inspector;
 use super::survey::Survey;
-use crate::cluster::tool_message::{AdminRequest, RemovedRecords, UndoRequest};
+use crate::cluster::rpc::Rpc;
+use crate::cluster::tool_message::{ListRemovals, RemovedRecords, UndoRemoval};
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::machine::{RemovalRounds, UndoReport};
 use crate::schema::RecordId;
 
@@ -38,7 +37,7 @@ impl Inspector {
     /// Dropping the future has no effect on the records.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if there is no such record type, or while a node has an earlier release of Netabase. Otherwise as for
+    /// [`Error::InvalidCall`] if there is no such record type. Otherwise as for
     /// [`invite`](Self::invite).
     pub async fn removals(&self, record_type: &str, key: Option<&Value>, node: Option<PeerId>) -> Result<Removals> {
         let is_eventual = self.records.describe(record_type)?.eventual;
@@ -47,7 +46,6 @@ impl Inspector {
 
         let client = self.client()?;
         let survey = Survey::of_client(client, self.connect_by).await?;
-        self.check_level("undo", Level::FIFTH)?;
         let needs_named_node = is_eventual && node.is_none() && survey.nodes.len() > 1;
 
         let newest_round = survey.answers().map(|(_, health)| health.applied).max().unwrap_or(0);
@@ -96,7 +94,7 @@ impl Removals {
     /// # Errors
     /// [`Error::InvalidCall`] during a large removal. Otherwise as for [`Inspector::invite`].
     pub async fn list(&self, limit: u32) -> Result<Vec<RemovalRounds>> {
-        self.ask(AdminRequest::Removals { removed: self.removed.clone(), limit }).await
+        self.ask(ListRemovals { removed: self.removed.clone(), limit }).await
     }
 
     /// Returns what [`undo`](Self::undo) would do now, and changes nothing.
@@ -107,7 +105,7 @@ impl Removals {
     /// # Errors
     /// Those of [`undo`](Self::undo).
     pub async fn plan(&self, rounds: RangeInclusive<u64>) -> Result<UndoReport> {
-        self.ask(AdminRequest::Undo(UndoRequest { is_plan: true, ..self.request(rounds)? })).await
+        self.ask(UndoRemoval { is_plan: true, ..self.request(rounds)? }).await
     }
 
     /// Restores the records that were removed in these rounds, with the cascades and the cleared references in these rounds. Records
@@ -136,18 +134,18 @@ impl Removals {
     /// [`Error::InvalidCall`] if the history may lack a part of the removal, or has none in these rounds. Nothing has changed then.
     /// After other errors, some records may be restored: repeat the call.
     pub async fn undo(&self, rounds: RangeInclusive<u64>) -> Result<UndoReport> {
-        self.ask(AdminRequest::Undo(self.request(rounds)?)).await
+        self.ask(self.request(rounds)?).await
     }
 
-    fn request(&self, rounds: RangeInclusive<u64>) -> Result<UndoRequest> {
+    fn request(&self, rounds: RangeInclusive<u64>) -> Result<UndoRemoval> {
         if self.needs_named_node {
             let reason = "each node has its own rounds for this record type: list the removals, and name their node with `--node`";
             return Err(Error::InvalidCall { call: "undo", reason: reason.into() });
         }
-        Ok(UndoRequest { removed: self.removed.clone(), rounds, accepts_part: self.accepts_part, is_plan: false })
+        Ok(UndoRemoval { removed: self.removed.clone(), rounds, accepts_part: self.accepts_part, is_plan: false })
     }
 
-    async fn ask<T: DeserializeOwned>(&self, request: AdminRequest) -> Result<T> {
+    async fn ask<R: Rpc>(&self, request: R) -> Result<R::Reply> {
         self.inspector.client()?.ask_as_admin(self.node, request).await
     }
 }

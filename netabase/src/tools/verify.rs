@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::finding::short_id;
 use super::survey::Survey;
 use super::{Fault, Finding, Inspector, doctor};
-use crate::cluster::tool_message::{AdminRequest, StuckRecords};
+use crate::cluster::tool_message::{StuckRecords, Verify};
 use crate::error::{Error, Result};
 use crate::handle::JsonQuery;
 use crate::tasks;
@@ -126,7 +126,7 @@ impl Inspector {
                 let problem = format!("Node {id} does not answer, so its store was not checked.");
                 return Ok(Some(Finding::new(Fault::MissingMember, member, problem, "Run `netabase doctor`.")));
             }
-            let damage: Option<String> = client.ask_as_admin(node.peer, AdminRequest::Verify).await?;
+            let damage = client.ask_as_admin(node.peer, Verify {}).await?;
             let advice = "Stop that node, so that no program reads wrong records from it.";
             Result::<_>::Ok(
                 damage

@@ -38,8 +38,8 @@ impl KnownValues {
                 self.by_key.extend(keys.iter().map(|key| (*record, key.clone())).zip(values.iter().cloned()));
             }
             (Wanted::Page(plan), Found::Page(page)) => {
-                self.bytes += page.values.iter().map(Bytes::len).sum::<usize>();
-                self.selected.entry(plan.record).or_default().extend_from_slice(&page.values);
+                self.bytes += page.rows.iter().map(Bytes::len).sum::<usize>();
+                self.selected.entry(plan.record).or_default().extend_from_slice(&page.rows);
             }
             _ => {}
         }

@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 
 use super::waiting_reads::{Bundle, Found, Wanted};
 use super::{KeptWrite, Run};
 use crate::client::ask::{RETRY_DELAY, into_error};
 use crate::client::failure::RequestFailure;
 use crate::client::shared::CurrentMember;
-use crate::cluster::client_message::{LeaseRef, Noted, Request, ServerError, Step, StepResult};
+use crate::cluster::client_message::{LeaseRef, Noted, ServerError, StepGet, StepPage, StepResult, StepWrites};
+use crate::cluster::rpc::Rpc;
 use crate::command::{Refusal, Transaction};
 use crate::error::Result;
-use crate::level::Level;
 use crate::schema::Plan;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -64,51 +63,27 @@ impl Run {
     }
 
     pub(super) async fn fetch(&self, unsent: &UnsentWrites, is_new: bool, bundle: &Bundle) -> Answered<Noted<Found>> {
-        let level = self.shared.network().level_with(unsent.member.peer);
-        if level < Some(Level::SIXTH) {
-            // In a box, so that the future of a read stays small.
-            let answer = Box::pin(self.fetch_without_notes(unsent, is_new, bundle, level)).await?;
-            return Ok(answer.map(Noted::without_notes));
-        }
-
+        let writes = self.step_writes(unsent, is_new);
         Ok(match bundle.wanted() {
             Wanted::Page(plan) => {
-                let answer = self.ask(unsent, is_new, Step::NotedPage { plan: Plan::clone(plan) }).await?;
-                answer.map(|noted: Noted<_>| noted.map(Found::Page))
+                let answer = self.ask(unsent.member, StepPage { writes, plan: Plan::clone(plan) }).await?;
+                answer.map(|noted| noted.map(Found::Page))
             }
             Wanted::Values { .. } => {
-                let answer = self.ask(unsent, is_new, Step::NotedGetAll { keys: bundle.keys() }).await?;
-                answer.map(|noted: Noted<_>| noted.map(Found::Values))
-            }
-        })
-    }
-
-    async fn fetch_without_notes(
-        &self,
-        unsent: &UnsentWrites,
-        is_new: bool,
-        bundle: &Bundle,
-        level: Option<Level>,
-    ) -> Answered<Found> {
-        Ok(match bundle.wanted() {
-            Wanted::Page(plan) => {
-                self.ask(unsent, is_new, Step::Page { plan: Plan::clone(plan) }).await?.map(Found::Page)
-            }
-            Wanted::Values { .. } if level >= Some(Level::FIFTH) => {
-                self.ask(unsent, is_new, Step::GetAll { keys: bundle.keys() }).await?.map(Found::Values)
-            }
-            Wanted::Values { record, keys } => {
-                let step = Step::Get { record: *record, key: keys[0].clone() };
-                self.ask(unsent, is_new, step).await?.map(|value| Found::Values(vec![value]))
+                let answer = self.ask(unsent.member, StepGet { writes, keys: bundle.keys() }).await?;
+                answer.map(|noted| noted.map(Found::Values))
             }
         })
     }
 
     /// Sends the writes since the last step to the member, then takes a step.
-    pub(super) async fn step<T: DeserializeOwned>(&self, step: Step) -> Result<T> {
+    pub(super) async fn step<T, R: Rpc<Reply = StepResult<T>>>(
+        &self,
+        request: impl FnOnce(StepWrites) -> R,
+    ) -> Result<T> {
         let mut sent_writes = self.sent_writes.lock().await;
         let unsent = self.unsent_writes(&mut sent_writes).await?;
-        let answer = self.ask(&unsent, !sent_writes.has_lease, step).await;
+        let answer = self.ask(unsent.member, request(self.step_writes(&unsent, !sent_writes.has_lease))).await;
         self.check(&mut sent_writes, &unsent, answer)
     }
 
@@ -159,18 +134,19 @@ impl Run {
         }
     }
 
-    /// Sends a step, and again while the member has no room for its lease.
-    async fn ask<T: DeserializeOwned>(&self, unsent: &UnsentWrites, is_new: bool, step: Step) -> Answered<T> {
-        let request = Request::Transact {
-            seen: self.shared.seen(),
+    fn step_writes(&self, unsent: &UnsentWrites, is_new: bool) -> StepWrites {
+        StepWrites {
             lease: LeaseRef { id: self.id, new: is_new },
             first: u32::try_from(unsent.first).unwrap_or(u32::MAX),
-            writes: unsent.encoded.clone(),
-            step,
-        };
+            bytes: unsent.encoded.clone(),
+        }
+    }
+
+    /// Sends a step, and again while the member has no room for its lease.
+    async fn ask<T, R: Rpc<Reply = StepResult<T>>>(&self, member: CurrentMember, request: R) -> Answered<T> {
         let deadline = time::now() + LEASE_TIMEOUT;
         loop {
-            let answer: Answered<T> = self.shared.ask(unsent.member, &request, self.shared.timeout).await;
+            let answer = self.shared.ask(member, request.clone(), self.shared.timeout).await;
             if let Ok(StepResult { refusals, .. }) = &answer {
                 self.follow_switch(refusals).await;
             }

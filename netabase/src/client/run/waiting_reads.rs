@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, Weak};
 use bytes::Bytes;
 
 use super::KeptWrite;
-use crate::cluster::client_message::{PAGE_BYTES, Page};
+use crate::cluster::client_message::PAGE_BYTES;
 use crate::command::RecordKey;
+use crate::read::Part;
 use crate::schema::{Plan, RecordId};
 use crate::sync::lock;
 
@@ -29,7 +30,7 @@ pub(super) enum Wanted {
 pub(super) enum Found {
     /// Those of the first keys, at least one.
     Values(Vec<Option<Bytes>>),
-    Page(Page),
+    Page(Part<Bytes>),
 }
 
 pub(super) struct WaitingRead {

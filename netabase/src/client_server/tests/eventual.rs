@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::NetabaseSchema;
-use crate::cluster::client_message::{self, ValueHash, WriteId};
+use crate::cluster::client_message::{SentBasis, WriteEventual, WriteId};
 use crate::command::{Outcome, Refusal};
 use crate::schema::{Counter, Record as _};
 
@@ -36,13 +36,8 @@ fn numbered(number: u64) -> WriteId {
     WriteId { client: 1, slot: 0, number, repeated: false }
 }
 
-async fn write(
-    peer: &Peer,
-    id: WriteId,
-    replaces: Option<ValueHash>,
-    write: Write,
-) -> Result<Option<Outcome>, ServerError> {
-    peer.ask(Request::Write { id, replaces, write }).await
+async fn write(peer: &Peer, id: WriteId, basis: SentBasis, write: Write) -> Result<Outcome, ServerError> {
+    peer.ask(WriteEventual { id, request: None, basis, write }).await
 }
 
 #[test]
@@ -51,36 +46,36 @@ fn only_valid_writes_are_made() {
         let cluster = Cluster::<Site>::start(1).await.unwrap();
         let (writer, reader) =
             (Peer::join(&cluster, Some(Role::Client)).await, Peer::join(&cluster, Some(Role::Reader)).await);
-        let refused = write(&reader, numbered(1), None, put("by a reader")).await;
+        let refused = write(&reader, numbered(1), SentBasis::Nothing, put("by a reader")).await;
         assert!(matches!(refused, Err(ServerError::NotAuthorized { .. })), "{refused:?}");
 
         let item = RecordId::of_member::<Site, Item>();
         let remove = Write::Remove { record: PAGE(), key: Bytes::from_static(&[0; 8]) };
         let unknown_slot = WriteId { slot: u8::MAX, ..numbered(1) };
-        for (id, replaces, malformed) in [
-            (numbered(1), None, Write::Put { record: item, value: value(1) }),
-            (numbered(1), None, Write::Remove { record: RecordId(1), key: Bytes::new() }),
-            (numbered(1), None, put(&"x".repeat(2 << 20))),
-            (numbered(1), None, Write::Remove { record: PAGE(), key: vec![0; 2 << 20].into() }),
-            (numbered(1), Some([0; 32]), remove.clone()),
-            (unknown_slot, None, put("in an unknown slot")),
+        for (id, basis, malformed) in [
+            (numbered(1), SentBasis::Nothing, Write::Put { record: item, value: value(1) }),
+            (numbered(1), SentBasis::Nothing, Write::Remove { record: RecordId(1), key: Bytes::new() }),
+            (numbered(1), SentBasis::Nothing, put(&"x".repeat(2 << 20))),
+            (numbered(1), SentBasis::Nothing, Write::Remove { record: PAGE(), key: vec![0; 2 << 20].into() }),
+            (numbered(1), SentBasis::Stored([0; 32]), remove.clone()),
+            (unknown_slot, SentBasis::Nothing, put("in an unknown slot")),
         ] {
-            let refused = write(&writer, id, replaces, malformed.clone()).await;
+            let refused = write(&writer, id, basis, malformed.clone()).await;
             assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{malformed:?}: {refused:?}");
         }
         for (number, bytes) in (1..).zip([&b""[..], b"\x01", &[0xff; 100], &[1; 1_000]]) {
             let undecodable = Write::Insert { record: PAGE(), value: Bytes::copy_from_slice(bytes) };
-            let refused = write(&writer, numbered(number), None, undecodable).await;
-            assert!(matches!(refused, Ok(Some(Err(_)))), "{bytes:?}: {refused:?}");
+            let refused = write(&writer, numbered(number), SentBasis::Nothing, undecodable).await;
+            assert!(matches!(refused, Ok(Err(_))), "{bytes:?}: {refused:?}");
         }
         // Such a record in the log would belong to no copy.
         let open = Command::Open { nonce: [7; 16] }.encode().as_bytes().clone();
-        let opened: Submitted = writer.ask(Request::Submit { commands: vec![open] }).await.unwrap();
+        let opened = writer.ask(submit(vec![open])).await.unwrap();
         let [CommandStatus::Opened(session)] = opened.settled[..] else { panic!("{opened:?}") };
         let transaction = Transaction { writes: vec![put("in a transaction")], ..Transaction::default() };
         for action in [Action::Write(put("in the log")), Action::Transact(transaction.into())] {
             let command = Command::Execute { session, number: 1, floor: 0, action }.encode().as_bytes().clone();
-            let refused = writer.ask::<Submitted>(Request::Submit { commands: vec![command] }).await;
+            let refused = writer.ask(submit(vec![command])).await;
             assert!(matches!(refused, Err(ServerError::Malformed { .. })), "{refused:?}");
         }
         assert_eq!(cluster.node(0).count(Page::all()).await.unwrap(), 0);
@@ -95,23 +90,23 @@ async fn a_write_that_arrives_several_times_is_made_once() {
     let (peer, db) = (Peer::join(&cluster, Some(Role::Client)).await, cluster.node(0));
     let copies = (0..20).map(|copy| {
         let id = WriteId { repeated: copy > 0, ..numbered(1) };
-        write(&peer, id, None, put("first"))
+        write(&peer, id, SentBasis::Nothing, put("first"))
     });
     let outcomes = futures::future::join_all(copies).await;
     let made = outcomes[0].clone();
-    assert!(matches!(made, Ok(Some(Ok(_)))) && outcomes.iter().all(|outcome| *outcome == made), "{outcomes:?}");
+    assert!(matches!(made, Ok(Ok(_))) && outcomes.iter().all(|outcome| *outcome == made), "{outcomes:?}");
     let visits = async || db.get_record::<Page>(7).await.unwrap().expect("it was stored").visits.value();
     assert_eq!(visits().await, 1);
 
     // A replacement is made only if the client has seen the current value.
-    assert_eq!(write(&peer, numbered(2), Some([0; 32]), put("second")).await, Ok(None));
-    let current: client_message::Page = peer.ask(read(Plan::all(PAGE()))).await.unwrap();
-    let hash = *blake3::hash(&current.values[0]).as_bytes();
-    assert!(matches!(write(&peer, numbered(3), Some(hash), put("second")).await, Ok(Some(Ok(_)))));
+    assert_eq!(write(&peer, numbered(2), SentBasis::Stored([0; 32]), put("second")).await, Ok(Err(Refusal::Conflict)));
+    let current = peer.page(Plan::all(PAGE())).await.unwrap();
+    let hash = *blake3::hash(&current.rows[0]).as_bytes();
+    assert!(matches!(write(&peer, numbered(3), SentBasis::Stored(hash), put("second")).await, Ok(Ok(_))));
     assert_eq!(visits().await, 2);
-    let insert = Write::Insert { record: PAGE(), value: current.values[0].clone() };
+    let insert = Write::Insert { record: PAGE(), value: current.rows[0].clone() };
     let exists = Refusal::AlreadyExists { record: PAGE() };
-    assert_eq!(write(&peer, numbered(4), None, insert).await, Ok(Some(Err(exists))));
+    assert_eq!(write(&peer, numbered(4), SentBasis::Nothing, insert).await, Ok(Err(exists)));
     cluster.shutdown().await.unwrap();
 }
 

@@ -20,6 +20,9 @@ pub(crate) enum ServerError {
     NoQuorum,
     /// The client was removed from the cluster.
     Removed,
+    /// The cluster does not know the client, and this member has all admissions.
+    NotAClient,
+    InviteExpired,
     Compacted {
         oldest: u64,
     },
@@ -64,17 +67,17 @@ pub(crate) enum ServerError {
     Failed {
         reason: String,
     },
-    /// The index cannot be built. From protocol level 2 on.
+    /// The index cannot be built.
     ConversionStuck {
         record: String,
         records: u64,
         reason: String,
     },
-    /// The conditions or the groups of a query cannot be used. From protocol level 2 on.
+    /// The conditions or the groups of a query cannot be used.
     InvalidQuery {
         reason: String,
     },
-    /// The rules wait for migration steps. From protocol level 5 on.
+    /// The rules wait for migration steps.
     MigrationPending {
         record: String,
     },

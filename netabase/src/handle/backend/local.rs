@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use super::{Part, Reads, RecordSource};
+use super::{Reads, RecordSource};
 use crate::error::Result;
 use crate::event::{Event, Hub, Watcher};
 use crate::eventual::{EventualStore, check_not_stuck};
@@ -13,11 +13,10 @@ use crate::handle::Answer;
 use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
-use crate::read::{LoadPlan, LoadedValues, StoredType, long};
-use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordVtable};
-use crate::storage::{
-    Change, ChangePosition, Explained, Group, PageKeys, Pages, RowsExt, View, as_written, groups, totals,
-};
+use crate::read::execute::All;
+use crate::read::{Found, LoadPlan, LoadedValues, Read, StoredType, execute, long, typed};
+use crate::schema::{Plan, RecordVtable};
+use crate::storage::{ChangePosition, RowsExt, View, as_written};
 use crate::timing::Timer;
 
 /// The stores of a node, or the copy of a client.
@@ -88,89 +87,37 @@ impl<L: LocalRecords> Reads for L {
         read(self, record.vtable, |view| keys.iter().map(|key| value_in(view, record, key)).collect())
     }
 
-    fn query(&self, mut plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
+    fn query(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Vec<Bytes>> {
         let _timer = self.read_timer();
         let mut view = match self.view_of(vtable) {
             Ok(view) => view,
             Err(error) => return Answer::ready(Err(error)),
         };
 
-        let first =
-            long::briefly(&mut view, |view| view.select(&plan, vtable)?.first_values(long::brief_skipped_max()));
-        let first = match first {
-            Some(Ok((values, Some(cut)))) => {
-                plan.continue_after(Some(cut));
-                plan.limit = plan.limit.map(|limit| limit - values.len());
-                values
-            }
-            Some(whole) => return Answer::ready(whole.map(|(values, _)| values)),
-            None => Vec::new(),
+        let all = All { skipped_max: long::brief_skipped_max() };
+        let (first, rest) = match long::briefly(&mut view, |view| typed::read(view, &plan, vtable, all)) {
+            Some(Ok(part)) => match part.rest_of(plan) {
+                Some(rest) => (part.rows, rest),
+                None => return Answer::ready(Ok(part.rows)),
+            },
+            Some(Err(error)) => return Answer::ready(Err(error)),
+            None => (Vec::new(), plan),
         };
         Answer::pending(long::patiently(view, move |view| {
-            let mut values = view.select(&plan, vtable)?.values()?;
+            let mut values = typed::values(view, &rest, vtable)?;
             values.splice(..0, first);
             Ok(values)
         }))
     }
 
-    fn count(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<u64> {
-        query(self, vtable, move |view| view.count(&plan, vtable))
-    }
-
-    fn totals(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<EncodedGroups> {
-        query(self, vtable, move |view| totals(view, &plan, vtable, None))
-    }
-
-    fn groups(&self, plan: Plan, vtable: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
-        query(self, vtable, move |view| groups(view, (&plan, vtable), &form, None))
+    fn execute(&self, plan: Plan, vtable: &'static RecordVtable, read: Read) -> Answer<Found> {
+        query(self, vtable, move |view| execute(view, None, &plan, vtable, &read))
     }
 }
 
 impl<L: LocalRecords> RecordSource for L {
     fn load(&self, load: LoadPlan) -> Answer<LoadedValues> {
         query(self, load.vtable, move |view| load.read(view))
-    }
-
-    fn explain(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Explained> {
-        query(self, vtable, move |view| view.select(&plan, vtable)?.explain(&plan))
-    }
-
-    fn values(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<Result<Bytes>>> {
-        query(self, vtable, move |view| {
-            let mut pages = Pages::of(plan.clone());
-            let rows = pages.read(view, vtable).into_iter().map(|row| Ok(row?.value));
-            Ok(Part { rows: rows.collect(), next: pages.next().cloned() })
-        })
-    }
-
-    fn keys(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<PageKeys> {
-        query(self, vtable, move |view| Pages::of(plan.clone()).read_keys(view, vtable))
-    }
-
-    fn entries(&self, plan: Plan, vtable: &'static RecordVtable) -> Answer<Part<(After, Bytes)>> {
-        query(self, vtable, move |view| {
-            let mut pages = Pages::of(plan.clone());
-            let rows = pages.read(view, vtable).into_iter().map(|row| row.map(|row| (row.place(), row.value)));
-            Ok(Part { rows: rows.collect::<Result<_>>()?, next: pages.next().cloned() })
-        })
-    }
-
-    fn history(
-        &self,
-        record: StoredType,
-        key: Option<Bytes>,
-        before: Option<ChangePosition>,
-        limit: usize,
-    ) -> Answer<Vec<(ChangePosition, Change)>> {
-        read(self, record.vtable, |view| view.history(record.id, key.as_deref(), before, limit))
-    }
-
-    fn history_start(&self, record: StoredType) -> Answer<Option<u64>> {
-        read(self, record.vtable, |view| view.oldest_change_of(record.id).map(Some))
-    }
-
-    fn last_number(&self, record: StoredType) -> Answer<u64> {
-        read(self, record.vtable, |view| crate::machine::last_number(view, record.id))
     }
 
     fn watch(&self, vtable: &'static RecordVtable) -> StartWatch {

@@ -11,8 +11,9 @@ use crate::Netabase;
 use crate::error::Result;
 use crate::handle::{Page, PageToken, QueryPlan};
 use crate::read::PagePlan;
+use crate::read::execute::{Count, Entries, Explain, Groups, History, HistoryStart, PlacedChange};
 use crate::schema::{After, EXPIRY, IndexDescriptor, Plan, ValueVersion, key_from_text, key_to_json};
-use crate::storage::{Change, ChangePosition};
+use crate::storage::ChangePosition;
 
 /// A record type. Returned by [`JsonRecords::types`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -162,7 +163,7 @@ impl JsonRecords {
     ) -> Result<Page<JsonEntry>> {
         let record_type = self.record_type(record_type)?;
         let plan = self.page_plan(record_type, query, token)?;
-        let part = self.source(record_type).entries(plan.clone(), record_type.vtable).await?;
+        let part = self.source(record_type).read(plan.clone(), record_type.vtable, Entries {}).await?;
         record_type.page(plan, part.rows, part.next)
     }
 
@@ -187,7 +188,7 @@ impl JsonRecords {
     pub async fn count(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
         let plan = query.plan(self, record_type, self.read_version(record_type)?)?;
-        self.source(record_type).count(plan, record_type.vtable).await
+        self.source(record_type).read(plan, record_type.vtable, Count {}).await
     }
 
     /// Counts the records for each value of the first `fields` of the index, as [`Netabase::count_by`] does. The value of
@@ -202,7 +203,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
         let (plan, form) = query.group_plan(self, record_type, version, fields)?;
-        let groups = self.source(record_type).groups(plan, vtable, form.clone()).await?;
+        let groups = self.source(record_type).read(plan, vtable, Groups { form: form.clone() }).await?;
         let value =
             |group: &[u8]| key_to_json(&form, group).map_err(|error| record_type.codec_error(error.to_string()));
         groups.into_iter().map(|(group, records)| Ok((value(&group)?, records))).collect()
@@ -219,7 +220,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let (vtable, version) = (record_type.vtable, self.read_version(record_type)?);
         let plan = query.plan(self, record_type, version)?;
-        let read = self.source(record_type).explain(plan.clone(), vtable).await?;
+        let read = self.source(record_type).read(plan.clone(), vtable, Explain {}).await?;
         Ok(QueryPlan::new(vtable.name, vtable, form_or_key(version, read.index), &plan, read))
     }
 
@@ -235,12 +236,11 @@ impl JsonRecords {
     pub async fn history(&self, record_type: &str, key: Option<&Value>, limit: usize) -> Result<Vec<JsonWrite>> {
         let mut writes = self.history_page(record_type, key, None, limit).await?;
         while (1..limit).contains(&writes.len()) {
-            match self.history_page(record_type, key, writes.last(), limit - writes.len()).await {
-                Ok(page) if !page.is_empty() => writes.extend(page),
-                // A node below protocol level 4 has only one page.
-                Ok(_) | Err(crate::Error::InvalidCall { .. }) => break,
-                Err(error) => return Err(error),
+            let page = self.history_page(record_type, key, writes.last(), limit - writes.len()).await?;
+            if page.is_empty() {
+                break;
             }
+            writes.extend(page);
         }
         Ok(writes)
     }
@@ -262,9 +262,8 @@ impl JsonRecords {
     ) -> Result<Vec<JsonWrite>> {
         let before = before.map(|write| ChangePosition { round: write.round, position: write.position });
         let record_type = self.record_type(record_type)?;
-        let stored = record_type.stored_type();
         let key = key.map(|key| record_type.key(key)).transpose()?.map(Bytes::from);
-        let write = |(ChangePosition { round, position }, Change { key, before, after, .. })| {
+        let write = |PlacedChange { place: ChangePosition { round, position }, key, before, after, .. }| {
             Ok(JsonWrite {
                 round,
                 position,
@@ -273,7 +272,9 @@ impl JsonRecords {
                 previous: before.map(|(_, value)| record_type.descriptor.to_json(&value)),
             })
         };
-        let changes = self.read_long(stored.vtable, move |source| source.history(stored, key, before, limit)).await?;
+
+        let history = History { key, before, limit: u32::try_from(limit).unwrap_or(u32::MAX) };
+        let changes = self.source(record_type).read(Plan::all(record_type.id), record_type.vtable, history).await?;
         changes.into_iter().map(write).collect()
     }
 
@@ -288,7 +289,7 @@ impl JsonRecords {
     /// As for [`history`](Self::history).
     pub async fn history_start(&self, record_type: &str) -> Result<Option<u64>> {
         let record_type = self.record_type(record_type)?;
-        self.source(record_type).history_start(record_type.stored_type()).await
+        self.source(record_type).read(Plan::all(record_type.id), record_type.vtable, HistoryStart {}).await.map(Some)
     }
 
     #[cfg(feature = "tools")]

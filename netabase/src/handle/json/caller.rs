@@ -20,6 +20,8 @@ use super::{JsonEntry, JsonQuery, JsonRecords, JsonTotals, JsonType, RecordType}
 use crate::command::OwnerId;
 use crate::error::Result;
 use crate::handle::{Cursor, Page, PageToken};
+use crate::read::ReadKind;
+use crate::read::execute::{Count, Entries, Totals};
 use crate::rights::{Access, LoginError, Reader, Rules, Selection, Turns, ValueForm, WatchRights};
 use crate::schema::{Plan, RecordVtable, VersionDescriptor};
 
@@ -119,26 +121,20 @@ impl Caller {
         token: Option<&PageToken>,
     ) -> Result<Page<JsonEntry>> {
         let record_type = self.records.record_type(name)?;
-        let Some(reader) = self.reader(record_type.vtable)? else { return self.records.page(name, query, token).await };
         let plan = self.records.page_plan(record_type, query, token)?;
-        let (rows, after) = self
-            .read_long(reader, plan.clone(), record_type.vtable, |reader, plan, vtable| reader.rows(plan, vtable, &[]))
-            .await?;
-        record_type.page(plan, rows.into_iter().map(|row| (row.place(), row.value)).collect(), after)
+        let part = self.read(plan.clone(), record_type.vtable, Entries {}).await?;
+        record_type.page(plan, part.rows, part.next)
     }
 
     pub(crate) async fn count(&self, name: &str, query: &JsonQuery) -> Result<u64> {
         let record_type = self.records.record_type(name)?;
-        let Some(reader) = self.reader(record_type.vtable)? else { return self.records.count(name, query).await };
         let plan = query.plan(&self.records, record_type, self.version(name)?)?;
-        self.read_long(reader, plan, record_type.vtable, Reader::count).await
+        self.read(plan, record_type.vtable, Count {}).await
     }
 
     pub(crate) async fn totals(&self, name: &str, query: &JsonQuery, of: &str) -> Result<JsonTotals> {
-        let vtable = self.records.record_type(name)?.vtable;
-        let Some(reader) = self.reader(vtable)? else { return self.records.totals(name, query, of).await };
         let read = self.records.totals_read(name, query, None, of)?;
-        read.of_all(self.read_long(reader, read.plan.clone(), vtable, Reader::totals).await?)
+        read.of_all(self.read(read.plan.clone(), read.vtable, Totals {}).await?)
     }
 
     pub(crate) async fn totals_by(
@@ -148,10 +144,8 @@ impl Caller {
         by: &str,
         of: &str,
     ) -> Result<Vec<(Value, JsonTotals)>> {
-        let vtable = self.records.record_type(name)?.vtable;
-        let Some(reader) = self.reader(vtable)? else { return self.records.totals_by(name, query, by, of).await };
         let read = self.records.totals_read(name, query, Some(by), of)?;
-        read.of_groups(self.read_long(reader, read.plan.clone(), vtable, Reader::totals).await?)
+        read.of_groups(self.read(read.plan.clone(), read.vtable, Totals {}).await?)
     }
 
     /// Starts after a cursor, or else with the current records if `with_current` is set.
@@ -199,15 +193,14 @@ impl Caller {
         view.map(|view| Reader::new(view?, &self.access)).transpose()
     }
 
-    async fn read_long<T: Send + 'static>(
-        &self,
-        reader: Reader,
-        plan: Plan,
-        vtable: &'static RecordVtable,
-        read: fn(&Reader, &Plan, &RecordVtable) -> Result<T>,
-    ) -> Result<T> {
+    async fn read<K: ReadKind>(&self, plan: Plan, vtable: &'static RecordVtable, kind: K) -> Result<K::Output> {
+        let Some(reader) = self.reader(vtable)? else {
+            return self.records.backend.records(vtable).read(plan, vtable, kind).await;
+        };
         let reader = reader.confirmed(vtable, self.confirm()).await?;
         reader.versions().check_plan(&plan, vtable)?;
-        reader.patiently(self.long_reads.take(&self.access).await, move |reader| read(reader, &plan, vtable)).await
+
+        let turn = self.long_reads.take(&self.access).await;
+        K::output(reader.patiently(turn, move |reader| reader.execute(&plan, vtable, &kind.into(), &[])).await?)
     }
 }

@@ -8,6 +8,7 @@ use super::{JsonQuery, JsonRecords};
 #[cfg(doc)]
 use crate::Netabase;
 use crate::error::Result;
+use crate::read::execute::Totals;
 use crate::schema::{
     EncodedGroups, EncodedTotals, Key, KeyForm, Plan, RecordVtable, Sum, Summand, Totalled, key_to_json,
 };
@@ -38,7 +39,7 @@ impl JsonRecords {
     /// Those of [`Netabase::totals`] and of [`query`](Self::query), and an overflow of the sum.
     pub async fn totals(&self, record_type: &str, query: &JsonQuery, of: &str) -> Result<JsonTotals> {
         let read = self.totals_read(record_type, query, None, of)?;
-        read.of_all(self.source(self.record_type(record_type)?).totals(read.plan.clone(), read.vtable).await?)
+        read.of_all(self.source(self.record_type(record_type)?).read(read.plan.clone(), read.vtable, Totals {}).await?)
     }
 
     /// Returns them for each value of the index or filter `by`, as [`Netabase::totals_by`] does. The records without a value have the
@@ -57,7 +58,9 @@ impl JsonRecords {
         of: &str,
     ) -> Result<Vec<(Value, JsonTotals)>> {
         let read = self.totals_read(record_type, query, Some(by), of)?;
-        read.of_groups(self.source(self.record_type(record_type)?).totals(read.plan.clone(), read.vtable).await?)
+        read.of_groups(
+            self.source(self.record_type(record_type)?).read(read.plan.clone(), read.vtable, Totals {}).await?,
+        )
     }
 
     pub(super) fn totals_read(

@@ -13,8 +13,6 @@ mod numbers;
 mod open_text;
 mod read_facts;
 mod rust_types;
-#[cfg(feature = "tools")]
-mod second_level;
 mod update;
 #[cfg(target_family = "wasm")]
 mod web_page;

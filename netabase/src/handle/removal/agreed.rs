@@ -19,6 +19,7 @@ use crate::handle::origin::Origin;
 use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::level::Level;
 use crate::machine::CascadeBudget;
+use crate::read::execute::Values;
 use crate::schema::{Condition, Plan, RecordId, RecordVtable};
 use crate::storage::PAGE_BYTES;
 
@@ -67,8 +68,8 @@ pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static Rec
 /// Returns whether the records fill a page with their bytes. One command would then hold them all, for the history.
 async fn are_large(origin: &Origin, plan: &Plan, vtable: &'static RecordVtable) -> bool {
     // The removal itself reports an error.
-    let Ok(page) = origin.records(vtable).values(plan.clone(), vtable).await else { return false };
-    let bytes: usize = page.rows.iter().flatten().map(Bytes::len).sum();
+    let Ok(page) = origin.records(vtable).read(plan.clone(), vtable, Values {}).await else { return false };
+    let bytes: usize = page.rows.iter().map(Bytes::len).sum();
     page.next.is_some() && bytes >= PAGE_BYTES / 2
 }
 

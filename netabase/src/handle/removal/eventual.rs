@@ -12,6 +12,8 @@ use crate::batch_size::batch_size;
 use crate::error::{ErrorInternal as _, Result};
 use crate::eventual::REMOVAL_KEYS_MAX;
 use crate::handle::origin::Origin;
+use crate::read::Part;
+use crate::read::execute::Keys;
 use crate::schema::{Plan, RecordVtable};
 
 /// Returns the number of removed records.
@@ -33,7 +35,8 @@ async fn remove_in_steps(
         // A step without records never waits.
         tokio::task::coop::consume_budget().await;
         let limit = batch_size(REMOVAL_KEYS_MAX).min(rest.limit.unwrap_or(usize::MAX));
-        let (rows, next) = origin.records(vtable).keys(Plan { limit: Some(limit), ..rest.clone() }, vtable).await?;
+        let Part { rows, next } =
+            origin.records(vtable).read(Plan { limit: Some(limit), ..rest.clone() }, vtable, Keys {}).await?;
         let last = rows.last().filter(|_| rows.len() == limit).map(|(place, _)| place.clone());
         let next = next.or(last);
 

@@ -184,7 +184,8 @@ impl Rest {
         tokio::task::coop::consume_budget().await;
         let limit = self.step_records.min(self.plan.limit.unwrap_or(usize::MAX));
         let plan = Plan { limit: Some(limit), ..self.plan.clone() };
-        let (rows, next) = origin.records(self.vtable).keys(plan, self.vtable).await?;
+        let crate::read::Part { rows, next } =
+            origin.records(self.vtable).read(plan, self.vtable, crate::read::execute::Keys {}).await?;
         let last = rows.last().filter(|_| rows.len() == limit).map(|(place, _)| place.clone());
         Ok(Step { rows, next: next.or(last) })
     }

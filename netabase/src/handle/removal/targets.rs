@@ -11,6 +11,7 @@ use crate::handle::backend::Reads as _;
 use crate::handle::origin::Origin;
 use crate::handle::transaction::{Run, TransactOptions, transact};
 use crate::read::StoredType;
+use crate::read::execute::Keys;
 use crate::schema::{Bounds, Condition, Plan, Ranges, RecordVtable};
 
 /// A query with keys in place of its references.
@@ -84,16 +85,15 @@ impl Selected {
         let mut keys = Vec::new();
         let mut rest = plan.clone();
         loop {
-            let (page, next) = origin.records(vtable).keys(rest.clone(), vtable).await?;
-            keys.extend(page.iter().map(|(position, _)| position.key().to_vec()));
+            let page = origin.records(vtable).read(rest.clone(), vtable, Keys {}).await?;
+            keys.extend(page.rows.iter().map(|(position, _)| position.key().to_vec()));
             if keys.len() as u64 > RANGE_ROWS_MAX {
                 return Ok(None);
             }
-            if next.is_none() {
-                return Ok(Some(Selected { plan, vtable, keys }));
+            match page.rest_of(rest) {
+                Some(next) => rest = next,
+                None => return Ok(Some(Selected { plan, vtable, keys })),
             }
-            rest.limit = plan.limit.map(|limit| limit.saturating_sub(keys.len()));
-            rest.continue_after(next);
         }
     }
 

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use super::Cluster;
 use crate::cluster::Role;
-use crate::cluster::client_message::{CommandStatus, Hello, Request, ServerError, Submitted};
+use crate::cluster::client_message::{CommandStatus, Hello, Submit, Submitted};
+use crate::cluster::rpc::ask_once;
 use crate::command::{Action, Command, NODE_NUMBER_MIN, SessionId};
 use crate::error::Result;
-use crate::network::{Channel, Identity};
-use crate::schema::{Schema, Summary, codec};
+use crate::network::Identity;
+use crate::schema::{Schema, Summary};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,11 +27,9 @@ impl<S: Schema> Cluster<S> {
         node.confirm_reads().await?;
 
         let (network, _events) = self.fabric().join(peer);
-        let ask = async |request| {
-            let payload = codec::encode::<Request>(&request).ok()?;
-            network.request(node.peer_id, Channel::Client, payload.into(), TIMEOUT).await.ok()
-        };
-        ask(Request::Hello(Hello { cluster: node.cluster, schema: Summary::default(), token: token.to_owned() })).await;
+        let hello =
+            Hello { cluster: node.cluster, schema: Summary::default(), token: token.to_owned(), has_stored_key: false };
+        ask_once(&network, node.peer_id, hello, TIMEOUT).await;
 
         let mut answered = 0;
         for number in [NODE_NUMBER_MIN - 1, u64::MAX] {
@@ -43,8 +42,8 @@ impl<S: Schema> Cluster<S> {
                 action: Action::Transact(Default::default()),
             };
             let commands = sessions.map(|session| execute(session).encode().as_bytes().clone()).collect();
-            let answer = ask(Request::Submit { commands }).await.unwrap_or_default();
-            if let Ok(Ok(Submitted { settled, .. })) = codec::decode::<Result<Submitted, ServerError>>(&answer) {
+            let submit = Submit { commands, ended_leases: Vec::new() };
+            if let Some(Ok(Submitted { settled, .. })) = ask_once(&network, node.peer_id, submit, TIMEOUT).await {
                 answered += settled.iter().filter(|status| **status != CommandStatus::Unknown).count();
             }
         }

@@ -18,9 +18,10 @@ pub(in crate::tools) fn of_cluster(survey: &Survey) -> Vec<Finding> {
     let mut findings: Vec<_> = quorum(survey).into_iter().chain(clocks(survey)).chain(schemas(survey)).collect();
     for node in &survey.nodes {
         findings.extend(connections(survey, node));
-        findings.extend(node.health.iter().flat_map(|health| of_node(node, health)));
-        findings.extend(node.lost_files.iter().map(|name| lost_file(node.peer, name)));
-        findings.extend(node.backups.as_ref().and_then(|backups| failed_backup(node.peer, backups)));
+        let Some(health) = &node.health else { continue };
+        findings.extend(of_node(node, health));
+        findings.extend(health.lost_files.iter().map(|name| lost_file(node.peer, name)));
+        findings.extend(health.backups.as_ref().and_then(|backups| failed_backup(node.peer, backups)));
     }
     findings.extend(conversions(survey));
     findings.extend(stalls(survey, &findings));
@@ -58,7 +59,7 @@ fn stalls(survey: &Survey, earlier: &[Finding]) -> Vec<Finding> {
         Fault::FullDisk | Fault::LostVote | Fault::MissingMember => finding.member == Some(stall.node),
         _ => false,
     };
-    let mut stalls: Vec<Stall> = survey.nodes.iter().flat_map(|node| &node.stalls).copied().collect();
+    let mut stalls: Vec<Stall> = survey.answers().flat_map(|(_, health)| &health.stalls).copied().collect();
     stalls.retain(|stall| !earlier.iter().any(|finding| explains(finding, stall)));
     stalls.sort_unstable();
     stalls.dedup_by_key(|stall| stall.node);
@@ -102,7 +103,7 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
         let reports = move |health: &Health| {
             health.peers.iter().any(|peer| peer.peer == node.peer && peer.is_connected == is_connected)
         };
-        survey.answers().filter(move |(_, health)| reports(health)).map(|(other, _)| other)
+        survey.answers().filter(move |(_, health)| reports(health))
     };
     let (id, addresses) = (short_id(node.peer), describe_addresses(&survey.connections, node.peer, &node.addresses));
     let problem = match (&node.health, others(true).next()) {
@@ -120,8 +121,8 @@ fn connections(survey: &Survey, node: &SurveyedNode) -> Option<Finding> {
         }
         // One finding for each pair.
         (Some(_), _) => {
-            let other = others(false).find(|other| other.peer < node.peer)?;
-            let addresses = describe_addresses(&other.connections, node.peer, &node.addresses);
+            let (other, health) = others(false).find(|(other, _)| other.peer < node.peer)?;
+            let addresses = describe_addresses(&health.connections, node.peer, &node.addresses);
             format!("Node {} cannot reach node {id} at {addresses}.", short_id(other.peer))
         }
     };
@@ -190,7 +191,7 @@ fn conversions(survey: &Survey) -> Vec<Finding> {
     nodes.sort_by_key(|(_, health)| health.applied);
 
     let mut newest = SortedMap::new();
-    for stuck in nodes.into_iter().flat_map(|(node, _)| &node.stuck) {
+    for stuck in nodes.into_iter().flat_map(|(_, health)| health.stuck.iter().flatten()) {
         newest.insert(&stuck.name, stuck);
     }
     newest.values().map(|stuck| stuck_conversion(stuck)).collect()

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Bounds, Condition, GroupOrder, IndexId, KeyForm, RecordId, Summand, ThenBy};
 use crate::error::{Error, Result};
@@ -12,33 +12,33 @@ use crate::error::{Error, Result};
 /// `lower <= upper` always holds: an inverted range was replaced by an empty one. With an index, `Included(k)` as
 /// `upper` includes every row with that index key. A record with several rows counts at the first one between the bounds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "SentPlan", into = "SentPlan")]
 pub struct Plan {
     pub record: RecordId,
     pub index: Option<IndexId>,
     pub lower: Bound<Vec<u8>>,
     pub upper: Bound<Vec<u8>>,
+    #[serde(deserialize_with = "saturated_limit")]
     pub limit: Option<usize>,
     pub reverse: bool,
     pub after: Option<After>,
-    /// Only the records that meet all of these count. From protocol level 2 on.
+    /// Only the records that meet all of these count.
     pub conditions: Vec<Condition>,
     /// The version of the record type whose indexes and filters the plan names. `None` if it names none, or those of the version
     /// in which records are written, as a query in JSON does. With a version, an eventually consistent record keeps its
-    /// retired fields. From protocol level 3 on.
+    /// retired fields.
     pub version: Option<u8>,
-    /// The index or filter that sorts the records instead of `index`. A record without a key there has an empty one. From protocol
-    /// level 3 on, like the offset.
+    /// The index or filter that sorts the records instead of `index`. A record without a key there has an empty one.
     pub order: Option<IndexId>,
     /// How many of the selected records are left out at the start.
+    #[serde(deserialize_with = "saturated")]
     pub offset: usize,
-    /// What sorts the records after `order`. From protocol level 4 on, like the next ones.
+    /// What sorts the records after `order`.
     pub then_by: Vec<ThenBy>,
     /// Only for a read of totals.
     pub totals: Option<Box<Totalled>>,
     /// A random number that the pages of one stream or snapshot share. The node then sorts once for all of them.
     pub reading: Option<u64>,
-    /// Only for a read of groups: what sorts them before their values do. From protocol level 5 on.
+    /// Only for a read of groups: what sorts them before their values do.
     pub group_order: Option<GroupOrder>,
 }
 
@@ -149,21 +149,6 @@ impl Plan {
         }
     }
 
-    /// Like [`needs_third_level`](Self::needs_third_level).
-    pub fn needs_fourth_level(&self) -> bool {
-        !self.then_by.is_empty() || self.totals.is_some() || self.has_referrers()
-    }
-
-    fn has_referrers(&self) -> bool {
-        Condition::find(&self.conditions, &|condition| matches!(condition, Condition::ReferredBy(..))).is_some()
-    }
-
-    /// Returns whether the plan has a part that protocol level 2 lacks, and without which its result would be another one.
-    pub fn needs_third_level(&self) -> bool {
-        let is_new = |condition: &Condition| matches!(condition, Condition::In(..) | Condition::Refers(..));
-        self.order.is_some() || self.offset > 0 || Condition::find(&self.conditions, &is_new).is_some()
-    }
-
     /// Returns the plans whose rows have the groups of this one, in its direction. If its first condition lists values of its
     /// `order`, these are the groups.
     pub fn parts_to_group(&self) -> Vec<Plan> {
@@ -209,83 +194,11 @@ impl After {
     }
 }
 
-/// A [`Plan`] on the wire.
-#[derive(Serialize, Deserialize)]
-struct SentPlan(RecordId, Option<IndexId>, Bounds, Option<u64>, bool, Rest);
-
-/// The first two variants have the bytes of an `Option<After>`. So a member of the first protocol level reads a plan without
-/// conditions, and refuses one with conditions instead of ignoring them.
-#[derive(Serialize, Deserialize)]
-enum Rest {
-    None,
-    After(After),
-    Conditions(Option<After>, Vec<Condition>),
-    Versioned(Option<After>, Vec<Condition>, u8),
-    Arranged {
-        after: Option<After>,
-        conditions: Vec<Condition>,
-        version: Option<u8>,
-        order: Option<IndexId>,
-        offset: u64,
-    },
-    Extended {
-        earlier: (Option<After>, Vec<Condition>, Option<u8>, Option<IndexId>, u64),
-        then_by: Vec<ThenBy>,
-        totals: Option<Box<Totalled>>,
-        reading: Option<u64>,
-    },
-    Ranked {
-        earlier: (Option<After>, Vec<Condition>, Option<u8>, Option<IndexId>, u64),
-        extended: (Vec<ThenBy>, Option<Box<Totalled>>, Option<u64>),
-        group_order: GroupOrder,
-    },
+/// The sender may have more bits than this machine.
+fn saturated<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
+    Ok(usize::try_from(u64::deserialize(deserializer)?).unwrap_or(usize::MAX))
 }
 
-impl From<Plan> for SentPlan {
-    fn from(plan: Plan) -> Self {
-        let Plan { record, index, lower, upper, limit, reverse, after, conditions, version, order, offset, .. } = plan;
-        let Plan { then_by, totals, reading, group_order, .. } = plan;
-        let limit = limit.map(|limit| if limit == usize::MAX { u64::MAX } else { limit as u64 });
-        let offset = offset as u64;
-        let rest = match (version, group_order) {
-            (_, Some(group_order)) => Rest::Ranked {
-                earlier: (after, conditions, version, order, offset),
-                extended: (then_by, totals, reading),
-                group_order,
-            },
-            _ if !then_by.is_empty() || totals.is_some() || reading.is_some() => {
-                Rest::Extended { earlier: (after, conditions, version, order, offset), then_by, totals, reading }
-            }
-            _ if order.is_some() || offset > 0 => Rest::Arranged { after, conditions, version, order, offset },
-            (Some(version), _) => Rest::Versioned(after, conditions, version),
-            (None, _) if conditions.is_empty() => after.map_or(Rest::None, Rest::After),
-            (None, _) => Rest::Conditions(after, conditions),
-        };
-        SentPlan(record, index, Bounds { lower, upper }, limit, reverse, rest)
-    }
-}
-
-impl From<SentPlan> for Plan {
-    fn from(SentPlan(record, index, bounds, limit, reverse, rest): SentPlan) -> Self {
-        // The sender may have more bits than this machine.
-        let saturated = |records| usize::try_from(records).unwrap_or(usize::MAX);
-        let plan = Plan { limit: limit.map(saturated), reverse, ..Plan::of(record, index, bounds) };
-        match rest {
-            Rest::None => plan,
-            Rest::After(after) => Plan { after: Some(after), ..plan },
-            Rest::Conditions(after, conditions) => Plan { after, conditions, ..plan },
-            Rest::Versioned(after, conditions, version) => Plan { after, conditions, version: Some(version), ..plan },
-            Rest::Arranged { after, conditions, version, order, offset } => {
-                Plan { after, conditions, version, order, offset: saturated(offset), ..plan }
-            }
-            Rest::Extended { earlier: (after, conditions, version, order, offset), then_by, totals, reading } => {
-                Plan { after, conditions, version, order, offset: saturated(offset), then_by, totals, reading, ..plan }
-            }
-            Rest::Ranked { earlier: (after, conditions, version, order, offset), extended, group_order } => {
-                let (then_by, totals, reading) = extended;
-                let plan = Plan { then_by, totals, reading, group_order: Some(group_order), ..plan };
-                Plan { after, conditions, version, order, offset: saturated(offset), ..plan }
-            }
-        }
-    }
+fn saturated_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<usize>, D::Error> {
+    Ok(Option::<u64>::deserialize(deserializer)?.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX)))
 }

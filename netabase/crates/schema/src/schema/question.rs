@@ -9,7 +9,7 @@ use crate::schema::ValueVersion;
 /// A `HashSet` of two elements has the same order this often in a row once in 16 million cases.
 const ORDER_PROBES: usize = 24;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Question {
     Key,
     /// The stored value for a draft, which may lack its keys, omit fields with defaults, and spell its values in any way.

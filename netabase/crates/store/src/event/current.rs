@@ -19,6 +19,7 @@ use super::{Event, PAGE_BYTES};
 use crate::batch_size::batch_size;
 use crate::error::{Error, Result};
 use crate::schema::{After, Plan};
+use crate::storage::history_start;
 use crate::storage::{Change, ChangePosition, Changes, Lifetimes, Rows as _, RowsExt, View};
 
 /// The maximum size of the restored records.
@@ -66,7 +67,7 @@ impl Current {
     }
 
     pub(super) fn read(&mut self, view: &View) -> Result<Rows> {
-        let lacks_changes = view.applied() > self.base && view.oldest_change_of(self.plan.record)? > self.base + 1;
+        let lacks_changes = view.applied() > self.base && history_start(view, self.plan.record)? > self.base + 1;
         if lacks_changes || !self.undo(view)? {
             let missed = view.applied().saturating_sub(self.base);
             let last = self.last.take();

@@ -26,6 +26,7 @@ use super::inbox::{Inbox, TakeResult};
 use super::{Event, PAGE_BYTES};
 use crate::error::{Error, Result};
 use crate::schema::{Plan, RecordVtable};
+use crate::storage::history_start;
 use crate::storage::{ChangePosition, Changes, RowsExt, View};
 
 /// The start position of a watcher.
@@ -81,7 +82,7 @@ impl Watcher {
         };
         // `Start::Rest` is exempt: reading the current records reports [`Error::Lagged`] in this case.
         if matches!(start, Start::At(_)) {
-            let oldest = view.oldest_change_of(plan.record)?;
+            let oldest = history_start(&view, plan.record)?;
             if from.round < oldest {
                 return Err(Error::Compacted { oldest });
             }

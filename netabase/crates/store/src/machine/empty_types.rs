@@ -15,6 +15,7 @@ use crate::Error;
 use crate::collections::SortedMap;
 use crate::command::Entry;
 use crate::schema::{Catalog, Descriptor, RecordDescriptor, RecordId};
+use crate::storage::history;
 use crate::storage::{Store, TypeFloors, WriteSet, layout};
 
 const LOG_TARGET: &str = "netabase::machine::empty_types";
@@ -101,7 +102,7 @@ impl EmptyTypes {
         let mut rows = WriteSet::default();
         let mut floors = TypeFloors::load(&view)?;
         for record in self.ids().filter(|record| catalog.record(*record).is_some()) {
-            if let Some((last_change, _)) = view.history(record, None, None, 1)?.first() {
+            if let Some((last_change, _)) = history(&view, record, None, None, 1)?.first() {
                 floors.raise(record, last_change.round + 1, &mut rows);
             }
         }

@@ -373,7 +373,7 @@ pub enum Changes {
 impl View {
     /// Returns the oldest round with all its changes.
     pub fn oldest_change(&self) -> Result<u64, Error> {
-        Ok(Floor::read(self.get(&layout::change_floor_key())?).map_err(StoreError::into_error)?.round)
+        oldest_change(self)
     }
 
     /// Returns the time from which on the table has all changes, rounded up to the hour. `None` if it has pruned none, or lacks their age.
@@ -384,11 +384,6 @@ impl View {
         }
         let ages = self.get(&layout::meta_key(layout::META_CHANGE_AGES))?.unwrap_or_default();
         Ok(ChangeAges::decode(&ages).written_by_ms(floor.dropped))
-    }
-
-    /// Returns the oldest round with all changes of this record type.
-    pub fn oldest_change_of(&self, record: RecordId) -> Result<u64, Error> {
-        Ok(self.oldest_change()?.max(TypeFloors::load(self)?.of(record)))
     }
 
     /// Returns the changes from a position on: at least one row, and more rows until they have `bytes_max` bytes.
@@ -426,37 +421,49 @@ impl View {
         changes.retain(|(place, change)| place.round >= floors.of(change.record));
         Ok(Changes::Page { changes, next })
     }
+}
 
-    /// Returns the newest changes of a record type, or of one of its records, the newest first: at most `limit` before a
-    /// position, and about half a page of bytes. May read the whole table.
-    pub fn history(
-        &self,
-        record: RecordId,
-        key: Option<&[u8]>,
-        before: Option<ChangePosition>,
-        limit: usize,
-    ) -> Result<Vec<(ChangePosition, Change)>, Error> {
-        let (lower, upper) = layout::change_bounds();
-        let upper = before.map_or(upper, layout::change_key);
-        let floor = TypeFloors::load(self)?.of(record);
-        let (mut found, mut bytes) = (Vec::new(), 0);
-        for row in self.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)? {
-            let (row_key, row) = row?;
-            for (place, change) in decode_row(&row_key, row).map_err(StoreError::into_error)?.into_iter().rev() {
-                if place.round < floor || found.len() >= limit || bytes >= super::PAGE_BYTES / 2 {
-                    return Ok(found);
-                }
-                if change.record == record
-                    && before.is_none_or(|before| place < before)
-                    && key.is_none_or(|key| change.key == key)
-                {
-                    bytes += change.encoded_bytes();
-                    found.push((place, change.detached()));
-                }
+/// Returns the oldest round with all changes of this record type.
+pub fn history_start(rows: &(impl Rows + ?Sized), record: RecordId) -> Result<u64, Error> {
+    Ok(oldest_change(rows)?.max(TypeFloors::load(rows)?.of(record)))
+}
+
+fn oldest_change(rows: &(impl Rows + ?Sized)) -> Result<u64, Error> {
+    Ok(Floor::read(rows.get(&layout::change_floor_key())?).map_err(StoreError::into_error)?.round)
+}
+
+/// Returns the newest changes of a record type, or of one of its records, the newest first: at most `limit` before a
+/// position, and about half a page of bytes. May read the whole table.
+pub fn history(
+    rows: &(impl Rows + ?Sized),
+    record: RecordId,
+    key: Option<&[u8]>,
+    before: Option<ChangePosition>,
+    limit: usize,
+) -> Result<Vec<(ChangePosition, Change)>, Error> {
+    let (lower, upper) = layout::change_bounds();
+    let upper = before.map_or(upper, layout::change_key);
+    let floor = TypeFloors::load(rows)?.of(record);
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for row in rows.scan(Bound::Included(&lower), Bound::Excluded(&upper), true)? {
+        let (row_key, row) = row?;
+        let changes = decode_row(&row_key, row).map_err(StoreError::into_error)?;
+        rows.on_rows(changes.len())?;
+
+        for (place, change) in changes.into_iter().rev() {
+            if place.round < floor || found.len() >= limit || bytes >= super::PAGE_BYTES / 2 {
+                return Ok(found);
+            }
+            if change.record == record
+                && before.is_none_or(|before| place < before)
+                && key.is_none_or(|key| change.key == key)
+            {
+                bytes += change.encoded_bytes();
+                found.push((place, change.detached()));
             }
         }
-        Ok(found)
     }
+    Ok(found)
 }
 
 /// Returns the changes in a row.

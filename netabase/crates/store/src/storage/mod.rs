@@ -83,7 +83,7 @@ pub use self::as_written::{EarlierReader, as_written};
 pub use self::branch::{BranchEngine, BranchSize};
 pub use self::catch_panic::{catch_panic, panic_message};
 pub use self::change::{Change, ChangePosition};
-pub use self::changes::{Changes, HISTORY_STEP_BYTES, Surroundings};
+pub use self::changes::{Changes, HISTORY_STEP_BYTES, Surroundings, history, history_start};
 pub use self::compact::own_file::open_own_file;
 pub use self::compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
 pub use self::disk_full::{DiskFullPolicy, OverflowFile};
@@ -116,7 +116,7 @@ pub use self::scratch::{ScratchFolder, free_bytes_in};
 pub use self::scrub::{Scrubbed, ScrubbedEngine};
 pub use self::sealed::{Contents, Conversion, Converted, change_key, changed_part, is_empty_file, read_start};
 pub use self::select::{
-    Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, PageKeys, Pages, Row, RowsExt, Select, count, groups,
+    Explained, Group, MayRead, MixedIndex, PAGE_BYTES, PAGE_ROWS, Pages, Row, RowsExt, Select, count, groups,
     groups_of_values, not_in_index, not_ready, records_to_total, totals, totals_of_values,
 };
 #[cfg(feature = "sled")]

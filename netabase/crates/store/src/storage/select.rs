@@ -43,7 +43,7 @@ pub(crate) use self::links::Followed;
 pub use self::mixed::MixedIndex;
 use self::mixed::PlanRows;
 pub(crate) use self::pages::PAGE_SKIPPED_MAX;
-pub use self::pages::{PAGE_BYTES, PAGE_ROWS, PageKeys, Pages};
+pub use self::pages::{PAGE_BYTES, PAGE_ROWS, Pages};
 pub(super) use self::readings::Readings;
 pub(crate) use self::records::RowsRead;
 pub use self::records::Select;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::engine::StoreError;
-use super::view::{Rows, View};
+use super::view::Rows;
 use super::{WriteSet, layout};
 use crate::Error;
 use crate::schema::RecordId;
@@ -22,7 +22,7 @@ const VERSION: u8 = 1;
 pub(crate) struct TypeFloors(BTreeMap<RecordId, u64>);
 
 impl TypeFloors {
-    pub(crate) fn load(view: &View) -> Result<TypeFloors, Error> {
+    pub(crate) fn load(view: &(impl Rows + ?Sized)) -> Result<TypeFloors, Error> {
         let Some(row) = view.get(&layout::type_floors_key())? else { return Ok(TypeFloors::default()) };
         let damaged = || StoreError::Damaged("change table: the floors of types are invalid".to_owned()).into_error();
         TypeFloors::decode(&row).ok_or_else(damaged)

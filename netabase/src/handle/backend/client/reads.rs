@@ -6,18 +6,17 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 
 use crate::client::{MemberReader, Watch};
-use crate::cluster::client_message::WatchedChange;
 use crate::error::Result;
 use crate::event::Event;
 use crate::handle::Answer;
 use crate::handle::backend::local::LocalRecords;
-use crate::handle::backend::{Part, Reads, RecordSource};
+use crate::handle::backend::{Reads, RecordSource};
 use crate::handle::change::check_log;
 use crate::handle::watch::{Feed, Source, StartWatch};
 use crate::network::ClusterId;
-use crate::read::{LoadPlan, LoadedValues, StoredType};
-use crate::schema::{After, EncodedGroups, KeyForm, Plan, RecordVtable};
-use crate::storage::{Change, ChangePosition, Explained, Group, PageKeys};
+use crate::read::{Found, LoadPlan, LoadedValues, Read, StoredType};
+use crate::schema::{Plan, RecordVtable};
+use crate::storage::ChangePosition;
 use crate::sync::lock;
 
 /// The records at the member. A read does not keep the client running.
@@ -40,19 +39,9 @@ impl Reads for RemoteRecords {
         Answer::pending(async move { reader.query(plan).await })
     }
 
-    fn count(&self, plan: Plan, _: &'static RecordVtable) -> Answer<u64> {
+    fn execute(&self, plan: Plan, _: &'static RecordVtable, read: Read) -> Answer<Found> {
         let reader = self.0.clone();
-        Answer::pending(async move { reader.count(plan).await })
-    }
-
-    fn totals(&self, plan: Plan, _: &'static RecordVtable) -> Answer<EncodedGroups> {
-        let reader = self.0.clone();
-        Answer::pending(async move { reader.totals(plan).await })
-    }
-
-    fn groups(&self, plan: Plan, _: &'static RecordVtable, form: KeyForm) -> Answer<Vec<Group>> {
-        let reader = self.0.clone();
-        Answer::pending(async move { reader.groups(plan, form).await })
+        Answer::pending(async move { reader.execute(plan, read).await })
     }
 }
 
@@ -60,60 +49,6 @@ impl RecordSource for RemoteRecords {
     fn load(&self, load: LoadPlan) -> Answer<LoadedValues> {
         let reader = self.0.clone();
         Answer::pending(async move { reader.load(&load).await })
-    }
-
-    fn explain(&self, plan: Plan, _: &'static RecordVtable) -> Answer<Explained> {
-        let reader = self.0.clone();
-        Answer::pending(async move { reader.explain(plan).await })
-    }
-
-    fn values(&self, plan: Plan, _: &'static RecordVtable) -> Answer<Part<Result<Bytes>>> {
-        let reader = self.0.clone();
-        Answer::pending(async move {
-            let (values, next) = reader.page(plan).await?;
-            Ok(Part { rows: values.into_iter().map(Ok).collect(), next })
-        })
-    }
-
-    fn keys(&self, plan: Plan, _: &'static RecordVtable) -> Answer<PageKeys> {
-        let reader = self.0.clone();
-        Answer::pending(async move { reader.keys(plan).await })
-    }
-
-    fn entries(&self, plan: Plan, _: &'static RecordVtable) -> Answer<Part<(After, Bytes)>> {
-        let reader = self.0.clone();
-        Answer::pending(async move {
-            let entries = reader.shared.entries(&plan).await?;
-            let next = entries.rows.last().filter(|_| entries.has_more).map(|(position, _)| position.clone());
-            Ok(Part { rows: entries.rows, next })
-        })
-    }
-
-    fn history(
-        &self,
-        record: StoredType,
-        key: Option<Bytes>,
-        before: Option<ChangePosition>,
-        limit: usize,
-    ) -> Answer<Vec<(ChangePosition, Change)>> {
-        let reader = self.0.clone();
-        Answer::pending(async move {
-            let changes = reader.shared.history(record.id, key, before, limit).await?;
-            let with_place = |WatchedChange { place, key, before, after, .. }| {
-                (place, Change { record: record.id, key, before, after })
-            };
-            Ok(changes.into_iter().map(with_place).collect())
-        })
-    }
-
-    fn history_start(&self, record: StoredType) -> Answer<Option<u64>> {
-        let reader = self.0.clone();
-        Answer::pending(async move { reader.shared.history_start(record.id).await })
-    }
-
-    fn last_number(&self, record: StoredType) -> Answer<u64> {
-        let reader = self.0.clone();
-        Answer::pending(async move { reader.last_number(record.id).await })
     }
 
     fn watch(&self, _: &'static RecordVtable) -> StartWatch {

@@ -3,7 +3,6 @@
 //! ```text
 //! JSON ─ the descriptor ─▶ draft ─ the Rust type, here or in a member ─▶ stored value and key
 //! ```
-//! A member with the first protocol level does not complete drafts. It then only decodes the value, which must have all fields.
 
 use std::slice::from_ref;
 
@@ -121,15 +120,12 @@ impl JsonRecords {
         records: &[Value],
         before: Option<&Value>,
     ) -> Result<Vec<Result<Checked>>> {
-        let completes = self.rust_types()?.completes_drafts();
         let drafts = self.drafts(record_type, version, records, before).await?;
-        let mut values: Vec<_> = drafts.iter().flatten().cloned().map(Ok).collect();
-        if completes || version.writes_drafts() {
-            values = self.ask_again(record_type, Question::Complete, &values).await?;
-        }
+        let values: Vec<_> = drafts.iter().flatten().cloned().map(Ok).collect();
+        let values = self.ask_again(record_type, Question::Complete, &values).await?;
         let mut answers = self.ask_again(record_type, Question::Key, &values).await?.into_iter().zip(values);
 
-        let may_lose_values = completes && version.may_lose_values();
+        let may_lose_values = version.may_lose_values();
         let mut whole = WholeRecords::new(self, record_type, version);
         let mut searches = 0..FIELD_SEARCHES_MAX;
         let mut checked = Vec::with_capacity(records.len());
@@ -162,9 +158,8 @@ impl JsonRecords {
         records: &[Value],
         before: Option<&Value>,
     ) -> Result<Vec<Result<Bytes>>> {
-        let completes = self.rust_types()?.completes_drafts();
         let draft = |record: &Value| {
-            if !completes || unreadable_value(record).is_some() {
+            if unreadable_value(record).is_some() {
                 return record_type.encode(version, record, before);
             }
             let known = self.ignores_unknown_fields.then(|| version.without_unknown_members(record.clone()));
@@ -174,7 +169,7 @@ impl JsonRecords {
         let mut drafts: Vec<Result<Bytes>> = records.iter().map(draft).collect();
 
         // A type may have a form for serde_json that its shape does not show, such as a text for a tuple.
-        if completes && version.encoding == Encoding::Bincode {
+        if version.encoding == Encoding::Bincode {
             let mut refused = Vec::new();
             let mut texts = Vec::new();
             for (position, record) in records.iter().enumerate().filter(|(position, _)| drafts[*position].is_err()) {
@@ -238,12 +233,7 @@ impl JsonRecords {
         record_type: RecordType<'_>,
         version: &VersionDescriptor,
     ) -> Result<Option<Value>> {
-        let types = self.rust_types()?;
-        if !types.completes_drafts() {
-            return Ok(None);
-        }
-
-        let example = types.example(record_type.stored_type(), version.version).await?;
+        let example = self.rust_types()?.example(record_type.stored_type(), version.version).await?;
         Ok(example.and_then(|example| version.plain_to_json(&example).ok()))
     }
 

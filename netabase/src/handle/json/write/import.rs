@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::check::Checked;
-use super::second_level::with_meanings;
 use crate::command::{Action, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
@@ -63,10 +62,6 @@ impl JsonRecords {
     pub async fn field_types(&self, record_type: &str) -> Result<ValueType> {
         let record_type = self.record_type(record_type)?;
         let version = self.read_version(record_type)?;
-        if self.rust_types().is_ok_and(|types| !types.describes_fields()) {
-            let example = self.example_of(record_type, version).await?.unwrap_or_default();
-            return Ok(with_meanings(version.field_types(), &example));
-        }
         Ok(version.field_types())
     }
 

@@ -1,15 +1,17 @@
 //! Carries the counters of generated keys from one database to another.
 
 use crate::command::{Action, NumbersCommand, NumbersStep};
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
-use crate::level::Level;
-use crate::schema::Generator;
+use crate::read::execute::LastNumber;
+use crate::schema::{Generator, Plan};
 use crate::storage::KEPT_NUMBER_MAX;
 
 impl JsonRecords {
     /// Returns the greatest number that this record type has used up for its keys, also for records that are removed. `None` if
-    /// it has used none, or if the member does not tell: to a user of the rules, or in release 0.1.2. Needs the cargo feature `tools`.
+    /// it has used none, or for a user of the rules. Needs the cargo feature `tools`.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.
@@ -21,7 +23,7 @@ impl JsonRecords {
         if !has_numbers(record_type)? {
             return Ok(None);
         }
-        let last = self.source(record_type).last_number(record_type.stored_type()).await?;
+        let last = self.source(record_type).read(Plan::all(record_type.id), record_type.vtable, LastNumber {}).await?;
         Ok((last > 0).then_some(last.min(KEPT_NUMBER_MAX)))
     }
 
@@ -32,8 +34,7 @@ impl JsonRecords {
     /// If you drop the future, the call may still take effect. You can repeat it.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if `last` is 2⁶³ or more, [`Error::NotAuthorized`] for a user of the rules, and
-    /// [`Error::UpgradePending`] while a node runs release 0.1.2.
+    /// [`Error::InvalidCall`] if `last` is 2⁶³ or more, and [`Error::NotAuthorized`] for a user of the rules.
     pub async fn skip_numbers(&self, record_type: &str, last: u64) -> Result<()> {
         let record_type = self.record_type(record_type)?;
         if !has_numbers(record_type)? {
@@ -42,13 +43,9 @@ impl JsonRecords {
         if last > KEPT_NUMBER_MAX {
             return Err(invalid(format!("{last} would leave too few numbers: skip at most {KEPT_NUMBER_MAX}")));
         }
-        let origin = self.origin()?;
-        if origin.settled_level().await? < Level::THIRD {
-            return Err(Error::UpgradePending { record: record_type.vtable.name.to_owned(), active: None });
-        }
 
         let command = NumbersCommand { record: record_type.id, step: NumbersStep::Skip { last } };
-        origin.submit(Action::Numbers(command)).await.map(drop)
+        self.origin()?.submit(Action::Numbers(command)).await.map(drop)
     }
 }
 

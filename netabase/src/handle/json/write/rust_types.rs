@@ -10,13 +10,6 @@ use crate::read::StoredType;
 use crate::schema::Question;
 
 pub(super) trait RustTypes: Sync {
-    /// Whether [`Question::Complete`] is supported for all records.
-    fn completes_drafts(&self) -> bool;
-
-    /// Whether the descriptor says what the texts in the fields mean.
-    #[cfg(feature = "tools")]
-    fn describes_fields(&self) -> bool;
-
     #[cfg(feature = "tools")]
     fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>>;
 
@@ -47,15 +40,6 @@ impl JsonRecords {
 struct ThisProgram;
 
 impl RustTypes for ThisProgram {
-    fn completes_drafts(&self) -> bool {
-        true
-    }
-
-    #[cfg(feature = "tools")]
-    fn describes_fields(&self) -> bool {
-        true
-    }
-
     #[cfg(feature = "tools")]
     fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move { Ok(record.vtable.check.is_some()) })
@@ -77,15 +61,6 @@ impl RustTypes for ThisProgram {
 
 #[cfg(feature = "client")]
 impl RustTypes for crate::client::Client {
-    fn completes_drafts(&self) -> bool {
-        self.shared.completes_drafts()
-    }
-
-    #[cfg(feature = "tools")]
-    fn describes_fields(&self) -> bool {
-        self.shared.member_supports(crate::level::Level::THIRD)
-    }
-
     #[cfg(feature = "tools")]
     fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>> {
         Box::pin(self.shared.has_check(record.id))

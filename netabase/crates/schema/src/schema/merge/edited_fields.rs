@@ -1,11 +1,10 @@
 //! Tells a copy which plain fields a put has changed since its read. If the put brings a removed record back, the others keep their values.
 
+use serde::{Deserialize, Serialize};
+
 use crate::schema::record::RecordVtable;
 
-/// Sets a mark apart from the hash of a stored value.
-const PREFIX: &[u8; 15] = b"\xffedited fields\0";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditedFields {
     /// The record version of the writer.
     pub version: u8,
@@ -45,31 +44,5 @@ impl EditedFields {
                 Some(names.filter(|(_, position)| bits & (1 << position) != 0).map(|(name, _)| *name).collect())
             }
         }
-    }
-
-    /// Returns what a client sends in the place of the hash of a replaced value.
-    pub fn to_mark(self) -> [u8; 32] {
-        let mut mark = [self.version; 32];
-        mark[..15].copy_from_slice(PREFIX);
-        mark[16..].copy_from_slice(&self.bits.to_be_bytes());
-        mark
-    }
-
-    pub fn of_mark(mark: &[u8]) -> Option<Self> {
-        let (version, bits) = mark.strip_prefix(PREFIX)?.split_first()?;
-        Some(EditedFields { version: *version, bits: u128::from_be_bytes(bits.try_into().ok()?) })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The fixture of this format.
-    #[test]
-    fn sent_marks_stay_valid() {
-        let mark = [&b"\xffedited fields\0\x02"[..], &[0; 15], &[5]].concat();
-        assert_eq!(EditedFields::of_mark(&mark), Some(EditedFields::at(2, &[0, 2])));
-        assert_eq!(EditedFields::at(2, &[0, 2]).to_mark()[..], mark);
     }
 }

@@ -22,8 +22,6 @@ pub(crate) const PAGE_SKIPPED_MAX: usize = 4_096;
 /// See [`Pages::for_snapshot`].
 const FEW_PAGES: usize = 4;
 
-pub type PageKeys = (Vec<(After, u64)>, Option<After>);
-
 /// The rest of a plan that is read in pages.
 #[derive(Debug)]
 pub struct Pages {
@@ -71,12 +69,6 @@ impl Pages {
             page.push_back(Err(error));
         }
         page
-    }
-
-    /// Returns the positions of the records of the next page with the rounds of their last writes, and where to continue.
-    pub fn read_keys<S: RowsExt>(mut self, source: &S, vtable: &RecordVtable) -> Result<PageKeys, Error> {
-        let rows = self.read(source, vtable).into_iter().map(|row| row.map(|row| (row.place(), row.round)));
-        Ok((rows.collect::<Result<_, _>>()?, self.next().cloned()))
     }
 
     fn read_into<S: RowsExt>(

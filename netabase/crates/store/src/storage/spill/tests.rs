@@ -167,7 +167,12 @@ fn without_the_file_only_the_oldest_changes_are_lost() {
     let changes = |view: &View, round| view.changes(ChangePosition::start_of(round), usize::MAX).unwrap();
     assert_eq!(changes(&store.view(), 8), Changes::Pruned { oldest: 9 });
     assert_eq!(changes(&store.view(), 9), changes(&plain, 9));
-    assert!(store.view().history(RECORD, None, None, usize::MAX).unwrap().iter().all(|(place, _)| place.round >= 9));
+    assert!(
+        crate::storage::history(&store.view(), RECORD, None, None, usize::MAX)
+            .unwrap()
+            .iter()
+            .all(|(place, _)| place.round >= 9)
+    );
     (0..40).for_each(|_| apply(&mut store));
     assert!(store.view().oldest_change().unwrap() > 30, "pruning continues");
 }
