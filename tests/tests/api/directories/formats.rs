@@ -31,6 +31,7 @@ const FORMATS: &[(&str, &str)] = &[
 const OPENED: &[&str] = &[
     "backup.tar.gz",
     "browser.tar.gz",
+    "commands",
     "converting.tar.gz",
     "copy.tar.gz",
     "edited.tar.gz",
@@ -46,7 +47,6 @@ const OPENED: &[&str] = &[
     "increments.tar.gz",
     "installing.tar.gz",
     "json.tar.gz",
-    "messages",
     "notes.tar.gz",
     "private.tar.gz",
     "published-value",
@@ -158,17 +158,17 @@ fn each_format_number_in_the_source_is_checked() {
     }
 }
 
-/// A released protocol level is final. The seeds of the fuzz target `peer_bytes` are samples of the commands and messages, and the
-/// fixture `messages` has those of a release.
+/// A released protocol level is final. The seeds of the fuzz target `peer_bytes` include samples of the commands in the log, and
+/// the fixture `commands` has those of a release.
 #[test]
-fn released_commands_and_messages_keep_their_bytes() {
+fn released_commands_keep_their_bytes() {
     let hexadecimal = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let current: BTreeSet<String> = netabase::fuzzing::seeds().iter().map(|seed| hexadecimal(&seed.bytes)).collect();
 
     let mut compared = 0;
     for release in releases() {
-        let Ok(messages) = fs::read_to_string(fixtures().join(&release).join("messages")) else { continue };
-        for line in messages.lines() {
+        let Ok(commands) = fs::read_to_string(fixtures().join(&release).join("commands")) else { continue };
+        for line in commands.lines() {
             let (name, bytes) = line.split_once(' ').expect("a line has a name and bytes");
             assert!(
                 current.contains(bytes),
@@ -177,7 +177,7 @@ fn released_commands_and_messages_keep_their_bytes() {
             compared += 1;
         }
     }
-    assert!(compared > 0, "no release has the fixture `messages`");
+    assert!(compared > 0, "no release has the fixture `commands`");
 }
 
 #[test]
