@@ -263,7 +263,7 @@ export async function anInterruptedWriteIsRepeatedOnlyIfItCountsOnce(db, { offli
     const methods = [];
     tabs.onmessage = ({ data }) => methods.push(...(data.calls ?? []).map(({ method }) => method));
     await db.put("task", task(7_001, { list: 77 }));
-    tabs.postMessage({ newOwner: "silent", takesLists: true });
+    tabs.postMessage({ newOwner: "silent" });
     await until(() => methods.includes("open"));
 
     const removal = fails(() => db.removeAll("task", { index: "list", equals: 77 }), /may still take effect/);

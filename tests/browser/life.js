@@ -96,7 +96,7 @@ export async function closeWithoutAnswer(db) {
     // The test plays an owner that never answers.
     const tabs = new BroadcastChannel("netabase/netabase");
     const called = new Promise((resolve) => (tabs.onmessage = resolve));
-    tabs.postMessage({ newOwner: "silent", takesLists: true });
+    tabs.postMessage({ newOwner: "silent" });
     await called;
     const write = fails(() => db.put("task", task(1)), /^OutcomeUnknown.*may still take effect/);
 

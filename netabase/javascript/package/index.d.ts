@@ -465,11 +465,12 @@ export interface Database {
     close(): Promise<void> & void; // With `void`, the clean-up of a React effect can return it.
     /**
      * Resolves with the reason when the database has closed: by `close`, by `eraseCopy`, or with `Outdated` for a newer release. That
-     * is one with a later version of a record type, or with the same versions and a further type. The older tabs finish their writes
-     * and close. Their calls, and their `connect`, then fail with `Outdated`. Without a copy, tabs with different schemas work side by side.
+     * is one with a later version of a record type or of this package, or with the same versions and a further type. The older tabs finish
+     * their writes and close. Their calls, and their `connect`, then fail with `Outdated`. Without a copy, tabs of different releases work
+     * side by side.
      *
-     * If an old tab does not respond, or has the package of 0.1.4, it keeps the copy. The `connect` of the newer release then fails
-     * with `OtherTab` until the user reloads or closes that tab.
+     * If an old tab does not respond, or has the package of 0.1.4 or earlier, it keeps the copy. The `connect` of the newer release then
+     * fails with `OtherTab` until the user reloads or closes that tab.
      */
     readonly closed: Promise<NetabaseError>;
 }

@@ -9,7 +9,7 @@ import { LiveResult } from "./parts/live_result.js";
 import { Login } from "./parts/login.js";
 import { READS, SINGLE_WRITES, WRITES, writtenType } from "./parts/methods.js";
 import { Order } from "./parts/order.js";
-import { parseRelease, releaseMismatch } from "./parts/release.js";
+import { outdated, parseRelease, releaseMismatch } from "./parts/release.js";
 import { WritesByType } from "./parts/running_writes.js";
 
 /** After these errors, the copy has stopped. */
@@ -90,6 +90,7 @@ function serve({ name, owner, requests, ownTab, signal }, connection, settings) 
         // A call to an earlier owner is sent again after the announcement.
         if (!service || call.owner !== owner) return;
         const tabName = `${name}/${call.tab}`;
+        if (!call.calls) return refuseOldTab(tabName, owner, call.number);
         if (!sessions.has(tabName)) {
             const session = new Session(connection, login, owner, target === ownTab ? ownTab : new BroadcastChannel(tabName), settings);
             sessions.set(tabName, session);
@@ -102,12 +103,25 @@ function serve({ name, owner, requests, ownTab, signal }, connection, settings) 
             else navigator.locks.request(tabName, { signal }, () => {}).then(end, end);
         }
         fileWatch?.onMessage();
-        // A tab of 0.1.2 sends one call per message, and expects its answer likewise.
-        for (const each of call.calls ?? [call]) sessions.get(tabName).answer(each, "calls" in call);
+        for (const each of call.calls) sessions.get(tabName).answer(each);
     };
     requests.onmessage = ownTab.onmessage = onCall;
     service = { owner, sessions };
     postMessage({ serving: owner });
+}
+
+/**
+ * Tells a tab of Netabase 0.1 why it cannot use this worker. Such a tab sends one call per message, and expects its answer likewise.
+ *
+ * @param {string} tabName
+ * @param {string} owner
+ * @param {number} number
+ */
+function refuseOldTab(tabName, owner, number) {
+    const { code, message } = describe(outdated());
+    const answers = new BroadcastChannel(tabName);
+    answers.postMessage({ owner, number, code, error: message });
+    answers.close();
 }
 
 /** Prepares the end of this worker. Without it, the writes of other tabs could have an unknown outcome. */
@@ -149,10 +163,10 @@ class Session {
         this.#answers = answers;
     }
 
-    answer(call, takesLists) {
+    answer(call) {
         this.#lastReceived = Math.max(this.#lastReceived, call.number);
         const values = JSON.parse(call.values);
-        const answered = this.#answer({ ...call, values }, takesLists);
+        const answered = this.#answer({ ...call, values });
         if (!WRITES.includes(call.method)) return;
         this.#typeWrites.of(writtenType(call.method, values)).add(answered);
         this.#writes.add(answered);
@@ -164,7 +178,7 @@ class Session {
         this.#answers?.postMessage({ owner: this.#owner, answers: this.#unsent.splice(0), lastReceived: this.#lastReceived });
     }
 
-    async #answer({ number, method, values, isRepeated }, takesLists) {
+    async #answer({ number, method, values, isRepeated }) {
         const answer = { number };
         try {
             if (this.#mismatch) throw this.#mismatch;
@@ -178,8 +192,7 @@ class Session {
             setTimeout(() => postMessage({ mustReopen: true }), 100);
             if (answer.code === "ShutDown") return;
         }
-        if (!takesLists) this.#answers?.postMessage({ owner: this.#owner, ...answer });
-        else if (this.#unsent.push(answer) === 1) queueMicrotask(() => this.#sendAnswers());
+        if (this.#unsent.push(answer) === 1) queueMicrotask(() => this.#sendAnswers());
     }
 
     #sendAnswers() {
@@ -216,7 +229,7 @@ class Session {
 
     #checkRights(method) {
         if (this.#login.excludes(this)) {
-            // Only the tabs of earlier releases report this error. The others move to another connection.
+            // No page gets this error: its tab moves to another connection.
             throw (this.#mismatch = failure("OtherToken", "another tab has this database open with another token: reload this tab"));
         }
         if (!["open", "setToken", "endWatch"].includes(method)) this.#login.require(this);
@@ -262,29 +275,27 @@ class Session {
         }
     }
 
-    /** Fails unless another tab can share this connection. Returns whether it has another token. A tab of 0.1.2 sends only its user. */
+    /** Fails unless another tab can share this connection. Returns whether it has another token. */
     #compare(user, theirs) {
         const ours = this.#settings;
         let reason;
         if ((user ?? null) !== (ours.user ?? null)) {
             reason = "for another user: use another `name` for each user";
-        } else if (theirs && ((theirs.hasCopy && ours.copy === undefined) || theirs.scoped !== ours.scoped)) {
+        } else if ((theirs.hasCopy && ours.copy === undefined) || theirs.scoped !== ours.scoped) {
             reason = "with another value of `offline` or `scoped`: use the same one, or another `name`";
-        } else if (ours.keyHash !== undefined && theirs?.keyHash !== ours.keyHash) {
+        } else if (ours.keyHash !== undefined && theirs.keyHash !== ours.keyHash) {
             const advice = "check `encryptionKey`. To change it, close the other tabs first";
             throw (this.#mismatch = failure("WrongKey", `another tab has this database open with another key: ${advice}`));
-        } else if (theirs?.keyHash !== undefined && ours.keyHash === undefined) {
+        } else if (theirs.keyHash !== undefined && ours.keyHash === undefined) {
             reason = "without `encryptionKey`: close that tab";
         } else {
-            this.#mismatch = theirs && releaseMismatch(ours, theirs);
+            this.#mismatch = releaseMismatch(ours, theirs);
             if (this.#mismatch) throw this.#mismatch;
 
             const current = this.#login.token;
-            // A tab of an earlier release does not always send its token.
-            const token = theirs?.token ?? current;
-            this.#login.add(this, token);
+            this.#login.add(this, theirs.token);
             this.#checkRights("open");
-            return token !== current;
+            return theirs.token !== current;
         }
         throw (this.#mismatch = failure("OtherTab", `another tab has this database open ${reason}`));
     }

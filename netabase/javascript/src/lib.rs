@@ -89,12 +89,23 @@ macro_rules! export {
     };
 }
 
-/// Returns the types of the records. A last comment has their versions, by which `package/parts/release.js` orders releases.
+/// Returns the types of the records. A last comment has their versions and that of this package, by which
+/// `package/parts/release.js` orders releases.
 #[doc(hidden)]
 pub fn typescript<S: Schema>() -> Result<String, JsError> {
     let types = netabase::typescript::<S>()?;
-    let versions: Value = S::__RECORDS.iter().map(|record| (record.name, record.version)).collect();
+    let of_records = S::__RECORDS.iter().map(|record| (record.name, u64::from(record.version)));
+    let versions: Value = of_records.chain([("(package)", package_version()?)]).collect();
     Ok(format!("{types}\n// Versions: {versions}\n"))
+}
+
+/// Returns the version of this package as one number, such as 2,001 for 0.2.1.
+fn package_version() -> Result<u64, JsError> {
+    let mut number = 0;
+    for part in [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR"), env!("CARGO_PKG_VERSION_PATCH")] {
+        number = 1_000 * number + part.parse::<u64>()?;
+    }
+    Ok(number)
 }
 
 /// A connection to a cluster. It ends when it is dropped.
@@ -136,7 +147,7 @@ impl Connection {
             return records.put_record(&record_type, &record).await.map(drop).map_err(coded);
         }
 
-        // A tab of 0.1.3 sends no origin.
+        // Only a put with two objects has an origin.
         if let Some(origin) = Option::<Origin>::deserialize(origin).map_err(invalid)? {
             origin.correct(&records, &record_type, &mut before, &record).await?;
         }

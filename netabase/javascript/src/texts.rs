@@ -1,8 +1,8 @@
 //! The read and the write of `openText`.
 
-use netabase::{Error, TextEdit};
+use netabase::TextEdit;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use wasm_bindgen::prelude::*;
 
 use crate::Connection;
@@ -11,49 +11,35 @@ use crate::values::{from_js, json, to_js};
 
 #[wasm_bindgen]
 impl Connection {
-    /// Returns a field with a text, or `null` if there is no record. A tab of 0.1.4 asks only for the text, and one of
-    /// 0.1.5 sends no `last`.
+    /// Returns the text in a field. A `Text` also has its characters, and the edits since the `characters` of an earlier call.
     #[wasm_bindgen(js_name = getText)]
     pub async fn get_text(
         &self,
         record_type: String,
         key: JsValue,
         field: String,
-        with_stamp: JsValue,
-        last: JsValue,
+        characters: Option<String>,
     ) -> Result<JsValue, JsError> {
         let key = json(&key)?;
-        if let Some(LastRead { characters }) = from_js(&last)?
-            && self.records.is_merged(&record_type, &field).map_err(coded)?
-        {
-            match self.records.read_open_text(&record_type, &key, &field, characters.as_deref()).await {
-                Ok(None) => return Ok(JsValue::NULL),
-                Ok(Some(read)) => {
-                    let edits = read.since.map(|(before, edits)| in_units(&before, edits));
-                    return to_js(&json!({ "stored": read.text, "characters": read.characters, "edits": edits }));
-                }
-                Err(Error::UpgradePending { .. }) => {}
-                Err(error) => return Err(coded(error)),
-            }
+        if self.records.is_merged(&record_type, &field).map_err(coded)? {
+            let read = self.records.read_open_text(&record_type, &key, &field, characters.as_deref()).await;
+            let Some(read) = read.map_err(coded)? else { return to_js(&Read::default()) };
+            let edits = read.since.map(|(before, edits)| in_units(&before, edits));
+            return to_js(&Read { stored: Some(read.text), characters: Some(read.characters), edits });
         }
 
-        match self.records.get_with_stamp(&record_type, &key).await.map_err(coded)? {
-            None => Ok(JsValue::NULL),
-            Some((record, _)) if !record[&field].is_string() => {
-                Err(invalid(format!("`{record_type}` has no text `{field}`")))
-            }
-            Some((record, stamp)) if with_stamp.is_truthy() => {
-                let is_merged = self.records.is_merged(&record_type, &field).map_err(coded)?;
-                to_js(&(&record[&field], stamp, is_merged))
-            }
-            Some((record, _)) => to_js(&record[&field]),
-        }
+        let Some(record) = self.records.get_record(&record_type, &key).await.map_err(coded)? else {
+            return to_js(&Read::default());
+        };
+        let Some(text) = record[&field].as_str() else {
+            return Err(invalid(format!("`{record_type}` has no text `{field}`")));
+        };
+        to_js(&Read { stored: Some(text.to_owned()), ..Read::default() })
     }
 
     /// Makes the edits that lead from the first text to the second one in a field, if the record exists. With the `characters` of
     /// the first text, it returns those of the second one.
     #[wasm_bindgen(js_name = editText)]
-    #[allow(clippy::too_many_arguments, reason = "tabs of earlier releases send the others in this form")]
     pub async fn edit_text(
         &self,
         operation: JsValue,
@@ -61,38 +47,19 @@ impl Connection {
         key: JsValue,
         field: String,
         texts: JsValue,
-        edits: JsValue,
-        stamp: Option<String>,
-        follows_save: Option<bool>,
-        characters: Option<String>,
-        is_retry: Option<bool>,
+        save: JsValue,
     ) -> Result<Option<String>, JsError> {
         let records = self.once(&operation)?;
         let key = json(&key)?;
         let [before, after] = from_js::<[String; 2]>(&texts)?;
-        if let Some(edits) = from_js(&edits)?
-            && records.is_merged(&record_type, &field).map_err(coded)?
-        {
+        let Save { edits, characters, is_retry } = from_js(&save)?;
+        if let Some(characters) = characters {
             let edits = in_bytes(&before, edits);
-            if let Some(characters) = characters {
-                match records
-                    .save_open_text(&record_type, &key, &field, &characters, &edits, is_retry == Some(true))
-                    .await
-                {
-                    Err(Error::UpgradePending { .. }) => {}
-                    saved => return saved.map(Some).map_err(coded),
-                }
-            }
-
-            let edits = Vec::from_iter(edits.into_iter().map(|edit| (edit.range, edit.text)));
-            return records
-                .edit_text(&record_type, &key, &field, &before, &edits, stamp.as_deref(), follows_save.unwrap_or(false))
-                .await
-                .map(|()| None)
-                .map_err(coded);
+            let saved = records.save_open_text(&record_type, &key, &field, &characters, &edits, is_retry).await;
+            return saved.map(Some).map_err(coded);
         }
 
-        // The field is a `String`, or a tab of 0.1.3 has sent only the texts.
+        // The field is a `String`.
         let stored = records.get_record(&record_type, &key).await.map_err(coded)?;
         let Some(Value::Object(stored)) = stored else { return Ok(None) };
         let [before, after] = [before, after].map(|text| {
@@ -104,10 +71,22 @@ impl Connection {
     }
 }
 
-#[derive(Deserialize)]
-struct LastRead {
-    /// `None` before the first one.
+/// As in `package/parts/text_binding.js`.
+#[derive(Default, Serialize)]
+struct Read {
+    /// `None` if there is no record.
+    stored: Option<String>,
     characters: Option<String>,
+    edits: Option<Vec<Edit>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Save {
+    edits: Vec<Edit>,
+    /// `None` for a `String`.
+    characters: Option<String>,
+    is_retry: bool,
 }
 
 /// Replaces a part of a text. The positions count UTF-16 units.

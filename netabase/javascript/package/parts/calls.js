@@ -9,7 +9,7 @@ import { erased, failure } from "./errors.js";
 import { Line } from "./line.js";
 import { followsToken, namesUser } from "./login.js";
 import { BULK_WRITES, WRITES } from "./methods.js";
-import { isNewerRelease, OTHER_RELEASE, outdated } from "./release.js";
+import { isNewerRelease, outdated } from "./release.js";
 import { keepInvite } from "./site_data.js";
 import { TokenHistory } from "./token_history.js";
 import { Unfinished } from "./unfinished.js";
@@ -46,8 +46,6 @@ export class Calls {
     #history;
     /** @type {string | null} The id of the worker that owns the database. */
     #owner = null;
-    /** The owners of 0.1.2 take one call per message. */
-    #takesLists = false;
     /** @type {string | undefined} The refusal of an owner with an older release, while this tab waits for it to close. */
     #olderOwner;
     #unfinished = new Unfinished();
@@ -102,9 +100,7 @@ export class Calls {
     async open() {
         const closed = new Promise((_, reject) => this.signal.addEventListener("abort", () => reject(this.signal.reason)));
         await Promise.race([Promise.all([this.#candidate.loaded, earlierCloses(this.name)]), closed]);
-        // An owner of 0.1.3 only reports another token, and does not refuse it.
-        let usesOtherToken;
-        while ((usesOtherToken = await this.#compare()) && !namesUser(this.#settings)) this.#move();
+        const usesOtherToken = await this.#compare();
         this.#settings.wasOpen = true;
         if (usesOtherToken && this.#token !== "") await this.setToken(this.#token);
     }
@@ -145,8 +141,6 @@ export class Calls {
         const mustMove = replaced === "" && token !== "" && !namesUser(this.#settings) && !this.#candidate.hasLock;
         if (mustMove) this.#move();
         else this.#allTabs.postMessage({ renewal: this.#renewalOf(replaced) });
-        // For the tabs of earlier releases.
-        if (namesUser(this.#settings)) this.#allTabs.postMessage({ newToken: token, isDuplicate: true });
         return this.make("setToken", token);
     }
 
@@ -248,7 +242,7 @@ export class Calls {
     /** Tells all tabs if this one is the owner. */
     #announce() {
         const newOwner = this.#candidate.servingOwner;
-        if (newOwner) this.#broadcast({ newOwner, takesLists: true });
+        if (newOwner) this.#broadcast({ newOwner });
     }
 
     /** @param {object} message A channel does not deliver it to its sender. */
@@ -293,9 +287,7 @@ export class Calls {
         const owner = this.#owner;
         if (!owner || calls.length === 0 || this.signal.aborted) return;
         this.#lastSent = this.#lastNumber;
-        const tab = this.#line.id;
-        if (this.#takesLists) (this.#candidate.portTo(owner) ?? this.#line).postMessage({ owner, tab, calls });
-        else calls.forEach((call) => this.#line.postMessage({ ...call, tab, owner }));
+        (this.#candidate.portTo(owner) ?? this.#line).postMessage({ owner, tab: this.#line.id, calls });
     }
 
     /** @param {any} message What applies to all tabs with this `name`. */
@@ -312,15 +304,12 @@ export class Calls {
     }
 
     /** @param {any} message */
-    #onTokenNotice({ renewal, lastUse, missedRenewal, cachedTab, newToken, isDuplicate }) {
+    #onTokenNotice({ renewal, lastUse, missedRenewal, cachedTab }) {
         if (renewal) this.#onRenewal(renewal);
         if (lastUse && this.#history.isReplacedSince(lastUse)) {
             this.#allTabs.postMessage({ missedRenewal: this.#renewalOf(lastUse.token), cachedTab });
         }
         if (cachedTab === this.tab && missedRenewal.replaced === this.#settings.token) this.#onRenewal(missedRenewal);
-
-        // A tab of an earlier release sends only the token.
-        if (newToken !== undefined && !isDuplicate && namesUser(this.#settings)) this.#history.replace(newToken);
     }
 
     /** The older tabs have queued for the lock before the newer one. So each of them can still finish its writes. */
@@ -357,30 +346,26 @@ export class Calls {
     }
 
     /** @param {any} message A question, or what an owner announces. The calls of other tabs are ignored. */
-    #onRequest({ isQuestion, isRunning, serving, newOwner, takesLists, frozenOwner }) {
+    #onRequest({ isQuestion, isRunning, serving, newOwner, frozenOwner }) {
         if (isQuestion) this.#announce();
         if (isRunning) this.#onRunning(serving);
         if (frozenOwner) this.#onFrozenOwner(frozenOwner);
-        if (newOwner && newOwner !== this.#owner) this.#onOwner(newOwner, Boolean(takesLists));
+        if (newOwner && newOwner !== this.#owner) this.#onOwner(newOwner);
     }
 
-    /** @param {string | null | undefined} serving The id of the worker, if it accepts calls. One of 0.1.4 does not say that. */
+    /** @param {string | null} serving The id of the worker, if it accepts calls. */
     async #onRunning(serving) {
         const known = this.#owner;
-        const canAnswer = known !== null || serving !== undefined;
-        if (canAnswer && !this.#olderOwner) this.#watchdog.reset();
+        if (!this.#olderOwner) this.#watchdog.reset();
 
         // A page that shows a dialog cannot announce its worker.
         if (!serving || serving === known) return;
         const line = this.#line;
-        if ((await isCurrentOwner(serving)) && this.#owner === known && this.#line === line) this.#onOwner(serving, true);
+        if ((await isCurrentOwner(serving)) && this.#owner === known && this.#line === line) this.#onOwner(serving);
     }
 
-    /**
-     * @param {string} owner
-     * @param {boolean} takesLists
-     */
-    #onOwner(owner, takesLists) {
+    /** @param {string} owner */
+    #onOwner(owner) {
         const interrupted = this.#sent(BULK_WRITES);
         this.#unfinished.timeOut(interrupted, "the database was opened again during this call, which may have changed only some records");
 
@@ -389,7 +374,6 @@ export class Calls {
         const unfinished = this.#unfinished.all().map((call) => ({ ...call, isRepeated: call.number <= this.#lastSent }));
         this.#owner = owner;
         this.#olderOwner = undefined;
-        this.#takesLists = takesLists;
         this.#unsent = [];
         // While this tab was frozen, one with another release of the app may have become the owner. It then refuses all later calls.
         if (this.#settings.wasOpen) this.#compare().catch((error) => ["OtherTab", "Outdated", "WrongKey"].includes(error.code) && this.close(error));
@@ -397,17 +381,14 @@ export class Calls {
         this.#send();
     }
 
-    /** @param {Answer & {answers?: Answer[], owner?: string, lastReceived?: number}} message */
-    #onAnswers(message) {
-        // The workers of earlier releases send one answer, and the first ones do not name the owner.
-        const { answers = [message], owner = this.#owner, lastReceived } = message;
+    /** @param {{answers: Answer[], owner: string, lastReceived?: number}} message */
+    #onAnswers({ answers, owner, lastReceived }) {
         // A watch would repeat or skip changes if it took the answer of a former owner.
         if (owner !== this.#owner) return;
         if (!this.#olderOwner) this.#watchdog.reset();
         for (const answer of answers) {
             const { code, error = "" } = answer;
-            const isOtherRelease = code === "OtherTab" && error.includes(OTHER_RELEASE);
-            if (code === "OtherToken" || (isOtherRelease && this.#settings.copy === undefined)) return this.#move();
+            if (code === "OtherToken" || code === "OtherRelease") return this.#move();
 
             if (code === "OlderOwner") this.#askForCopy(error);
             else if (code === "NotRepeated") this.#unfinished.timeOut([answer], error);

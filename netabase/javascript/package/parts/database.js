@@ -87,16 +87,9 @@ export function database(calls, persistent) {
         const place = [named(type), encode(key, "key"), text(field, "the name of the field")];
         /** @type {import("./text_binding.js").TextField} */
         const source = {
-            async read(characters) {
-                const read = await make("getText", ...place, true, { characters });
-                if (read?.characters) return { ...read, stamp: null, isMerged: true };
-
-                // The field is a `String`, or the worker or its member runs 0.1.5 or earlier. A worker of 0.1.4 returns only the text.
-                const [stored, stamp = null, isMerged = false] = Array.isArray(read) ? read : [read];
-                return { stored, characters: null, edits: null, stamp, isMerged };
-            },
-            write: ({ before, after, edits, characters, stamp, followsSave, isRetry }) =>
-                make("editText", operation(), ...place, encode([before, after], field), edits, stamp, followsSave, characters, isRetry),
+            read: (characters) => make("getText", ...place, characters),
+            write: ({ before, after, edits, characters, isRetry }) =>
+                make("editText", operation(), ...place, encode([before, after], field), { edits, characters, isRetry }),
             delayCalls: (written) => turns.delay(type, writingCalls.of(type).add(written)),
             // An editor shows the edits of others also while its user types, so this waits for no write.
             changes: (signal) => results((id) => make("nextList", id, type, encodeQuery({ equals: key })), { signal }),
@@ -133,9 +126,7 @@ export function database(calls, persistent) {
         async create(type, record) {
             // With two calls, the next owner repeats the write with the same key.
             const withKey = make("withNewKey", named(type), encode(record, "record"));
-            const stored = await turns.sendWith(type, withKey, (record) => writeNow("insert", type, record));
-            // An owner of 0.1.3 returns nothing.
-            return noteRead(stored ?? (await withKey));
+            return noteRead(await turns.sendWith(type, withKey, (record) => writeNow("insert", type, record)));
         },
 
         async removeAll(type, query) {

@@ -50,7 +50,7 @@ export class LiveList {
         }
     }
 
-    /** Returns all records at once, as a tab of 0.1.5 or earlier expects. */
+    /** Returns all records after the next change, without waiting for the writes of the tab. An open text needs that. */
     async nextRecords() {
         while (await this.#query.stale()) {
             const edits = await this.#query.read(true);

@@ -13,7 +13,7 @@ import { Hold } from "./running_writes.js";
 
 /**
  * @typedef {object} LiveSource
- * @property {(id: string, request: import("./live_list.js").ListRequest) => Promise<import("./live_list.js").ListAnswer | unknown[] | undefined>} ask
+ * @property {(id: string, request: import("./live_list.js").ListRequest) => Promise<import("./live_list.js").ListAnswer | undefined>} ask
  * @property {import("./running_writes.js").RunningWrites} calls The calls of the page that write, each from its beginning.
  * @property {import("./running_writes.js").RunningWrites} sent The writes that they have sent to the worker.
  * @property {import("./saves.js").Saves} saves
@@ -26,7 +26,7 @@ export class LiveQuery {
     #entries = [];
     /** @type {Entry[]} The last one that the page has got. */
     #shown = [];
-    /** The page gets a result without a change after a start, also one after an error, and from a worker of 0.1.5 or earlier. */
+    /** The page gets a result without a change after a start, also one after an error. */
     #mustShow = false;
 
     /** @param {LiveSource} source */
@@ -53,12 +53,6 @@ export class LiveQuery {
         for (;;) {
             const answer = await ask(id, { known: this.#known, isDue: hold !== undefined });
             if (answer === undefined) return false;
-            // A worker of 0.1.5 or earlier sends all records, and only after a change.
-            if (Array.isArray(answer)) {
-                this.#apply(answer.map((record) => ({ record })));
-                this.#mustShow = true;
-                return true;
-            }
 
             this.#apply(answer.parts);
             this.#known = answer.number;

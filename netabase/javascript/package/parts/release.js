@@ -1,24 +1,21 @@
 // @ts-check
-// Orders the releases of an app by the versions of their record types. The order does not depend on which tab asks, or when. So two
-// releases never take a copy from each other in turns.
+// Orders the releases of an app by the versions of their record types and of this package. The order does not depend on which tab
+// asks, or when. So two releases never take a copy from each other in turns.
 
 import { failure } from "./errors.js";
 
 /**
- * @typedef {Record<string, number>} Versions The newest version of each record type.
- * @typedef {{schema: string, versions?: Versions}} Release A tab of 0.1.4 has no versions.
+ * @typedef {Record<string, number>} Versions The newest version of each record type, and that of this package as one number.
+ * @typedef {{schema: string, versions: Versions}} Release
  */
-
-/** The owners of all releases have this text in their refusal. */
-export const OTHER_RELEASE = "with another release of the app";
 
 /**
  * @param {string} declarations What `typescript` in `src/lib.rs` returns.
  * @returns {Release}
  */
 export function parseRelease(declarations) {
-    const [schema, versions] = declarations.split("\n// Versions: ");
-    return { schema, versions: versions && JSON.parse(versions) };
+    const [, versions] = declarations.split("\n// Versions: ");
+    return { schema: declarations, versions: JSON.parse(versions) };
 }
 
 /**
@@ -46,12 +43,12 @@ export function outdated() {
  * @param {Release & {hasCopy: boolean}} tab
  */
 export function releaseMismatch(owner, tab) {
-    const isOwnerNewer = isNewerRelease(owner.versions, tab.versions);
-    const isTabNewer = isNewerRelease(tab.versions, owner.versions);
-    if (owner.schema === tab.schema && !isOwnerNewer && !isTabNewer) return undefined;
-    if (tab.hasCopy && isOwnerNewer) return outdated();
+    if (owner.schema === tab.schema) return undefined;
+    if (tab.hasCopy && isNewerRelease(owner.versions, tab.versions)) return outdated();
 
-    // No page gets the code `OlderOwner`: its tab asks for the copy, and waits.
-    const code = tab.hasCopy && isTabNewer ? "OlderOwner" : "OtherTab";
-    return failure(code, `another tab has this database open ${OTHER_RELEASE}: reload or close the older tab`);
+    const message = "another tab has this database open with another release of the app: reload or close the older tab";
+    // No page gets these two codes: its tab moves to another connection, or asks for the copy and waits.
+    if (!tab.hasCopy) return failure("OtherRelease", message);
+    if (isNewerRelease(tab.versions, owner.versions)) return failure("OlderOwner", message);
+    return failure("OtherTab", message);
 }

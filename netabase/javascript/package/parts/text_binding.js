@@ -7,8 +7,7 @@
 // next write. Each call passes on the `characters` of the last one, which identify each character of its text. With those, the worker
 // places the edits and finds those of others, as the editor in Rust does.
 //
-// A `String` has no characters, and an earlier release sends none. The binding then compares the texts. From "a-b" to "c-d", the "-" may
-// be the old one or a new one. So an unsent removal never moves to such a read: it is written first.
+// A `String` has no characters. The binding then compares the texts, and a write replaces the edits of others.
 
 import { failure, isPassing, RETRY_MS } from "./errors.js";
 import { guardLeaving } from "./leaving.js";
@@ -21,8 +20,6 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {string | null} stored `null` if there is no record.
  * @property {string | null} characters
  * @property {import("./text_edits.js").Edit[] | null} edits Those of others since the characters that were sent, if the record is the same.
- * @property {string | null} stamp Without characters, it identifies the record, since its key may get another one.
- * @property {boolean} isMerged Whether a write is known to keep the edits of others. That to a `String` replaces them.
  */
 
 /**
@@ -31,8 +28,6 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {string} after
  * @property {import("./text_edits.js").Edit[]} edits
  * @property {string | null} characters Those of `before`.
- * @property {string | null} stamp
- * @property {boolean} followsSave Whether `before` is the `after` of the last write, and not a read.
  * @property {boolean} isRetry Whether the same write has had an unknown outcome. The worker then looks for its text first.
  */
 
@@ -41,8 +36,7 @@ import { applyEdits, editsOfShown, editsOfStored, withLineBreaks } from "./text_
  * @property {TextDraft} draft
  * @property {string} stored The text without the unsent edits.
  * @property {string | null} characters Those of `stored`.
- * @property {"read" | "save" | "failedSave"} source Where `stored` comes from.
- * @property {boolean} isMerged That of the last read.
+ * @property {boolean} hasFailed Whether the last write has failed, and no read has followed.
  * @property {TextWrite} [inDoubt] The last write, if it must be retried.
  */
 
@@ -74,8 +68,6 @@ export class TextBinding {
     #isWriting = false;
     /** @type {Editing | null | undefined} `undefined` before the first read, and `null` without a record. */
     #editing;
-    /** @type {string | null} That of the record into which the user has typed the unsent edits. */
-    #stamp = null;
     /** @type {{read: Read, since: string | null} | undefined} The result of the last read, if it waits for the end of a pause. */
     #deferred;
     #lastExchange = Promise.resolve();
@@ -173,7 +165,7 @@ export class TextBinding {
     async #write() {
         const editing = this.#editing;
         // After a failed save, only a read shows where the next keys belong.
-        if (!editing || this.#deferred !== undefined || editing.source === "failedSave") return;
+        if (!editing || this.#deferred !== undefined || editing.hasFailed) return;
 
         if (editing.inDoubt) {
             await this.#send(editing, editing.inDoubt);
@@ -186,8 +178,7 @@ export class TextBinding {
 
         const edits = editsOfStored(stored, this.#lineBreak, unsent);
         const after = applyEdits(stored, edits);
-        const followsSave = editing.source === "save";
-        await this.#send(editing, { before: stored, after, edits, characters, stamp: this.#stamp, followsSave, isRetry: false });
+        await this.#send(editing, { before: stored, after, edits, characters, isRetry: false });
     }
 
     /**
@@ -199,7 +190,6 @@ export class TextBinding {
         this.#isWriting = true;
         try {
             editing.characters = (await this.#field.write(write)) ?? null;
-            editing.source = "save";
         } catch (/** @type {any} */ error) {
             if (error.code === "OutcomeUnknown" && write.characters !== null) editing.inDoubt = { ...write, isRetry: true };
             if (isPassing(error) && (error.code !== "OutcomeUnknown" || editing.inDoubt)) throw error;
@@ -207,7 +197,7 @@ export class TextBinding {
             this.#onError(Object.assign(error, { text: draft.shown }));
             // The key may have another record, which must get neither the later keys nor an undo.
             if (error.code === "InvalidCall") return this.#dropDraft();
-            editing.source = "failedSave";
+            editing.hasFailed = true;
             editing.characters = null;
         } finally {
             this.#isWriting = false;
@@ -222,7 +212,7 @@ export class TextBinding {
      * @param {string | null} since The characters with which it has begun.
      */
     #receive(read, since) {
-        const { stored, characters, stamp, isMerged } = read;
+        const { stored, characters } = read;
         // The end of a pause has overtaken this read, and has queued another one.
         if (since !== (this.#editing?.characters ?? null)) return;
         this.#deferred = undefined;
@@ -231,20 +221,16 @@ export class TextBinding {
         if (stored === null || hasOtherRecord) this.#loseRecord();
         if (stored === null) return;
         if (this.#isPaused) {
-            const isOutdated = stored !== this.#editing?.stored || this.#editing.source === "failedSave";
+            const isOutdated = stored !== this.#editing?.stored || this.#editing.hasFailed;
             if (isOutdated) this.#deferred = { read, since: this.#editing?.characters ?? null };
             return;
         }
 
         const isNew = !this.#editing;
-        const editing = (this.#editing ??= { draft: new TextDraft(), stored: "", characters, source: "read", isMerged });
-        const hasFailed = editing.source === "failedSave";
-        // The exchange that writes the removal reads again. After a failed save, the database may have no characters for our text.
-        if (isMerged && !read.edits && editing.draft.hasUnsentRemovals && !hasFailed) return;
-
-        if (!editing.draft.hasUnsentEdits) this.#stamp = stamp;
+        const editing = (this.#editing ??= { draft: new TextDraft(), stored: "", characters, hasFailed: false });
+        const { hasFailed } = editing;
         const edits = editing.draft.receive(this.#editsOfOthers(editing.stored, stored, read.edits));
-        Object.assign(editing, { stored, characters, source: "read", isMerged });
+        Object.assign(editing, { stored, characters, hasFailed: false });
         this.#guardUnsentEdits();
         if (hasFailed && editing.draft.hasUnsentEdits) this.#field.delayCalls(this.#queueExchange());
         if (isNew || edits.length > 0) this.#report(edits);

@@ -47,10 +47,6 @@ export class TextDraft {
         return this.#pieces.some((piece) => STORED(piece) !== SHOWN(piece));
     }
 
-    get hasUnsentRemovals() {
-        return this.#pieces.some((piece) => STORED(piece) && !SHOWN(piece));
-    }
-
     /**
      * Makes edits of this user in the shown text.
      *
