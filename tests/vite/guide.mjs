@@ -52,7 +52,7 @@ function addField() {
     edit("index.html", "<h1>Tasks", "$& 2");
 }
 
-/** Builds the example of 0.1.5 with its own script, and returns the folder with its server and its page. */
+/** Builds the example of 0.1.6 with its own script, and returns the folder with its server and its page. */
 async function buildOldRelease() {
     assert.equal(await new Program(["old/source/examples/tasks/run", "copy", "old/app"]).exitCode, 0);
     const target = `${process.env.CARGO_TARGET_DIR}/old`;

@@ -1,10 +1,10 @@
-// A site that begins with the example of 0.1.5, gets this one, and then runs for two months. Each step continues the last one.
+// A site that begins with the example of 0.1.6, gets this one, and then runs for two months. Each step continues the last one.
 
 import assert from "node:assert/strict";
 import { PASSWORD } from "./device.mjs";
 import { eventually } from "./program.mjs";
 
-async function oldTasksAreCarriedOver({ site, release, phone, laptop }) {
+async function theTasksOfTheLastReleaseRemain({ site, release, phone, laptop }) {
     await laptop.enter("Sign up", "ada");
     for (const title of ["kept", "renamed", "both", "deleted", "trashed"]) await laptop.add(title);
     await phone.enter("Log in", "ada");
@@ -31,17 +31,18 @@ async function oldTasksAreCarriedOver({ site, release, phone, laptop }) {
     await phone.setOnline(true);
     await phone.page.evaluate(async () => void (await navigator.serviceWorker.getRegistration()).update());
     await phone.update();
-    await phone.says(/your tasks appear once this device is online/);
-    assert.doesNotMatch(await phone.page.innerText("body"), /No tasks/);
+    await phone.shows("✓kept", "renamed offline", "both on the phone", "trashed", "unsent");
 
     phone.link.blocksWebSockets = false;
-    for (const device of [phone, laptop]) await showsCarriedTasks(device, { trash: ["deleted", "trashed"] });
+    for (const device of [phone, laptop]) await showsAllTasks(device, { trash: ["deleted", "trashed"] });
 }
 
-async function showsCarriedTasks(device, { trash = [], more = [] } = {}) {
-    // Both versions of one title have the same position.
-    const titles = ["✓kept", "renamed offline", "both on the phone", "both on the laptop", "unsent", ...more];
-    await eventually(async () => assert.deepEqual((await device.titles()).sort(), titles.toSorted()));
+async function showsAllTasks(device, { trash = [], more = [] } = {}) {
+    await eventually(async () => {
+        const [kept, renamed, both, ...others] = await device.titles();
+        assert.deepEqual([kept, renamed, ...others], ["✓kept", "renamed offline", "unsent", ...more]);
+        assert.match(both, /^both( on the phone on the laptop| on the laptop on the phone)$/);
+    });
     await device.hasInTrash(...trash);
 }
 
@@ -68,7 +69,7 @@ async function aLateLoginShowsNothingForDevelopers({ phone }) {
         assert.equal(await phone.page.textContent("output"), "Synced");
     });
     assert.deepEqual([...shown], []);
-    await showsCarriedTasks(phone, { trash: ["deleted", "trashed"] });
+    await showsAllTasks(phone, { trash: ["deleted", "trashed"] });
 }
 
 /** Only the clock of the server is ahead, so the pages would still show that trash. */
@@ -76,17 +77,16 @@ async function oldTrashIsRemovedForGood({ site, phone, laptop }) {
     await laptop.setOnline(false);
     await site.restart({ daysAhead: 62 });
     await phone.page.reload();
-    await showsCarriedTasks(phone);
+    await showsAllTasks(phone);
 
-    // The old record of the task "trashed" still exists.
     await site.restart({ daysAhead: 62 });
     await laptop.setOnline(true);
     await laptop.says(/login has expired/);
     await laptop.enter("Log in", "ada");
     await laptop.add("last");
     await phone.row("last").waitFor();
-    await showsCarriedTasks(phone, { more: ["last"] });
-    await showsCarriedTasks(laptop, { more: ["last"] });
+    await showsAllTasks(phone, { more: ["last"] });
+    await showsAllTasks(laptop, { more: ["last"] });
 }
 
-export const steps = [oldTasksAreCarriedOver, aLoginInUseIsRenewed, aLateLoginShowsNothingForDevelopers, oldTrashIsRemovedForGood];
+export const steps = [theTasksOfTheLastReleaseRemain, aLoginInUseIsRenewed, aLateLoginShowsNothingForDevelopers, oldTrashIsRemovedForGood];

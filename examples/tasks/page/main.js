@@ -36,7 +36,7 @@ async function open({ name, user, token }) {
 
     const tasks = new Tasks(db, user);
     opened = { name, user, db, tasks };
-    await Promise.all([showList(tasks, user, firstDownload(db)), showSync(db), showRefusals(db, "todo"), showRefusals(db, "task")]);
+    await Promise.all([showList(tasks, user, firstDownload(db)), showSync(db), showRefusals(db)]);
 }
 
 /** After a login has expired, the same user continues with the unsent changes. Another user gets another copy. */

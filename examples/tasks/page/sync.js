@@ -37,30 +37,22 @@ export async function showSync(db) {
  * @param {Database} db
  */
 export async function firstDownload(db) {
-    // The server gives each task of an earlier release a new record, so a copy with only old ones lacks its tasks.
-    const hasOnlyOldTasks = (await db.count("task")) > 0 && (await db.count("todo")) === 0;
-
-    for await (const { state, isDownloaded } of db.liveSyncStatus()) {
-        if (hasOnlyOldTasks ? state === "Synced" : isDownloaded) break;
-        find("#old-tasks").hidden = !hasOnlyOldTasks;
+    for await (const { isDownloaded } of db.liveSyncStatus()) {
+        if (isDownloaded) return;
     }
-    find("#old-tasks").hidden = true;
 }
 
-/**
- * @param {Database} db
- * @param {"todo" | "task"} type
- */
-export async function showRefusals(db, type) {
-    const notices = find("#refused").appendChild(document.createElement("div"));
-    for await (const writes of db.liveRefusedWrites(type)) {
+/** @param {Database} db */
+export async function showRefusals(db) {
+    const notices = find("#refused");
+    for await (const writes of db.liveRefusedWrites("todo")) {
         notices.replaceChildren();
         for (const { id, key, record, reason, message } of writes) {
             console.warn(`The server has refused a write: ${message}`);
             const retry = async () => {
                 await db.retryRefusedWrite(id);
                 // A task that was removed returns to the trash, and needs its 30 days again.
-                if (type === "todo") await db.update(type, key, { touched_on: today() });
+                await db.update("todo", key, { touched_on: today() });
             };
 
             const notice = fromTemplate("#refusal");

@@ -27,7 +27,7 @@ pub struct Todo {
     pub touched_on: u32,
 }
 
-/// A task of this example up to Netabase 0.1.5. A browser may still have unsent ones. See `old_tasks.rs`.
+/// A task of this example up to Netabase 0.1.5. Stored copies still have this type. See `old_tasks.rs`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(name = "task", consistency = "eventual", merge_fields)]
 pub struct OldTask {

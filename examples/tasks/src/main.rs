@@ -80,8 +80,7 @@ async fn run() -> Outcome {
         .await?;
 
     old_tasks::carry_all(&db).await?;
-    let background =
-        [tokio::spawn(old_tasks::carry_later_changes(db.clone())), tokio::spawn(trash::remove_old_trash(db.clone()))];
+    let trash_removal = tokio::spawn(trash::remove_old_trash(db.clone()));
 
     let signal = stop_signal()?;
     let outcome = if let Some(page) = page {
@@ -104,9 +103,7 @@ async fn run() -> Outcome {
         outcome
     };
 
-    for task in background {
-        task.abort();
-    }
+    trash_removal.abort();
     db.shutdown().await?;
     outcome
 }

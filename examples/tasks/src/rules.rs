@@ -1,7 +1,7 @@
 //! What each user may read and write. The node checks this, so it also holds for a page that was changed.
 
 use netabase::{AgreedRecords, ClientRules, ScopeAccess};
-use tasks::{OldTask, Todo};
+use tasks::Todo;
 
 use crate::App;
 use crate::accounts::{Login, token_hash};
@@ -16,7 +16,6 @@ pub(crate) fn rules() -> ClientRules<App, String> {
             Ok(if user == owner { ScopeAccess::Write } else { ScopeAccess::None })
         })
         .allow_writes(|_: &String, _before, after: Option<&Todo>| after.is_none_or(|task| fits(&task.title)))
-        .allow_writes(|_: &String, _before, after: Option<&OldTask>| after.is_none_or(|task| fits(&task.title)))
 }
 
 fn fits(title: &str) -> bool {
