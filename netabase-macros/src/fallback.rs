@@ -22,7 +22,6 @@ pub(crate) fn empty_schema(input: &DeriveInput) -> TokenStream {
         #[automatically_derived]
         impl #private::Schema for #ident {
             type Key = #private::u64;
-            type LogEntry = #private::LogEntry<Self>;
             const __RECORDS: &'static [#private::RecordVtable] = &[];
             fn __key(_: #private::usize, __key: &dyn #private::Any) -> Self::Key {
                 #private::cast(__key)

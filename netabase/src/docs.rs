@@ -80,42 +80,6 @@ pages! {
     features: "../src/docs/features.md",
 }
 
-/// Moved to [`Error`](crate::Error).
-pub mod errors {}
-
-/// Keeps the path of a page of an earlier release, as a module that links to its new place.
-macro_rules! moved_pages {
-    ($($module:ident: $target:literal,)*) => {$(
-        #[doc = concat!("Moved to [`", $target, "`](crate::docs::", $target, ").")]
-        pub mod $module {}
-    )*};
-}
-
-moved_pages! {
-    backend: "web_backend#recipes-for-a-web-backend",
-    clients: "rust",
-    connections: "networking#addresses-and-connections",
-    console: "tools#the-console",
-    dependencies: "architecture#dependencies",
-    deployment: "cluster#deployment",
-    eventual_versions: "old_apps",
-    import: "tools#import-and-export",
-    lists: "queries",
-    membership: "consensus#membership",
-    merging: "sync#how-fields-merge",
-    operations: "cluster",
-    paths: "architecture#a-write-a-read-and-a-sync",
-    scaling: "sizing#more-data-than-one-machine-holds",
-    schema_changes: "migrations",
-    schema_upgrade: "rollouts#during-a-schema-upgrade",
-    shop: "web_backend",
-    state: "consensus#the-replicated-state",
-    types: "modelling#which-structs-can-be-stored",
-    upgrades: "rollouts",
-    vite: "browser#a-vite-project",
-    web_pages: "browser",
-}
-
 #[cfg(all(doctest, feature = "paxos"))]
 #[doc = include_str!("../../README.md")]
 mod readme {}

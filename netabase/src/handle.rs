@@ -236,7 +236,7 @@ use crate::schema::Schema;
 ///
 /// ## Without a handle
 ///
-/// [`restore`](Self::restore), [`restore_from`](Self::restore_from) and [`restore_with`](Self::restore_with) create a data
+/// [`restore`](Self::restore) and [`restore_with`](Self::restore_with) create a data
 /// directory from a backup. [`erase_copy`](Self::erase_copy) deletes the copy of a client.
 ///
 /// # Which writes a read returns

@@ -152,7 +152,6 @@
 )]
 
 mod backup;
-mod deprecated;
 pub mod docs;
 #[cfg(feature = "encryption")]
 pub mod encryption;
@@ -227,8 +226,6 @@ compile_error!("the feature `browser` is for the target `wasm32-unknown-unknown`
 /// field implements [`Expiry`](requirement::Expiry), that of a field with `merge` implements
 /// [`Merge`](requirement::Merge).
 pub mod requirement {
-    #[allow(deprecated)]
-    pub use crate::deprecated::{MadeFrom, RecordThreads, WrittenAs};
     pub use crate::schema::{
         CheckFunction, ComputedKeys, DowngradeTo, Expiry, Merge, RecordClone, RecordDeserialize, RecordSendSync,
         RecordSerialize, RefersTo, RetypedFrom, SameKeyAs, Texts, UpgradeFrom,
@@ -301,15 +298,6 @@ pub use crate::{
 };
 #[cfg(feature = "dht")]
 pub use crate::{handle::PublishedRecords, network::PublisherId};
-
-#[cfg(feature = "handle")]
-#[allow(deprecated)]
-pub use crate::deprecated::Explain;
-#[allow(deprecated)]
-pub use crate::deprecated::Member;
-#[cfg(feature = "client")]
-#[allow(deprecated)]
-pub use crate::deprecated::Requested;
 
 /// The types that most programs need.
 ///

@@ -35,7 +35,6 @@ pub(super) fn of_record(record: &Record) -> TokenStream {
         #[automatically_derived]
         impl #parameters #private::Schema for #ident #arguments #clause {
             type Key = #key;
-            type LogEntry = #private::LogEntry<Self>;
             const __RECORDS: &'static [#private::RecordVtable] =
                 &[<#ident #arguments as #private::Record>::__VTABLE];
             fn __key(_: #private::usize, __key: &dyn #private::Any) -> Self::Key {
@@ -144,7 +143,6 @@ pub(super) fn of_schema(schema: &Schema) -> TokenStream {
         #[automatically_derived]
         impl #private::Schema for #ident {
             type Key = #key;
-            type LogEntry = #private::LogEntry<Self>;
             const __RECORDS: &'static [#private::RecordVtable] = &[
                 #(#vtables),*
             ];

@@ -128,12 +128,6 @@ pub enum Event {
         /// The number of dropped events.
         events: u64,
     },
-    /// The former name of [`Event::FellBehind`]. It follows each such event, so that a `match` on either name works.
-    #[deprecated(note = "use `Event::FellBehind`")]
-    Lags {
-        /// The number of missing rounds, as far as this node knows.
-        rounds: u64,
-    },
     /// The state of a scope of this device may have changed, or its number of unsent writes: read `db.scopes()`.
     ScopesChanged,
     /// This device has undone a write. `db.refused_writes()` has it, also after a restart.

@@ -1,6 +1,6 @@
 //! Backups.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::Path;
 
 use super::Netabase;
@@ -91,7 +91,8 @@ impl<S: Schema> Netabase<S> {
     /// let db = Netabase::<Account>::start().data_dir(directory.path().join("a")).await?;
     /// let (backup, bytes) = db.backup_to(Vec::new()).await?;
     /// assert_eq!(backup.bytes, bytes.len() as u64);
-    /// Netabase::<Account>::restore_from(std::io::Cursor::new(bytes), directory.path().join("b")).await?;
+    /// let backup = netabase::Restore::reader(std::io::Cursor::new(bytes));
+    /// Netabase::<Account>::restore_with(backup, directory.path().join("b")).await?;
     /// # db.shutdown().await
     /// # }
     /// ```
@@ -196,28 +197,15 @@ impl<S: Schema> Netabase<S> {
         Self::restore_with(Restore::file(backup), data_dir).await.map(drop)
     }
 
-    /// Like [`restore`](Self::restore), but reads the backup from a reader, on a thread that may block. Both calls accept the
-    /// backups of [`backup`](Self::backup) and of [`backup_to`](Self::backup_to).
-    ///
-    /// The directory has a copy of the backup until the restore ends, so its disk needs that much more space.
-    ///
-    /// # Cancel safety
-    /// As for [`restore`](Self::restore). A reader that blocks delays the end.
-    ///
-    /// # Errors
-    /// Those of [`restore`](Self::restore), and [`Error::Storage`] if the reader fails or ends early.
-    pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
-        Self::restore_with(Restore::reader(backup), data_dir).await.map(drop)
-    }
-
-    /// Like [`restore`](Self::restore), with a [time](Restore::before), or the keys of an [encrypted](crate::docs::encryption#backups) backup or
+    /// Like [`restore`](Self::restore), with a [reader](Restore::reader), a [time](Restore::before), or the keys of an [encrypted](crate::docs::encryption#backups) backup or
     /// directory. Returns what it has restored.
     ///
     /// # Cancel safety
     /// As for [`restore`](Self::restore).
     ///
     /// # Errors
-    /// Those of [`restore_from`](Self::restore_from), and [`Error::EncryptionKey`] if the backup needs another identity or key.
+    /// Those of [`restore`](Self::restore), [`Error::Storage`] if a reader fails or ends early, and [`Error::EncryptionKey`] if the backup
+    /// needs another identity or key.
     pub async fn restore_with(backup: Restore, data_dir: impl AsRef<Path>) -> Result<Restored> {
         let catalog = Catalog::of::<S>()?;
         restore(backup, data_dir.as_ref(), |_| Ok(catalog)).await

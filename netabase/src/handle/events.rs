@@ -19,8 +19,6 @@ use crate::schema::Schema;
 #[must_use = "call `next` to read the events"]
 pub struct Events {
     reader: EventReader<Event>,
-    /// The last event under its former name, until it is read.
-    repetition: Option<Event>,
 }
 
 impl<S: Schema> Netabase<S> {
@@ -57,7 +55,7 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     pub fn events(&self) -> Events {
-        Events { reader: self.origin.event_bus().read(), repetition: None }
+        Events { reader: self.origin.event_bus().read() }
     }
 }
 
@@ -75,14 +73,10 @@ impl Stream for Events {
     type Item = Event;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        if let Some(event) = self.repetition.take() {
-            return Poll::Ready(Some(event));
-        }
         let event = ready!(self.reader.poll_next(cx)).map(|read| match read {
             ReadItem::Event(event) => event,
             ReadItem::Missed(events) => Event::Missed { events },
         });
-        self.repetition = event.as_ref().and_then(Event::under_former_name);
         Poll::Ready(event)
     }
 }
@@ -90,25 +84,5 @@ impl Stream for Events {
 impl fmt::Debug for Events {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Events").finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::StreamExt;
-
-    use super::*;
-    use crate::event::EventBus;
-
-    #[tokio::test]
-    #[allow(deprecated)]
-    async fn a_reader_gets_a_lag_under_both_names() {
-        let bus = EventBus::new();
-        let events = Events { reader: bus.read(), repetition: None };
-        let (fell_behind, caught_up) = (Event::FellBehind { rounds: 7 }, Event::CaughtUp { round: 9 });
-        bus.publish(&fell_behind);
-        bus.publish(&caught_up);
-        bus.close();
-        assert_eq!(events.collect::<Vec<_>>().await, [fell_behind, Event::Lags { rounds: 7 }, caught_up]);
     }
 }

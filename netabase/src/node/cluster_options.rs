@@ -94,12 +94,9 @@ impl Tuning {
         self
     }
 
-    /// Sets how many bytes of writes a busy node gathers in memory before it moves them from its log to its store: from 1 MiB to
-    /// 1 GiB. The default is about an eighth of [`Start::memory_bytes`](crate::Start::memory_bytes), and at most 64 MiB. Writes are durable
-    /// before that. A node that replaces the same records again and again moves them after twice this size.
-    ///
-    /// A larger buffer makes writes with random keys faster, and a start after a crash slower. The node may need twice this memory,
-    /// and more for writes that are already in progress. Give all nodes a similar size.
+    /// For tests, with the cargo feature `testing`: lets a node flush its store after this many bytes of writes, from 1 MiB to 1 GiB,
+    /// instead of after its part of the memory budget.
+    #[cfg(feature = "testing")]
     #[must_use]
     pub fn write_buffer_bytes(mut self, bytes: usize) -> Self {
         self.cluster.write_buffer_bytes = Some(bytes.clamp(1 << 20, 1 << 30));

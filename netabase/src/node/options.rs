@@ -89,12 +89,8 @@ impl Default for Tuning {
 }
 
 impl Tuning {
-    /// Sets the size of the cache for records on disk, in bytes. Reads and writes of random records are fastest if the cache
-    /// holds all of them.
-    ///
-    /// By default, the cache is a part of [`Start::memory_bytes`](crate::Start::memory_bytes). This size replaces that part, so a
-    /// larger one exceeds the budget. Agreed and eventually consistent records then each have a cache of this size. A cache takes memory
-    /// only as it fills.
+    /// For tests, with the cargo feature `testing`: gives each store a cache of this size, instead of its part of the memory budget.
+    #[cfg(feature = "testing")]
     #[must_use]
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.cache_bytes = Some(bytes);

@@ -56,11 +56,11 @@ async fn main() -> Result {
     }
 }
 
-/// The log is short, so that a node soon needs a snapshot. The heartbeats are slow enough for an emulator.
+/// The log and the write buffer are short, so that a node soon needs a snapshot. The heartbeats are slow enough for an emulator.
 fn start(directory: &str) -> Start<Records> {
-    let tuning = Tuning::default().log_bytes_max(1 << 20).write_buffer_bytes(1 << 20);
+    let tuning = Tuning::default().log_bytes_max(1 << 20);
     let tuning = tuning.heartbeat(Duration::from_millis(200), Duration::from_secs(2));
-    Db::start().data_dir(directory).tuning(tuning).listen("/ip4/127.0.0.1/tcp/0")
+    Db::start().data_dir(directory).memory_bytes(64 << 20).tuning(tuning).listen("/ip4/127.0.0.1/tcp/0")
 }
 
 async fn serve(db: Db) -> Result {

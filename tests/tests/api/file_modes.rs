@@ -54,7 +54,8 @@ async fn new_files_are_for_their_owner_alone() -> Result {
         if store != StoreKind::Memory {
             Inspector::open(path("a/b/data")).await?.backup(path("of-directory"), |_| ()).await?;
         }
-        Netabase::<Note>::restore_from(fs::File::open(path("of-node"))?, path("c/restored")).await?;
+        Netabase::<Note>::restore_with(netabase::Restore::reader(fs::File::open(path("of-node"))?), path("c/restored"))
+            .await?;
 
         assert!(path("members").exists());
         assert_private_contents(root.path())?;

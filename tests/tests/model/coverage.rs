@@ -21,10 +21,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
     ("Netabase", "set_invite erase_copy invite_of_copy sync_status sync_status_after synced pause_sync resume_sync"),
     ("Netabase", "invite shared_invite revoke remove_member move_leader upgrade_plan check_upgrade finish_upgrade"),
-    (
-        "Netabase",
-        "forget_history backup backup_to restore restore_from audit content_hash state_hash wait_for_migrations",
-    ),
+    ("Netabase", "forget_history backup backup_to restore audit content_hash state_hash wait_for_migrations"),
     // The tests `encryption` and `continuous_backups` check them. A quarter of the seeds here have encrypted disks.
     ("Netabase", "restore_with invite_of_encrypted_copy"),
     ("Netabase", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),

@@ -230,7 +230,6 @@ const USED_BY_ALL: &[&str] = &["batch_size", "collections", "error", "level", "m
 /// Modules that may use all others. `lib` and `private` only re-export.
 const UNRESTRICTED: &[&str] = &[
     "lib",
-    "deprecated",
     "docs",
     "encryption",
     "prelude",

@@ -47,7 +47,7 @@ async fn a_backup_goes_through_pipes() -> Result {
             assert_eq!(memchr::memmem::find(backup, id), None, "{name} contains {id:?}");
         }
     }
-    Netabase::<Bank>::restore_from(std::io::Cursor::new(own), cluster.path("typed")).await?;
+    Netabase::<Bank>::restore_with(netabase::Restore::reader(std::io::Cursor::new(own)), cluster.path("typed")).await?;
     assert_eq!(start::<Bank>(&cluster.path("typed")).await?.count(Account::all()).await?, 14);
     let cut = restore(&cluster, &running[..running.len() - 1], "cut").await?;
     assert!(String::from_utf8(cut.stderr)?.contains("it ends early") && !cluster.path("cut").exists());

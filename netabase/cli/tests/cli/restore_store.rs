@@ -155,7 +155,7 @@ async fn a_later_program_migrates_the_backup_of_an_open_store() -> Result {
     assert_refused::<Shop>(&path, &dir, &path.display().to_string()).await;
 
     store.backup(&backup)?;
-    Netabase::<Shop>::restore_from(std::fs::File::open(backup)?, &dir).await?;
+    Netabase::<Shop>::restore_with(netabase::Restore::reader(std::fs::File::open(backup)?), &dir).await?;
     let nodes = start_two(&dir).await?;
     assert_eq!(nodes[1].query(Order::all()).await?, [Order { id: 1, fee: 5, ..order("a") }]);
     stop(nodes).await

@@ -60,7 +60,11 @@ impl Restore {
         Restore::of(RestoreSource::File(backup.as_ref().to_owned()))
     }
 
-    /// Reads this stream, as [`Netabase::restore_from`](crate::Netabase::restore_from) does.
+    /// Reads this stream, on a thread that may block. It may come from [`backup`](crate::Netabase::backup) or from
+    /// [`backup_to`](crate::Netabase::backup_to).
+    ///
+    /// The directory has a copy of the backup until the restore ends, so its disk needs that much more space. A reader that blocks delays
+    /// the end of a cancelled restore.
     pub fn reader(backup: impl Read + Send + 'static) -> Self {
         Restore::of(RestoreSource::Reader(Box::new(backup)))
     }

@@ -126,7 +126,7 @@ impl<S: Schema> Start<S> {
     /// - **Writes that were not acknowledged may be kept**, if this node had voted for them.
     /// - If the consensus log cannot be read, the writes since the last flush of the store are lost, too. A node with
     ///   little load flushes about once a minute. A busy node can lose about twice its
-    ///   [write buffer](crate::Tuning::write_buffer_bytes).
+    ///   write buffer, which is about an eighth of [`memory_bytes`](crate::Start::memory_bytes) and at most 64 MiB.
     ///
     /// [`Status::recovery`](crate::Status::recovery) and a warning in the log report the details.
     ///

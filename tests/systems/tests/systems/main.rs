@@ -114,7 +114,7 @@ async fn kill_each_voter(systems: [System<'_>; 3]) -> Result<Vec<Process>> {
         let stored = 30 * (killed + 1);
         for id in stored - 30..stored {
             // The first ones may meet an election.
-            writer.ask_until(&format!("put {id} {} 150000", id + 1), "done").await?;
+            writer.ask_until(&format!("put {id} {} 250000", id + 1), "done").await?;
         }
 
         let store = systems[killed].folder.join(names[killed]).join("store.redb");

@@ -63,7 +63,7 @@ pub struct Budget {
     bytes: usize,
     /// The files with records, which divide the cache.
     stores: usize,
-    /// What the program has set, instead of a share of the budget.
+    /// What a test has set, instead of a share of the budget.
     cache_bytes: Option<usize>,
     write_buffer_bytes: Option<usize>,
 }

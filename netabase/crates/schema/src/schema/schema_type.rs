@@ -17,10 +17,6 @@ pub trait Schema: Send + Sync + Sized + 'static {
     /// The key of any record of the schema.
     type Key;
 
-    /// The former name of [`LogEntry<Self>`](super::LogEntry).
-    #[deprecated(note = "use `LogEntry<S>`")]
-    type LogEntry;
-
     #[doc(hidden)]
     const __RECORDS: &'static [RecordVtable];
 
