@@ -8,8 +8,9 @@ use bytes::Bytes;
 use futures::future::Either;
 use serde::de::DeserializeOwned;
 
+use super::connection::{ConnectionState, CurrentMember};
 use super::failure::{ReadFailure, RequestFailure};
-use super::shared::{ConnectionState, CurrentMember, Shared};
+use super::shared::Shared;
 use crate::cluster::ErrorFactory;
 use crate::cluster::client_message::{FIRST_SYNC_PENDING, Request, ServerError, Welcome};
 use crate::cluster::rpc::{Head, Rpc, decode_answer};
@@ -64,7 +65,7 @@ impl Shared {
         if matches!(answer, Err(RequestFailure::ServerError(ServerError::SchemaMismatch { .. })))
             && record.is_some_and(|record| self.has_asked_for_version(record))
         {
-            self.leave(member);
+            self.connection().leave(member);
             return Err(RequestFailure::NotSent);
         }
         answer
@@ -95,7 +96,7 @@ impl Shared {
             let is_watch = matches!(request, Request::Watch(_));
             // These wait all the time, and so also behind large records.
             let is_long_poll = is_watch || matches!(request, Request::Scopes(_) | Request::Rest(_));
-            let answer = pin!(if is_long_poll || !self.submitter.patience.is_strict() {
+            let answer = pin!(if is_long_poll || !self.submitter().patience.is_strict() {
                 Either::Left(network.request_until_silent(member.peer, Channel::Client, payload, timeout))
             } else {
                 Either::Right(network.request(member.peer, Channel::Client, payload, timeout))
@@ -109,7 +110,7 @@ impl Shared {
                 unanswered.id.take();
                 answer
             }
-            () = self.left(member) => Err(RequestFailure::Lost),
+            () = self.connection().left(member) => Err(RequestFailure::Lost),
         };
         self.leave_if_failed(member, &answer);
         answer
@@ -122,9 +123,9 @@ impl Shared {
             ServerError::Elsewhere { .. } | ServerError::NotAClient | ServerError::InviteExpired,
         )) = answer
         {
-            self.leave(member);
+            self.connection().leave(member);
         } else if answer.is_err() && !self.network().is_connected(member.peer) {
-            self.leave(member);
+            self.connection().leave(member);
         }
     }
 
@@ -150,9 +151,9 @@ impl Shared {
         peer: libp2p::PeerId,
         silence_max: Duration,
     ) -> Result<Welcome, RequestFailure> {
-        let token = self.token.text();
+        let token = self.token().text();
         let welcome = self.ask_until_silent(peer, self.hello(token.clone()), silence_max).await?;
-        self.token.on_accepted(peer, &token);
+        self.token().on_accepted(peer, &token);
         Ok(welcome)
     }
 
@@ -171,20 +172,20 @@ impl Shared {
 
     /// Returns whether parts of a large message have crossed the link to the current member within this time.
     pub(super) fn is_transferring(&self, within: Duration) -> bool {
-        let connection = *self.connection.borrow();
+        let connection = self.connection().state();
         matches!(connection, ConnectionState::At(member) if self.network().has_moved_within(member.peer, within))
     }
 
     /// Sends a request that may be repeated, to one member after the other, until the call times out.
     pub(super) async fn read<R: Rpc>(&self, request: R) -> Result<R::Reply> {
-        self.read_within(self.timeout, request).await.map_err(|failure| self.read_error(failure))
+        self.read_within(self.timeout(), request).await.map_err(|failure| self.read_error(failure))
     }
 
     pub(super) async fn read_within<R: Rpc>(&self, timeout: Duration, request: R) -> Result<R::Reply, ReadFailure> {
-        let _turn = self.asks.acquire().await.map_err(|_| ReadFailure::Ended)?;
+        let _turn = self.permits().ask().await;
         let began = time::now();
         // An answer may take longer than the search for a member that gives one.
-        let deadline = began + self.timeout.min(timeout);
+        let deadline = began + self.timeout().min(timeout);
         let mut no_member = ReadFailure::NoMember;
         loop {
             let Ok(member) = self.member_until(deadline).await else {
@@ -215,8 +216,8 @@ impl Shared {
     pub(super) fn read_error(&self, failure: ReadFailure) -> Error {
         match failure {
             ReadFailure::Ended => self.end_error(),
-            ReadFailure::NoMember => self.submitter.no_quorum(),
-            ReadFailure::OutdatedMembers => match self.submitter.no_quorum() {
+            ReadFailure::NoMember => self.submitter().no_quorum(),
+            ReadFailure::OutdatedMembers => match self.submitter().no_quorum() {
                 Error::NoQuorum => Error::Network {
                     reason: format!(
                         "the members that answer do not have round {}, which this client has already seen: wait for the \
@@ -238,7 +239,7 @@ impl Shared {
                 ServerError::Elsewhere { .. } | ServerError::NotAClient | ServerError::InviteExpired,
             ) => true,
             RequestFailure::ServerError(ServerError::Behind) => {
-                self.leave(member);
+                self.connection().leave(member);
                 true
             }
             RequestFailure::ServerError(_) => false,

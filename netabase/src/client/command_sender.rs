@@ -15,15 +15,15 @@ use std::time::Duration;
 use libp2p::PeerId;
 use tokio::sync::{Notify, Semaphore};
 
-use super::SUBMITS_MAX;
 use super::ask::repeated_error;
+use super::connection::{ConnectionState, CurrentMember};
 use super::failure::RequestFailure;
-use super::shared::{ConnectionState, CurrentMember, Shared};
-use crate::cluster::client_message::{Close, CommandStatus, Outcomes, SETTLE_TIMEOUT, ServerError, Submit, Submitted};
+use super::permits::SUBMITS_MAX;
+use super::shared::Shared;
+use crate::cluster::client_message::{CommandStatus, Outcomes, SETTLE_TIMEOUT, ServerError, Submit, Submitted};
 use crate::cluster::{BatchDelay, CommandKey, OutgoingCommand};
 use crate::command::{BATCH_BYTES, COMMANDS_MAX, Command};
 use crate::machine::{CommandAnswer, WriteReply};
-use crate::sync::lock;
 use crate::tasks::time::Instant;
 use crate::tasks::{self, time};
 
@@ -31,8 +31,6 @@ use crate::tasks::{self, time};
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// One report of progress extends the timeouts by at most this time.
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
-/// How long a client that stops waits until a member has received its last request.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often to check for commands that must be sent again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -73,7 +71,7 @@ impl CommandSender {
 
     /// Runs until it is dropped.
     pub(super) async fn run(self: Rc<Self>) {
-        let mut connection = self.shared.connection.subscribe();
+        let mut connection = self.shared.connection().subscribe();
         loop {
             let now = *connection.borrow_and_update();
             let delay = self.delay();
@@ -82,28 +80,28 @@ impl CommandSender {
             {
                 tokio::select! {
                     biased;
-                    () = self.shared.token.accepted_by(member.peer) => {}
-                    () = self.shared.left(member) => continue,
+                    () = self.shared.token().accepted_by(member.peer) => {}
+                    () = self.shared.connection().left(member) => continue,
                 }
                 // A member that was only slow to greet still has the earlier requests.
                 if self.receiver.replace(Some(member.peer)) != Some(member.peer) {
                     self.not_before.set(None);
-                    self.shared.submitter.resend_all();
+                    self.shared.submitter().resend_all();
                 }
                 self.send(member);
             }
             if self.in_progress.get() > 0 && self.shared.is_transferring(SUBMIT_TIMEOUT) {
-                self.shared.submitter.patience.extend(Instant::now() + SUBMIT_TIMEOUT);
+                self.shared.submitter().patience.extend(Instant::now() + SUBMIT_TIMEOUT);
             }
-            let is_idle = self.shared.submitter.waiting() == 0;
+            let is_idle = self.shared.submitter().waiting() == 0;
             if !is_idle && now == ConnectionState::Looking {
                 self.shared.search_soon();
             }
-            let interval = if is_idle && self.shared.copy.get().is_some() { IDLE_INTERVAL } else { CHECK_INTERVAL };
+            let interval = if is_idle && self.shared.copy().is_some() { IDLE_INTERVAL } else { CHECK_INTERVAL };
             tokio::select! {
                 biased;
                 Ok(()) = connection.changed() => {}
-                () = self.shared.submitter.woken() => {}
+                () = self.shared.submitter().woken() => {}
                 () = self.returned.notified() => {}
                 () = time::sleep(delay.unwrap_or(interval)) => {}
             }
@@ -112,7 +110,7 @@ impl CommandSender {
 
     /// Returns how long the commands still wait for those of other callers.
     fn delay(&self) -> Option<Duration> {
-        let (now, callers, mut delay) = (Instant::now(), self.shared.submitter.waiting(), self.delay.borrow_mut());
+        let (now, callers, mut delay) = (Instant::now(), self.shared.submitter().waiting(), self.delay.borrow_mut());
         (callers > 0 && delay.delays(now, callers)).then(|| Some(delay.until()? - now))?
     }
 
@@ -122,7 +120,7 @@ impl CommandSender {
             return;
         }
         while self.in_progress.get() < SUBMITS_MAX {
-            let outgoing = self.shared.submitter.take(now, COMMANDS_MAX, BATCH_BYTES);
+            let outgoing = self.shared.submitter().take(now, COMMANDS_MAX, BATCH_BYTES);
             if outgoing.is_empty() {
                 return;
             }
@@ -131,12 +129,12 @@ impl CommandSender {
             tasks::spawn_local(async move {
                 let commands = outgoing.iter().map(|outgoing| outgoing.command.as_bytes().clone()).collect();
                 let request =
-                    Submit { commands, ended_leases: command_sender.shared.ended_leases.take_at(member.peer) };
+                    Submit { commands, ended_leases: command_sender.shared.ended_leases().take_at(member.peer) };
                 let mut answer = pin!(command_sender.shared.ask_until_silent(member.peer, request, SUBMIT_TIMEOUT));
                 let answered = tokio::select! {
                     biased;
                     answer = &mut answer => Some(answer),
-                    () = command_sender.shared.left(member) => None,
+                    () = command_sender.shared.connection().left(member) => None,
                 };
                 // Further requests need not wait for a member that was left. Its answer still counts: only it can prove
                 // that these commands did not happen.
@@ -146,7 +144,7 @@ impl CommandSender {
                     Some(answer) => answer,
                     None => answer.await,
                 };
-                let callers = command_sender.shared.submitter.waiting();
+                let callers = command_sender.shared.submitter().waiting();
                 command_sender.delay.borrow_mut().on_batch_done(Instant::now(), now.elapsed(), callers);
                 command_sender.await_outcomes(member, outgoing, answer).await;
             });
@@ -162,10 +160,10 @@ impl CommandSender {
     ) {
         let mut unsettled = self.on_answer(member, outgoing, answer);
         while let Some(Unsettled { ticket, outgoing }) = unsettled
-            && outgoing.iter().any(|command| self.shared.submitter.awaits(command))
+            && outgoing.iter().any(|command| self.shared.submitter().awaits(command))
         {
             let _question = self.questions.acquire().await;
-            let _ask = self.shared.asks.acquire().await;
+            let _ask = self.shared.permits().ask().await;
             let answer = self.shared.ask_until_silent(member.peer, Outcomes { ticket }, SUBMIT_TIMEOUT).await;
             // The member has taken the commands, so no refusal of this question shows that they did not happen.
             unsettled = self.on_answer(member, outgoing, answer.map_err(|_| RequestFailure::Lost));
@@ -180,7 +178,7 @@ impl CommandSender {
     ) -> Option<Unsettled> {
         self.shared.leave_if_failed(member, &answer);
         self.returned.notify_one();
-        let submitter = &self.shared.submitter;
+        let submitter = self.shared.submitter();
         match answer {
             Ok(submitted) if submitted.settled.len() == outgoing.len() => {
                 return self.on_settled(member, &outgoing, submitted);
@@ -191,12 +189,12 @@ impl CommandSender {
                 submitter.requeue(&outgoing);
                 self.pause();
                 if let Some(error) =
-                    lock(&self.shared.full_members).on_failure(member.peer, member.connection_number, &failure)
+                    self.shared.full_members().on_failure(member.peer, member.connection_number, &failure)
                 {
                     submitter.fail_unproposed_with(&error);
                 }
                 if let RequestFailure::ServerError(ServerError::NotAuthorized { .. }) = failure {
-                    self.shared.submitter.set_unavailable_error(Some(repeated_error(failure)));
+                    self.shared.submitter().set_unavailable_error(Some(repeated_error(failure)));
                     submitter.fail_unproposed();
                 }
             }
@@ -217,7 +215,7 @@ impl CommandSender {
             let reply = match settled {
                 CommandStatus::Opened(session) => {
                     if let Some(CommandKey::Opening(nonce)) = name(outgoing) {
-                        *lock(&self.shared.session_member) = Some(member.peer);
+                        self.shared.farewell().on_session_opened(member.peer);
                         answers.push(CommandAnswer::Opened { nonce, session });
                     }
                     continue;
@@ -233,9 +231,9 @@ impl CommandSender {
                 CommandStatus::TooFarAhead => WriteReply::TooFarAhead,
                 CommandStatus::NotTaken | CommandStatus::NoQuorum => {
                     if settled == CommandStatus::NoQuorum {
-                        self.shared.leader_missing.notify_one();
+                        self.shared.connection().on_leader_missing();
                     }
-                    self.shared.submitter.requeue(std::slice::from_ref(outgoing));
+                    self.shared.submitter().requeue(std::slice::from_ref(outgoing));
                     self.pause();
                     continue;
                 }
@@ -244,13 +242,13 @@ impl CommandSender {
                     continue;
                 }
                 CommandStatus::Waiting { ticket } => {
-                    self.shared.submitter.patience.pause(Instant::now() + SETTLE_TIMEOUT);
+                    self.shared.submitter().patience.pause(Instant::now() + SETTLE_TIMEOUT);
                     unsettled.get_or_insert(Unsettled { ticket, outgoing: Vec::new() }).outgoing.push(outgoing.clone());
                     continue;
                 }
                 CommandStatus::InProgress { ticket, patience_ms } => {
                     self.shared
-                        .submitter
+                        .submitter()
                         .patience
                         .extend(Instant::now() + PATIENCE_MAX.min(Duration::from_millis(patience_ms.into())));
                     unsettled.get_or_insert(Unsettled { ticket, outgoing: Vec::new() }).outgoing.push(outgoing.clone());
@@ -261,28 +259,20 @@ impl CommandSender {
                 answers.push(CommandAnswer::Write { session, number, reply });
             }
         }
-        self.shared.submitter.on_answers(answers);
+        self.shared.submitter().on_answers(answers);
         unsettled
     }
 
     /// Another member has got these commands already when the client changed to it.
     fn resend(&self, member: CurrentMember, outgoing: &[OutgoingCommand]) {
         if self.receiver.get() == Some(member.peer) {
-            self.shared.submitter.resend(outgoing);
+            self.shared.submitter().resend(outgoing);
             self.pause();
         }
     }
 
     fn pause(&self) {
         self.not_before.set(Some(Instant::now() + PAUSE));
-    }
-}
-
-impl Shared {
-    /// Ends the session of a client that stops. Otherwise the cluster keeps it until newer ones replace it.
-    pub(super) async fn close_session(&self) {
-        let Some(member) = lock(&self.session_member).take() else { return };
-        let _ = self.ask_peer(member, Close {}, None, CLOSE_TIMEOUT).await;
     }
 }
 

@@ -230,7 +230,7 @@ impl CopyFiles {
 
     /// Opens the records, and starts to exchange them with the members.
     pub(super) fn open_records(self, client: &Arc<Shared>) -> Result<Arc<EventualStore>> {
-        let mut catalog = client.catalog.only_eventual()?.ok_or_else(|| Error::Configuration {
+        let mut catalog = client.catalog().only_eventual()?.ok_or_else(|| Error::Configuration {
             option: "data_dir",
             reason: "the schema has no record with `consistency = \"eventual\"`, so a client has nothing to store: remove it"
                 .into(),
@@ -251,12 +251,12 @@ impl CopyFiles {
             history: PruningRule::HISTORY,
             observer: None,
             history_room: crate::storage::SharedRoom::default(),
-            memory: client.submitter.memory.clone(),
+            memory: client.submitter().memory.clone(),
             #[cfg(feature = "native")]
             disk: self.disk,
             network: client.network(),
             peers: if self.is_scoped { Peers::all() } else { Peers::of_full_copy() },
-            event_bus: Arc::clone(&client.event_bus) as _,
+            event_bus: Arc::clone(client.event_bus()) as _,
         };
         let is_scoped = self.is_scoped;
         let store = if is_scoped {

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use libp2p::{Multiaddr, PeerId};
 
 use super::ask::into_error;
+use super::connection::{ConnectionState, CurrentMember};
 use super::failure::RequestFailure;
-use super::shared::{ConnectionState, CurrentMember, Shared};
+use super::shared::Shared;
 use crate::cluster::Invite;
 use crate::cluster::client_message::{Scopes, ServerError};
 use crate::error::{Error, Result};
@@ -16,7 +17,6 @@ use crate::eventual::MemberLink;
 use crate::level::Level;
 use crate::network::{AddressError, ClusterId, DialFailure, PeerConnection, Reach};
 use crate::schema::RecordId;
-use crate::sync::lock;
 use crate::tasks::time;
 
 /// How long a member may be silent before it answers.
@@ -42,11 +42,11 @@ impl MemberLink for DeviceLink {
     }
 
     fn has_member(&self) -> bool {
-        matches!(*self.0.connection.borrow(), ConnectionState::At(_))
+        matches!(self.0.connection().state(), ConnectionState::At(_))
     }
 
     async fn left(&self, member: CurrentMember) {
-        self.0.left(member).await;
+        self.0.connection().left(member).await;
     }
 
     fn cluster(&self) -> ClusterId {
@@ -90,12 +90,12 @@ impl Shared {
         let target = self.target();
         let expired = target.shared_until_ms.and_then(|until_ms| Invite::check_expiry_now(until_ms).err());
         let replaced = || self.sign_of_other_cluster().map(|reason| Error::Network { reason });
-        expired.or_else(|| self.submitter.unavailable_error()).or_else(replaced)
+        expired.or_else(|| self.submitter().unavailable_error()).or_else(replaced)
     }
 
     /// Returns the cause and the remedy if the nodes at the addresses of the members treat this client as a stranger.
     pub(super) fn sign_of_other_cluster(&self) -> Option<String> {
-        let is_closed = lock(&self.closed_connections).is_suspicious(time::now(), self.target().members.len());
+        let is_closed = self.closed_connections().is_suspicious(time::now(), self.target().members.len());
         if is_closed {
             let reason = "the members close the connections of this client, so its invite was revoked, or the cluster was restored, \
                           was replaced or was recovered: use a new invite";

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use super::connection::CurrentMember;
 use super::failure::RequestFailure;
-use super::shared::{CurrentMember, Shared};
+use super::shared::Shared;
 use crate::cluster::client_message::{ServerError, TokenHash, Watch, Watched};
 use crate::event::Start;
 use crate::network::ClusterId;
@@ -119,7 +120,7 @@ impl KeyCheck {
     ) -> Result<Option<Watched>, RequestFailure> {
         let wait_ms = if matches!(start, Start::Now | Start::At(_)) { 0 } else { CURRENT_WAIT_MS };
         let request = Watch { plan: Plan::all(self.record), log, start, wait_ms, follower: None };
-        match shared.ask_unchanged(member, request, shared.timeout).await {
+        match shared.ask_unchanged(member, request, shared.timeout()).await {
             Ok(watched) => Ok(Some(watched).filter(|it| it.lagged.is_none() && log.is_none_or(|log| log == it.log))),
             Err(RequestFailure::ServerError(ServerError::Compacted { .. })) => Ok(None),
             Err(failure) => Err(failure),

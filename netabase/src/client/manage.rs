@@ -15,7 +15,6 @@ use crate::network::{Channel, Network};
 use crate::read::ReadKind as _;
 use crate::read::execute::HistoryStart;
 use crate::schema::{Plan, RecordId};
-use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// How long a node may take to report its health.
@@ -42,14 +41,16 @@ impl Shared {
 
     pub(crate) async fn history_start_at(&self, member: PeerId, record: RecordId) -> Result<u64> {
         let request = Execute { source: Source::Newest, plan: Plan::all(record), read: HistoryStart {}.into() };
-        HistoryStart::output(ask_node(&self.network(), member, request, self.timeout).await.map_err(into_error)?.result)
+        HistoryStart::output(
+            ask_node(&self.network(), member, request, self.timeout()).await.map_err(into_error)?.result,
+        )
     }
 
     /// Ends the backup of this client. Its thread waits for the answer before it ends.
     pub(crate) fn end_backup(&self, member: PeerId) {
         let payload = Request::from(Release { leases: vec![BACKUP_LEASE] }).encode(Head::default());
-        let answer = self.network().request(member, Channel::Client, payload, self.timeout);
-        *lock(&self.backup_release) = Some(Box::pin(async { drop(answer.await) }));
+        let answer = self.network().request(member, Channel::Client, payload, self.timeout());
+        self.farewell().on_backup_released(Box::pin(async { drop(answer.await) }));
     }
 
     /// Sends a request to this member, once.

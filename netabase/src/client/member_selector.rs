@@ -16,10 +16,11 @@ use tokio::sync::mpsc;
 
 use super::ClientTarget;
 use super::ask::repeated_error;
+use super::connection::{ConnectionState, CurrentMember};
 use super::copy::KnownCluster;
 use super::failure::RequestFailure;
 use super::link::{Link, Renewal};
-use super::shared::{ConnectionState, CurrentMember, Shared};
+use super::shared::Shared;
 use super::stranger::Stranger;
 use crate::cluster::client_message::{LOGIN_FAILED, ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, Invite, MembersFile, NetworkSource};
@@ -29,7 +30,6 @@ use crate::error::Error;
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
 use crate::schema::RecordId;
-use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 use crate::{entropy, tasks};
 
@@ -126,7 +126,7 @@ impl MemberSelector {
             &identity,
             ClientTarget::of(earlier.cluster, known, &invite),
             source,
-            self.shared.copy.get().is_some(),
+            self.shared.copy().is_some(),
         )
         .await?;
 
@@ -144,18 +144,18 @@ impl MemberSelector {
         // The members have refused only the earlier invite.
         self.refusals = None;
         self.stranger = Stranger::No;
-        lock(&self.shared.closed_connections).clear();
-        self.shared.submitter.set_unavailable_error(None);
-        self.shared.submitter.set_stall_error(None);
-        self.shared.change_state(&[ConnectionState::Refused], ConnectionState::Looking);
+        self.shared.closed_connections().clear();
+        self.shared.submitter().set_unavailable_error(None);
+        self.shared.submitter().set_stall_error(None);
+        self.shared.connection().change(&[ConnectionState::Refused], ConnectionState::Looking);
         Ok(())
     }
 
     fn leave_current(&self) {
-        let connection = *self.shared.connection.borrow();
+        let connection = self.shared.connection().state();
         if let ConnectionState::At(member) = connection {
-            self.shared.leave(member);
-            self.shared.event_bus.publish(&Event::Disconnected { peer: member.peer });
+            self.shared.connection().leave(member);
+            self.shared.event_bus().publish(&Event::Disconnected { peer: member.peer });
         }
     }
 
@@ -163,16 +163,16 @@ impl MemberSelector {
         let mut pause = PAUSE_MIN;
         let mut refused_since: Option<Instant> = None;
         loop {
-            let token = self.shared.token.hash();
+            let token = self.shared.token().hash();
             self.is_refused = false;
             match self.find_for_all_or_scopes().await {
                 Some((peer, welcome)) => {
                     (pause, self.refusals) = (PAUSE_MIN, None);
                     self.stranger = Stranger::No;
                     refused_since = None;
-                    self.shared.event_bus.publish(&Event::Connected { peer });
+                    self.shared.event_bus().publish(&Event::Connected { peer });
                     self.use_member(peer, welcome).await;
-                    self.shared.event_bus.publish(&Event::Disconnected { peer });
+                    self.shared.event_bus().publish(&Event::Disconnected { peer });
                     self.shared.end_limit_to_scopes();
                     self.move_to_end(peer);
                     self.last_used = Some(peer);
@@ -196,13 +196,13 @@ impl MemberSelector {
                     let is_connection = |event: &NetworkEvent| matches!(event, NetworkEvent::Connected(_));
                     tokio::select! {
                         biased;
-                        () = shared.token.replaced(token) => refused_since = None,
+                        () = shared.token().replaced(token) => refused_since = None,
                         () = rest => {}
                         open = wait_for_event(&mut self.events, is_connection) => {
                             if !open {
                                 return;
                             }
-                            lock(&self.shared.closed_connections).on_connection(Instant::now());
+                            self.shared.closed_connections().on_connection(Instant::now());
                             refused_since = None;
                         }
                     }
@@ -243,7 +243,7 @@ impl MemberSelector {
             let began = Instant::now();
             match self.greet(peer).await {
                 Ok(welcome) => {
-                    let Some(vtable) = with_other_consistency(&self.shared.catalog, &welcome.consistencies()) else {
+                    let Some(vtable) = with_other_consistency(self.shared.catalog(), &welcome.consistencies()) else {
                         return Some((peer, welcome));
                     };
                     tracing::warn!(%peer, error = %other_consistency(vtable), "a member is incompatible with this client");
@@ -253,7 +253,7 @@ impl MemberSelector {
                 Err(RequestFailure::Lost) => has_timed_out |= began.elapsed() >= self.hello_timeout,
                 Err(RequestFailure::ServerError(ServerError::Elsewhere { reason })) if reason == LOGIN_FAILED => {
                     let error = move || Error::Network { reason: reason.clone() };
-                    self.shared.submitter.set_unavailable_error(Some(Arc::new(error)));
+                    self.shared.submitter().set_unavailable_error(Some(Arc::new(error)));
                 }
                 Err(RequestFailure::NotSent | RequestFailure::ServerError(ServerError::Elsewhere { .. })) => {}
                 Err(failure) => {
@@ -269,7 +269,7 @@ impl MemberSelector {
                     if failure.is_permanent() {
                         self.on_permanent_refusal(peer, repeated_error(failure));
                     } else {
-                        self.shared.submitter.set_unavailable_error(Some(repeated_error(failure)));
+                        self.shared.submitter().set_unavailable_error(Some(repeated_error(failure)));
                     }
                     if removed {
                         self.shared.close();
@@ -294,14 +294,14 @@ impl MemberSelector {
     }
 
     fn on_permanent_refusal(&mut self, peer: PeerId, error: ErrorFactory) {
-        self.shared.submitter.set_unavailable_error(Some(Arc::clone(&error)));
+        self.shared.submitter().set_unavailable_error(Some(Arc::clone(&error)));
         let first = || Refusals { since: Instant::now(), members: HashSet::default(), error };
         self.refusals.get_or_insert_with(first).members.insert(peer);
     }
 
     fn refuse_calls_if_refused(&self) {
         let Some(Refusals { since, members, error }) = &self.refusals else { return };
-        if self.members.iter().all(|peer| members.contains(peer)) || since.elapsed() >= self.shared.timeout {
+        if self.members.iter().all(|peer| members.contains(peer)) || since.elapsed() >= self.shared.timeout() {
             self.shared.refuse_calls(Arc::clone(error));
         }
     }
@@ -314,7 +314,9 @@ impl MemberSelector {
         self.shared.on_welcome(&welcome);
         self.follow(&welcome);
         self.shared.wake_copy();
-        self.shared.change_state(&[ConnectionState::Looking, ConnectionState::Refused], ConnectionState::At(member));
+        self.shared
+            .connection()
+            .change(&[ConnectionState::Looking, ConnectionState::Refused], ConnectionState::At(member));
         let shared = Arc::clone(&self.shared);
         let (mut leaderless, mut delayed) = (0, welcome.delayed_requests);
         let is_disconnection =
@@ -322,22 +324,22 @@ impl MemberSelector {
         loop {
             let has_refused_commands = tokio::select! {
                 biased;
-                () = shared.left(member) => return,
+                () = shared.connection().left(member) => return,
                 _ = wait_for_event(&mut self.events, is_disconnection) => {
-                    shared.leave(member);
+                    shared.connection().leave(member);
                     continue;
                 }
-                () = shared.leader_missing.notified() => true,
-                () = shared.token.new_for(peer) => false,
+                () = shared.connection().leader_missing() => true,
+                () = shared.token().new_for(peer) => false,
                 () = shared.next_greeting(member, &welcome, self.hello_timeout) => false,
             };
             let answer = tokio::select! {
                 biased;
-                () = shared.left(member) => return,
+                () = shared.connection().left(member) => return,
                 answer = self.greet(peer) => answer,
             };
             let Ok(answer) = answer else {
-                shared.leave(member);
+                shared.connection().leave(member);
                 continue;
             };
             welcome = answer;
@@ -347,14 +349,14 @@ impl MemberSelector {
                 welcome.delayed_requests.saturating_sub(std::mem::replace(&mut delayed, welcome.delayed_requests));
             if requests > 0 {
                 tracing::warn!(%peer, requests, "the member delays requests, because this client sends too many");
-                shared.event_bus.publish(&Event::SlowedDown { requests });
+                shared.event_bus().publish(&Event::SlowedDown { requests });
             }
             leaderless = if welcome.leader.is_none() { leaderless + 1 } else { 0 };
             if leaderless >= LEADERLESS_MAX || (leaderless > 0 && has_refused_commands) {
                 if self.prefer_member_with_leader(peer).await {
-                    shared.leave(member);
+                    shared.connection().leave(member);
                 } else if has_refused_commands {
-                    shared.submitter.fail_unproposed();
+                    shared.submitter().fail_unproposed();
                 }
             }
         }
@@ -378,7 +380,7 @@ impl MemberSelector {
     /// Updates the leader and the list of members.
     fn follow(&mut self, welcome: &Welcome) {
         if std::mem::replace(&mut self.leader, welcome.leader) != welcome.leader {
-            self.shared.event_bus.publish(&Event::LeaderChanged { leader: welcome.leader });
+            self.shared.event_bus().publish(&Event::LeaderChanged { leader: welcome.leader });
         }
         // A write of a device may have waited for this switch.
         if !self.known_versions.is_empty() && welcome.active != self.known_versions {
@@ -394,7 +396,7 @@ impl MemberSelector {
                 file.store(&members);
             }
             self.shared.network().set_allowed_peers(members, &RestrictedPeers::default());
-            if let Some(copy) = self.shared.copy.get() {
+            if let Some(copy) = self.shared.copy() {
                 tasks::spawn_local(KnownCluster::of(self.shared.target().cluster, welcome).store_in(Arc::clone(copy)));
             }
         }
@@ -407,7 +409,7 @@ impl MemberSelector {
                 self.members.push(*peer);
             }
         }
-        lock(&self.shared.members).clone_from(&self.members);
+        self.shared.connection().set_members(self.members.clone());
     }
 
     /// Returns a member with its addresses. If the current member has none for it, returns those from the time of

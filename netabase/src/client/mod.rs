@@ -21,11 +21,13 @@
 mod ask;
 mod closed_connections;
 mod command_sender;
+mod connection;
 mod copy;
 mod device_link;
 mod ended_leases;
 mod erase;
 mod failure;
+mod farewell;
 mod full_members;
 mod get_sender;
 mod key_check;
@@ -36,6 +38,7 @@ mod member_selector;
 pub(crate) mod nesting;
 mod older_member;
 mod own_marks;
+mod permits;
 mod read;
 mod removal;
 mod rest;
@@ -66,7 +69,6 @@ pub(crate) use self::thread::unreachable_members;
 pub(crate) use self::thread::{Client, ClientParts, no_shared_invite};
 pub(crate) use self::watch::Watch;
 use crate::cluster::Invite;
-use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, LEASES_MAX, REQUESTS_MAX, WRITES_MAX};
 use crate::network::ClusterId;
 
 /// The cluster to connect to.
@@ -91,23 +93,3 @@ impl ClientTarget {
         }
     }
 }
-
-/// How many reads, steps of transactions and counts may wait for an answer. Further ones wait here.
-const ASKS_MAX: usize = 160;
-/// The most watches of one client. Each has a request that waits at the member.
-pub(crate) const WATCHES_MAX: usize = 256;
-/// How many requests with commands may be in progress. Meanwhile, further commands are collected for the next one.
-const SUBMITS_MAX: usize = 8;
-/// How many transactions may run, and how many read snapshots may be held, at a time. Nested transactions do not count.
-const RUNS_MAX: usize = 40;
-const READ_SNAPSHOTS_MAX: usize = 8;
-
-const _: () = assert!(
-    ASKS_MAX + WATCHES_MAX + SUBMITS_MAX + WRITES_MAX + 8 < REQUESTS_MAX,
-    "the client server accepts all of them"
-);
-const _: () = assert!(RUNS_MAX + READ_SNAPSHOTS_MAX < LEASES_MAX, "the client server grants all leases");
-const _: () = assert!(
-    crate::cluster::OUTSTANDING_MAX * 2 <= COMMANDS_IN_PROGRESS_MAX,
-    "the client server accepts each command twice"
-);

@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
+use super::connection::CurrentMember;
 use super::failure::RequestFailure;
 use super::key_check::KeyCheck;
-use super::shared::{CurrentMember, Shared};
+use super::shared::Shared;
 use crate::cluster::client_message::{NewestVersion, Request, ServerError, Watch};
 use crate::collections::SortedMap;
 use crate::error::{Error, Result};
@@ -98,14 +99,14 @@ impl Shared {
 
     /// Returns the record type and the version in which the member stores it, if the plan has a later version.
     fn newer_than_stored(&self, plan: &Plan) -> Option<(&'static RecordVtable, u8)> {
-        let ours = self.catalog.record(plan.record).filter(|ours| ours.before.is_some())?;
+        let ours = self.catalog().record(plan.record).filter(|ours| ours.before.is_some())?;
         let stored = self.stored_version(plan.record)?;
         (stored < plan.version?).then_some((ours, stored))
     }
 
     /// Returns whether plans for this record type may rest on an earlier answer of a member.
     pub(super) fn has_asked_for_version(&self, record: RecordId) -> bool {
-        lock(&self.older_members.versions).get(&record).is_some()
+        lock(&self.older_members().versions).get(&record).is_some()
     }
 
     /// Returns `None` if the member has this client's version.
@@ -123,7 +124,7 @@ impl Shared {
             self.translate(member, request, plan, ours, version).await.map(Some)
         };
 
-        let known = lock(&self.older_members.versions).get(&plan.record).copied();
+        let known = lock(&self.older_members().versions).get(&plan.record).copied();
         if let Some((_, version)) = known.filter(|(asked, _)| *asked == member) {
             match for_version(version).await {
                 // The member may have restarted with a newer program, too quickly for this client to leave it.
@@ -132,8 +133,8 @@ impl Shared {
             }
         }
 
-        let version = self.ask_unchanged(member, NewestVersion { record: plan.record }, self.timeout).await?;
-        lock(&self.older_members.versions).insert(plan.record, (member, version));
+        let version = self.ask_unchanged(member, NewestVersion { record: plan.record }, self.timeout()).await?;
+        lock(&self.older_members().versions).insert(plan.record, (member, version));
         for_version(version).await
     }
 
@@ -179,7 +180,7 @@ impl Shared {
 
     fn key_check(&self, record: RecordId, ours: &'static RecordVtable, version: u8) -> Arc<KeyCheck> {
         let new = || Arc::new(KeyCheck::new(record, ours, version));
-        Arc::clone(lock(&self.older_members.key_checks).get_or_insert_with((record, version), new))
+        Arc::clone(lock(&self.older_members().key_checks).get_or_insert_with((record, version), new))
     }
 }
 

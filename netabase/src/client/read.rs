@@ -7,9 +7,10 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::ask::into_error;
+use super::connection::CurrentMember;
 use super::failure::{ReadFailure, RequestFailure};
 use super::older_member::{SCANNED_RECORDS_MAX, select_among};
-use super::shared::{CurrentMember, PendingGet, Shared};
+use super::shared::{PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
     Confirm, Execute, FindRecorded, Get, LaterFields, LeaseRef, Load, PageWithTargets, Release, Request, ServerError,
@@ -51,9 +52,7 @@ impl MemberReader {
     pub(crate) async fn get(&self, record: RecordId, key: Vec<u8>) -> Result<Option<Bytes>> {
         let (value, answer) = oneshot::channel();
         let get = PendingGet { record, key: key.into(), value };
-        let queues = &self.shared.gets;
-        let queue = if self.linearizable { &queues.linearizable } else { &queues.local };
-        queue.send(get).await.map_err(|_| self.shared.end_error())?;
+        self.shared.get_queue(self.linearizable).send(get).await.map_err(|_| self.shared.end_error())?;
         let value = answer.await.unwrap_or(Err(ReadFailure::Ended));
         value.map_err(|failure| self.shared.read_error(failure))
     }
@@ -77,7 +76,7 @@ impl MemberReader {
         record: RecordId,
         keys: &[Bytes],
     ) -> Result<Vec<Option<Bytes>>, ReadFailure> {
-        let read = || self.shared.read_within(self.shared.timeout, self.shared.get_of(self.source(), record, keys));
+        let read = || self.shared.read_within(self.shared.timeout(), self.shared.get_of(self.source(), record, keys));
         let read_again = async {
             time::sleep(GET_AGAIN).await;
             while self.shared.is_transferring(GET_AGAIN) {
@@ -135,7 +134,7 @@ impl MemberReader {
 
     async fn execute_at_member(&self, plan: &Plan, read: &Read) -> Result<Found> {
         plan.check_parts()?;
-        let timeout = if matches!(read, Read::Values(_)) { self.shared.timeout } else { LONG_TIMEOUT };
+        let timeout = if matches!(read, Read::Values(_)) { self.shared.timeout() } else { LONG_TIMEOUT };
         let request = Execute { source: self.source(), plan: plan.clone(), read: read.clone() };
         let found =
             self.shared.read_within(timeout, request).await.map_err(|failure| self.shared.read_error(failure))?;
@@ -195,7 +194,7 @@ impl Shared {
 
     /// Returns the status of the member.
     pub(crate) async fn greet(&self) -> Result<Welcome> {
-        self.read(self.hello(self.token.text())).await
+        self.read(self.hello(self.token().text())).await
     }
 
     /// Returns the recorded outcome of a call with a request id; `None` if the call has not run yet.
@@ -224,9 +223,9 @@ impl Shared {
     where
         Fut: Future<Output = Result<T, RequestFailure>>,
     {
-        let _turn = self.read_snapshots.acquire().await.map_err(|_| Error::ShutDown)?;
+        let _turn = self.permits().read_snapshot().await;
         for _ in 0..SNAPSHOT_RETRIES_MAX {
-            let deadline = time::now() + self.timeout;
+            let deadline = time::now() + self.timeout();
             let member = self.member_until(deadline).await?;
             match read(ReadSnapshot::new(Arc::clone(self), member)).await {
                 Ok(all) => return Ok(all),
@@ -275,7 +274,7 @@ impl ReadSnapshot {
         while let Some(rest) = keys.get(all.len()..).filter(|rest| !rest.is_empty()) {
             let source = self.source();
             let request = self.shared.get_of(source, record, first_keys(rest));
-            let values = self.shared.see(self.shared.ask(self.member, request, self.shared.timeout).await?);
+            let values = self.shared.see(self.shared.ask(self.member, request, self.shared.timeout()).await?);
             if values.is_empty() {
                 return Err(RequestFailure::Lost);
             }
@@ -289,7 +288,7 @@ impl ReadSnapshot {
         let mut all = Vec::new();
         loop {
             let request = Execute { source: self.source(), plan: plan.clone(), read: Values {}.into() };
-            let found = self.shared.see(self.shared.ask(self.member, request, self.shared.timeout).await?);
+            let found = self.shared.see(self.shared.ask(self.member, request, self.shared.timeout()).await?);
             let page = Values::output(found).map_err(|_| RequestFailure::Lost)?;
 
             let rest = page.rest_of(plan);
@@ -313,14 +312,14 @@ impl Drop for ReadSnapshot {
 
 impl Shared {
     fn get_of(&self, source: Source, record: RecordId, keys: &[Bytes]) -> Get {
-        let as_written = self.catalog.record(record).is_some_and(|vtable| vtable.has_retired_fields);
+        let as_written = self.catalog().record(record).is_some_and(|vtable| vtable.has_retired_fields);
         Get { source, record, keys: keys.to_vec(), as_written }
     }
 
     /// Ends a lease or a cancellable request at the member. Does not wait for the answer.
     pub(super) fn release(&self, member: libp2p::PeerId, id: u64) {
         let payload = Request::from(Release { leases: vec![id] }).encode(Head::default());
-        drop(self.network().request(member, Channel::Client, payload, self.timeout));
+        drop(self.network().request(member, Channel::Client, payload, self.timeout()));
     }
 }
 

@@ -3,7 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use super::shared::{CurrentMember, Shared};
+use super::connection::CurrentMember;
+use super::shared::Shared;
 use crate::cluster::client_message::{Request, Rest, Welcome};
 use crate::tasks::time::{self, Instant};
 
@@ -17,7 +18,7 @@ const REFUSED_REST_MAX: Duration = Duration::from_secs(30);
 impl Shared {
     /// `patience` is how long an answer may take.
     pub(super) async fn next_greeting(&self, member: CurrentMember, last: &Welcome, patience: Duration) {
-        if self.copy.get().is_none() || last.leader.is_none() {
+        if self.copy().is_none() || last.leader.is_none() {
             return time::sleep(HELLO_EVERY).await;
         }
 
@@ -27,7 +28,7 @@ impl Shared {
             let request = Rest { news, wait_ms: wait.as_millis() as u32 };
             let has_news = tokio::select! {
                 biased;
-                () = self.request_is_late.notified() => return,
+                () = self.connection().late_request() => return,
                 has_news = self.ask_unchanged(member, request, wait + patience) => has_news,
             };
             if has_news != Ok(false) {
@@ -38,9 +39,9 @@ impl Shared {
 
     /// Waits longer and longer while the members refuse a copy, unless a call needs one of them.
     pub(super) async fn rest_while_refused(&self, since: Instant) {
-        if self.copy.get().is_some() {
+        if self.copy().is_some() {
             let wait = (since.elapsed() / REST_PARTS).min(REFUSED_REST_MAX);
-            let _ = time::timeout(wait, self.member_needed.notified()).await;
+            let _ = time::timeout(wait, self.connection().member_needed()).await;
         }
     }
 
@@ -48,10 +49,10 @@ impl Shared {
     pub(super) async fn expect<T>(&self, request: &Request, answer: impl Future<Output = T>) -> T {
         let is_prompt = !matches!(request, Request::Hello(_));
         let mut answer = pin!(answer);
-        while is_prompt && self.copy.get().is_some() {
+        while is_prompt && self.copy().is_some() {
             match time::timeout(HELLO_EVERY, &mut answer).await {
                 Ok(answer) => return answer,
-                Err(_) => self.request_is_late.notify_waiters(),
+                Err(_) => self.connection().on_late_request(),
             }
         }
         answer.await

@@ -101,15 +101,11 @@ struct KeptWrite {
 
 impl Run {
     pub(crate) async fn begin(shared: Arc<Shared>, earlier_runs: Arc<Mutex<EarlierRuns>>) -> Result<Run> {
-        let place = if is_nested() {
-            None
-        } else {
-            Some(Arc::clone(&shared.runs).acquire_owned().await.map_err(|_| Error::ShutDown)?)
-        };
+        let place = if is_nested() { None } else { Some(shared.permits().run().await) };
         if shared.has_ended() {
             return Err(shared.end_error());
         }
-        let known_values = KnownValues::new(shared.submitter.memory.budget().bytes_of(Part::Queries));
+        let known_values = KnownValues::new(shared.submitter().memory.budget().bytes_of(Part::Queries));
         Ok(Run {
             seen_round: shared.seen(),
             began: time::now(),
@@ -138,7 +134,7 @@ impl Run {
         let mut state = lock(&self.state);
         (state.over, state.place) = (true, None);
         let holder = self.sent_writes.try_lock().ok().and_then(|mut sent_writes| sent_writes.member.take());
-        if let Some(member) = holder.map(|member| member.peer).or_else(|| self.shared.ended_leases.take(self.id)) {
+        if let Some(member) = holder.map(|member| member.peer).or_else(|| self.shared.ended_leases().take(self.id)) {
             self.shared.release(member, self.id);
         }
     }
@@ -147,7 +143,7 @@ impl Run {
     pub(crate) fn write(&self, write: Write) -> Result<()> {
         let mut state = lock(&self.state);
         state.check_running()?;
-        let catalog = &self.shared.catalog;
+        let catalog = self.shared.catalog();
         let refusal = lock(&self.earlier_runs).refusals.of(state.writes.len(), &write, &mut state.write_names, catalog);
 
         let kept = KeptWrite { key: write.key(catalog), write, predicted: refusal.clone() };
@@ -259,7 +255,7 @@ impl Run {
             return None;
         }
 
-        self.shared.ended_leases.add(sent_writes.member.take()?.peer, self.id);
+        self.shared.ended_leases().add(sent_writes.member.take()?.peer, self.id);
         state.place = None;
         Some(reads)
     }
@@ -271,7 +267,7 @@ impl Run {
         let mut sent_writes = self.sent_writes.lock().await;
         lock(&self.state).check_running()?;
         let is_expectable = self.note_for_next_run(&read.wanted);
-        if let Some(found) = lock(&self.state).answer_to(&read, &self.shared.catalog) {
+        if let Some(found) = lock(&self.state).answer_to(&read, self.shared.catalog()) {
             return Ok(found);
         }
 
@@ -312,7 +308,7 @@ impl Run {
     fn note_for_next_run(&self, wanted: &Wanted) -> bool {
         let Wanted::Values { record, keys } = wanted else { return false };
         // With rules or an expiry, the writes of the run can change whether it gets a record.
-        if self.shared.may_have_rules() || self.shared.catalog.record(*record).is_none_or(RecordVtable::expires) {
+        if self.shared.may_have_rules() || self.shared.catalog().record(*record).is_none_or(RecordVtable::expires) {
             return false;
         }
 

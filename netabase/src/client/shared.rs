@@ -1,24 +1,26 @@
 //! The state that the handle and the client's thread share: the current member, and what the client has seen.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use libp2p::PeerId;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
+use super::ClientTarget;
 use super::closed_connections::ClosedConnections;
+use super::connection::{Connection, ConnectionState, CurrentMember};
 use super::copy::KnownCluster;
 use super::ended_leases::EndedLeases;
 use super::failure::ReadFailure;
+use super::farewell::Farewell;
+use super::full_members::FullMembers;
 use super::link::Link;
 use super::older_member::OlderMembers;
 use super::own_marks::OwnMarks;
+use super::permits::Permits;
 use super::token::Token;
 use super::write_slots::WriteSlots;
-use super::{ASKS_MAX, ClientTarget, READ_SNAPSHOTS_MAX, RUNS_MAX, WATCHES_MAX};
 use crate::cluster::client_message::{AtRound, Hello, Permission, TokenHash, Welcome};
 use crate::cluster::{ErrorFactory, Event, Round, Submitter};
 use crate::collections::SortedMap;
@@ -31,72 +33,45 @@ use crate::schema::{Catalog, RecordId};
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
-/// The member that the client uses, until the client leaves it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CurrentMember {
-    pub(super) peer: PeerId,
-    /// Counts the members that were used one after the other, so that late failures of an earlier connection are
-    /// ignored.
-    pub(super) connection_number: u64,
-}
-
-/// Whether the client has a member to use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ConnectionState {
-    At(CurrentMember),
-    Looking,
-    /// The members refuse this client permanently. It keeps looking, but calls do not wait for that.
-    Refused,
-    Ended,
-}
-
 /// The state of a client outside its thread.
 pub(crate) struct Shared {
     /// Another shared invite replaces it.
     link: Mutex<Link>,
-    /// Identifies the user, for the rules of the cluster.
-    pub(super) token: Token,
+    token: Token,
     has_stored_key: bool,
-    pub(crate) catalog: Catalog,
-    pub(crate) submitter: Arc<Submitter>,
-    /// How long a call waits for an answer.
-    pub(super) timeout: Duration,
-    pub(super) connection: watch::Sender<ConnectionState>,
+    catalog: Catalog,
+    submitter: Arc<Submitter>,
+    timeout: Duration,
+    copy: OnceLock<Arc<EventualStore>>,
+    event_bus: Arc<EventBus<Event>>,
+
+    connection: Connection,
     seen: AtomicU64,
-    /// All members, as last reported.
-    pub(super) members: Mutex<Vec<PeerId>>,
-    /// The member through which the session was opened.
-    pub(super) session_member: Mutex<Option<PeerId>>,
-    /// Resolves when the member has ended the last backup of this client.
-    pub(super) backup_release: Mutex<Option<BoxFuture<'static, ()>>>,
-    record_bytes_max: AtomicUsize,
-    may_have_rules: AtomicBool,
-    /// The version in which each record type is written, as last reported by the member.
-    active: Mutex<SortedMap<RecordId, u8>>,
-    /// The version in which the member returns each type of eventually consistent records.
-    eventual: Mutex<SortedMap<RecordId, u8>>,
-    pub(super) older_members: OlderMembers,
+    report: watch::Sender<MemberReport>,
     /// Why the members refuse the schema of this device, while it greets them with only the record types of its copy.
     mismatch: Mutex<Option<ErrorFactory>>,
-    pub(super) full_members: Mutex<super::full_members::FullMembers>,
-    pub(super) closed_connections: Mutex<ClosedConnections>,
-    /// Notified when the member could not pass commands on, because it knows no leader.
-    pub(super) leader_missing: Notify,
-    pub(super) request_is_late: Notify,
-    /// Ends the rest of a copy that the members refuse.
-    pub(super) member_needed: Notify,
-    /// The client's copy of the eventually consistent records, if it keeps one.
-    pub(crate) copy: OnceLock<Arc<EventualStore>>,
-    /// Publishes the events of this client.
-    pub(crate) event_bus: Arc<EventBus<Event>>,
-    pub(super) gets: GetQueues,
-    pub(super) asks: Semaphore,
-    pub(super) runs: Arc<Semaphore>,
-    pub(super) ended_leases: EndedLeases,
-    pub(super) read_snapshots: Semaphore,
-    pub(super) watches: Arc<Semaphore>,
-    pub(super) write_slots: WriteSlots,
-    pub(super) own_marks: Mutex<OwnMarks>,
+    older_members: OlderMembers,
+    full_members: Mutex<FullMembers>,
+    closed_connections: Mutex<ClosedConnections>,
+
+    gets: GetQueues,
+    permits: Permits,
+    ended_leases: EndedLeases,
+    write_slots: WriteSlots,
+    own_marks: Mutex<OwnMarks>,
+    farewell: Farewell,
+}
+
+/// What the member has last reported.
+#[derive(Default)]
+struct MemberReport {
+    record_bytes_max: u64,
+    /// Whether no rule can hide a record from this client.
+    is_unlimited: bool,
+    /// The version in which each record type is written.
+    active: SortedMap<RecordId, u8>,
+    /// The version in which the member returns each type of eventually consistent records.
+    eventual: SortedMap<RecordId, u8>,
 }
 
 impl Shared {
@@ -116,33 +91,93 @@ impl Shared {
             submitter: Arc::new(Submitter::new(catalog.clone(), timeout, memory)),
             catalog,
             timeout,
-            connection: watch::Sender::new(ConnectionState::Looking),
-            seen: AtomicU64::new(0),
-            session_member: Mutex::default(),
-            record_bytes_max: AtomicUsize::new(0),
-            may_have_rules: AtomicBool::new(true),
-            active: Mutex::default(),
-            eventual: Mutex::default(),
-            members: Mutex::default(),
-            backup_release: Mutex::default(),
-            older_members: OlderMembers::default(),
-            mismatch: Mutex::default(),
-            full_members: Mutex::default(),
-            closed_connections: Mutex::default(),
-            leader_missing: Notify::new(),
-            request_is_late: Notify::new(),
-            member_needed: Notify::new(),
             copy: OnceLock::new(),
             event_bus: EventBus::new(),
+            connection: Connection::default(),
+            seen: AtomicU64::new(0),
+            report: watch::Sender::default(),
+            mismatch: Mutex::default(),
+            older_members: OlderMembers::default(),
+            full_members: Mutex::default(),
+            closed_connections: Mutex::default(),
             gets,
-            asks: Semaphore::new(ASKS_MAX),
-            runs: Arc::new(Semaphore::new(RUNS_MAX)),
+            permits: Permits::new(),
             ended_leases: EndedLeases::default(),
-            read_snapshots: Semaphore::new(READ_SNAPSHOTS_MAX),
-            watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             write_slots: WriteSlots::new(),
             own_marks: Mutex::default(),
+            farewell: Farewell::default(),
         }
+    }
+
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub(crate) fn submitter(&self) -> &Arc<Submitter> {
+        &self.submitter
+    }
+
+    pub(crate) fn event_bus(&self) -> &Arc<EventBus<Event>> {
+        &self.event_bus
+    }
+
+    /// Returns the client's copy of the eventually consistent records, if it keeps one.
+    pub(crate) fn copy(&self) -> Option<&Arc<EventualStore>> {
+        self.copy.get()
+    }
+
+    /// Returns how long a call waits for an answer.
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    pub(super) fn token(&self) -> &Token {
+        &self.token
+    }
+
+    pub(super) fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
+    pub(super) fn older_members(&self) -> &OlderMembers {
+        &self.older_members
+    }
+
+    pub(super) fn full_members(&self) -> MutexGuard<'_, FullMembers> {
+        lock(&self.full_members)
+    }
+
+    pub(super) fn closed_connections(&self) -> MutexGuard<'_, ClosedConnections> {
+        lock(&self.closed_connections)
+    }
+
+    pub(super) fn permits(&self) -> &Permits {
+        &self.permits
+    }
+
+    pub(super) fn ended_leases(&self) -> &EndedLeases {
+        &self.ended_leases
+    }
+
+    pub(super) fn write_slots(&self) -> &WriteSlots {
+        &self.write_slots
+    }
+
+    pub(super) fn own_marks(&self) -> MutexGuard<'_, OwnMarks> {
+        lock(&self.own_marks)
+    }
+
+    pub(super) fn farewell(&self) -> &Farewell {
+        &self.farewell
+    }
+
+    pub(super) fn get_queue(&self, linearizable: bool) -> &mpsc::Sender<PendingGet> {
+        if linearizable { &self.gets.linearizable } else { &self.gets.local }
+    }
+
+    pub(super) fn set_copy(&self, copy: Arc<EventualStore>) {
+        let is_first = self.copy.set(copy).is_ok();
+        debug_assert!(is_first, "a client opens one copy");
     }
 
     pub(crate) fn network(&self) -> Network {
@@ -183,18 +218,18 @@ impl Shared {
 
     /// Whether a read rule may hide a record from this client, even one that it has just written.
     pub(crate) fn may_have_rules(&self) -> bool {
-        self.may_have_rules.load(Ordering::Relaxed)
+        !self.report.borrow().is_unlimited
     }
 
     /// Returns the size of the largest record that the cluster accepts.
     pub(crate) fn record_bytes_max(&self) -> usize {
-        self.record_bytes_max.load(Ordering::Relaxed)
+        usize::try_from(self.report.borrow().record_bytes_max).unwrap_or(usize::MAX)
     }
 
     /// Returns the version in which records of this type are written. After a switch, the member converts the agreed ones of
     /// an old program.
     pub(crate) fn active(&self, record: RecordId) -> Option<u8> {
-        let active = lock(&self.active).get(&record).copied()?;
+        let active = self.report.borrow().active.get(&record).copied()?;
         let agreed = self.catalog.record(record).filter(|ours| !ours.eventual);
         Some(agreed.map_or(active, |ours| active.min(ours.version)))
     }
@@ -211,7 +246,7 @@ impl Shared {
 
     /// Returns the newest version in which the member returns records of this type.
     pub(crate) fn stored_version(&self, record: RecordId) -> Option<u8> {
-        let eventual = lock(&self.eventual).get(&record).copied();
+        let eventual = self.report.borrow().eventual.get(&record).copied();
         eventual.or_else(|| self.active(record))
     }
 
@@ -256,11 +291,13 @@ impl Shared {
     /// Updates the state after a member has accepted this client.
     pub(super) fn on_welcome(&self, welcome: &Welcome) {
         lock(&self.closed_connections).clear();
-        let bytes_max = usize::try_from(welcome.record_bytes_max).unwrap_or(usize::MAX);
-        self.record_bytes_max.store(bytes_max, Ordering::Relaxed);
-        self.may_have_rules.store(!welcome.may_copy && welcome.permission != Permission::Admin, Ordering::Relaxed);
-        lock(&self.active).clone_from(&welcome.active);
-        lock(&self.eventual).clone_from(&welcome.eventual);
+        self.report.send_replace(MemberReport {
+            record_bytes_max: welcome.record_bytes_max,
+            is_unlimited: welcome.may_copy || welcome.permission == Permission::Admin,
+            active: welcome.active.clone(),
+            eventual: welcome.eventual.clone(),
+        });
+
         self.submitter.set_unavailable_error(self.mismatch());
         self.submitter.set_stall_error(self.mismatch());
         self.submitter.refuse(match welcome.permission {
@@ -273,19 +310,21 @@ impl Shared {
 
     /// Sets what is known from an earlier start, until a member accepts this client.
     pub(super) fn assume(&self, known: &KnownCluster) {
-        self.record_bytes_max.store(usize::try_from(known.record_bytes_max).unwrap_or(usize::MAX), Ordering::Relaxed);
-        lock(&self.active).clone_from(&known.active);
+        self.report.send_modify(|report| {
+            report.record_bytes_max = known.record_bytes_max;
+            report.active.clone_from(&known.active);
+        });
     }
 
     /// Fails all calls and watches with this error, until a member accepts this client.
     pub(super) fn refuse_calls(&self, error: ErrorFactory) {
         self.submitter.set_unavailable_error(Some(Arc::clone(&error)));
         self.submitter.set_stall_error(Some(error));
-        self.change_state(&[ConnectionState::Looking], ConnectionState::Refused);
+        self.connection.change(&[ConnectionState::Looking], ConnectionState::Refused);
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        *self.connection.borrow() == ConnectionState::Ended
+        self.connection.state() == ConnectionState::Ended
     }
 
     /// Resolves when the client has ended, with the reason.
@@ -298,12 +337,12 @@ impl Shared {
     /// Ends the long pauses between the dials and the greetings of a copy.
     pub(super) fn search_soon(&self) {
         self.network().dial_soon();
-        self.member_needed.notify_one();
+        self.connection.on_member_needed();
     }
 
     /// Returns the member to use. Waits until one has accepted the current token, unless the members refuse this client.
     pub(super) async fn member(&self) -> Result<CurrentMember> {
-        if matches!(*self.connection.borrow(), ConnectionState::Looking | ConnectionState::Refused) {
+        if matches!(self.connection.state(), ConnectionState::Looking | ConnectionState::Refused) {
             self.search_soon();
         }
         let member = self.member_for_scopes().await?;
@@ -323,7 +362,7 @@ impl Shared {
             tokio::select! {
                 biased;
                 () = self.token.accepted_by(member.peer) => return Ok(member),
-                () = self.left(member) => {}
+                () = self.connection.left(member) => {}
             }
         }
     }
@@ -336,29 +375,6 @@ impl Shared {
         }
     }
 
-    /// Resolves when the client has left this member.
-    pub(super) async fn left(&self, member: CurrentMember) {
-        let mut connection = self.connection.subscribe();
-        // Cannot fail, since `self` holds the sender.
-        let _ = connection.wait_for(|connection| *connection != ConnectionState::At(member)).await;
-    }
-
-    /// Leaves a member that has failed. The client then looks for another one.
-    pub(super) fn leave(&self, member: CurrentMember) {
-        self.change_state(&[ConnectionState::At(member)], ConnectionState::Looking);
-    }
-
-    /// Changes the state of the connection, if it is one of `from`.
-    pub(super) fn change_state(&self, from: &[ConnectionState], to: ConnectionState) {
-        self.connection.send_if_modified(|state| {
-            let is_expected = from.contains(state);
-            if is_expected {
-                *state = to;
-            }
-            is_expected
-        });
-    }
-
     /// Returns why this client has ended.
     pub(super) fn end_error(&self) -> Error {
         match self.submitter.unavailable_error() {
@@ -369,7 +385,7 @@ impl Shared {
 
     /// Ends the client, and every operation that waits.
     pub(super) fn close(&self) {
-        self.connection.send_replace(ConnectionState::Ended);
+        self.connection.end();
         self.event_bus.close();
         let removed = matches!(self.end_error(), Error::Removed);
         self.submitter.close(move || if removed { Error::Removed } else { Error::ShutDown });
@@ -378,7 +394,7 @@ impl Shared {
 
 impl std::fmt::Debug for Shared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let connection = *self.connection.borrow();
+        let connection = self.connection.state();
         f.debug_struct("Shared").field("place", &connection).field("seen", &self.seen()).finish_non_exhaustive()
     }
 }

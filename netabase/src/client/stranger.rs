@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::shared::{ConnectionState, Shared};
+use super::connection::ConnectionState;
+use super::shared::Shared;
 use crate::cluster::Invite;
 use crate::error::Error;
 use crate::tasks::time::Instant;
@@ -43,9 +44,9 @@ impl Stranger {
 
     fn clear(&mut self, shared: &Shared) {
         if std::mem::replace(self, Stranger::No) == Stranger::Yes {
-            shared.submitter.set_unavailable_error(None);
-            shared.submitter.set_stall_error(None);
-            shared.change_state(&[ConnectionState::Refused], ConnectionState::Looking);
+            shared.submitter().set_unavailable_error(None);
+            shared.submitter().set_stall_error(None);
+            shared.connection().change(&[ConnectionState::Refused], ConnectionState::Looking);
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::shared::{ConnectionState, Shared};
+use super::connection::ConnectionState;
+use super::shared::Shared;
 use crate::error::{Error, Result};
 use crate::eventual::{CopyStatus, ExchangedRecords, ScopeState, SyncGoal};
 use crate::tasks::time::{self, Instant};
@@ -32,7 +33,7 @@ pub struct SyncStatus {
 
 impl Shared {
     fn exchanged(&self) -> Result<ExchangedRecords> {
-        match self.copy.get() {
+        match self.copy() {
             Some(copy) if !self.has_ended() => copy.exchanged(),
             _ => Err(self.end_error()),
         }
@@ -58,7 +59,7 @@ impl Shared {
     pub(crate) async fn sync_status(&self) -> Result<SyncStatus> {
         let CopyStatus { state, unsent, refused, is_downloaded } = self.exchanged()?.copy_status().await?;
         let is_paused = self.network().is_paused();
-        let connection = *self.connection.borrow();
+        let connection = self.connection().state();
         let state = match connection {
             _ if is_paused => ScopeState::Offline,
             ConnectionState::At(_) => state,
@@ -71,7 +72,7 @@ impl Shared {
 
     pub(crate) async fn next_sync_status(&self, is_new: impl Fn(&SyncStatus) -> bool) -> Result<SyncStatus> {
         loop {
-            let mut events = self.event_bus.read();
+            let mut events = self.event_bus().read();
             let status = self.sync_status().await?;
             if is_new(&status) {
                 return Ok(status);
@@ -93,7 +94,7 @@ impl Shared {
             let remaining = goal.remaining(&self.exchanged()?)?;
             // The status also stores that the first download is complete.
             let SyncStatus { state, is_paused, .. } = self.sync_status().await?;
-            if remaining == 0 && !is_paused && matches!(*self.connection.borrow(), ConnectionState::At(_)) {
+            if remaining == 0 && !is_paused && matches!(self.connection().state(), ConnectionState::At(_)) {
                 return Ok(());
             }
             let obstacle = match state {
@@ -109,7 +110,7 @@ impl Shared {
                 stuck_for = Duration::ZERO;
             } else if let Some(obstacle) = obstacle {
                 stuck_for += waited;
-                if stuck_for >= self.timeout {
+                if stuck_for >= self.timeout() {
                     let reason = format!("the copy has not synced, and keeps its writes: {obstacle}");
                     return Err(Error::Network { reason });
                 }

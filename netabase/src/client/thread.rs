@@ -82,7 +82,7 @@ impl Client {
     }
 
     async fn open_copy(&self, mut files: CopyFiles, deadline: Instant) -> Result<()> {
-        files.check_consistencies(&self.shared.catalog)?;
+        files.check_consistencies(self.shared.catalog())?;
         match files.known_cluster() {
             Some(known) => {
                 self.shared.assume(known);
@@ -99,9 +99,7 @@ impl Client {
                 files.remember(KnownCluster::of(self.shared.target().cluster, &welcome))?;
             }
         }
-        let copy = files.open_records(&self.shared)?;
-        // This is the only call.
-        let _ = self.shared.copy.set(copy);
+        self.shared.set_copy(files.open_records(&self.shared)?);
         Ok(())
     }
 
@@ -111,7 +109,7 @@ impl Client {
         loop {
             match time::timeout(CHECK_INTERVAL, self.shared.member()).await {
                 Ok(member) => return member.map(drop),
-                Err(_) => match self.shared.submitter.unavailable_error() {
+                Err(_) => match self.shared.submitter().unavailable_error() {
                     // These errors are permanent, unless another member runs another program.
                     Some(
                         error @ (Error::SchemaMismatch { .. }
@@ -141,7 +139,7 @@ impl Client {
     /// Continues with another shared invite. A copy with a key of its own takes only the addresses.
     pub(crate) async fn set_invite(&self, invite: Invite) -> Result<()> {
         let target = self.shared.target();
-        if target.shared_until_ms.is_none() && self.shared.copy.get().is_some() {
+        if target.shared_until_ms.is_none() && self.shared.copy().is_some() {
             invite.check_cluster(target.cluster)?;
             let network = self.shared.network();
             for (peer, addresses) in invite.members_with(&[]) {
@@ -173,7 +171,7 @@ impl Client {
 
     /// Stops, and resolves when the client's thread has ended.
     pub(crate) async fn shut_down(&self) {
-        if let Some(copy) = self.shared.copy.get() {
+        if let Some(copy) = self.shared.copy() {
             copy.close().await;
         }
         self.shared.close();
@@ -192,8 +190,6 @@ pub(crate) fn no_shared_invite() -> Error {
 
 /// How long other members may take to accept the client after one has refused it for good.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a client that ends waits for a member to end its backup.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often to check why no member has accepted the client yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -248,13 +244,7 @@ async fn run(
         _ = stopped => {}
     }
     shared.close();
-    shared.close_session().await;
-
-    // The end of the connection would drop an unsent release, and the member would refuse other backups until this one expires.
-    let backup_release = lock(&shared.backup_release).take();
-    if let Some(answer) = backup_release {
-        let _ = tasks::time::timeout(RELEASE_TIMEOUT, answer).await;
-    }
+    shared.farewell().send(&shared).await;
 }
 
 const UNREACHABLE: &str = "no member of the cluster could be reached, at ";

@@ -23,7 +23,7 @@ impl Shared {
         values: &[Bytes],
     ) -> Result<Vec<Result<Bytes, String>>> {
         let mut answers = Vec::with_capacity(values.len());
-        let mut window = Window::new(self.submitter.memory.budget());
+        let mut window = Window::new(self.submitter().memory.budget());
         while let Some(rest) = values.get(answers.len()..).filter(|rest| !rest.is_empty()) {
             let mut weight = 0;
             let fits = |value: &&Bytes| {

@@ -19,7 +19,6 @@ use futures::stream::FuturesUnordered;
 use libp2p::PeerId;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::WATCHES_MAX;
 use super::ask::into_error;
 use super::failure::RequestFailure;
 use super::shared::Shared;
@@ -31,7 +30,6 @@ use crate::network::ClusterId;
 use crate::read::execute::PlacedChange;
 use crate::schema::{Plan, Selector};
 use crate::storage::{Change, ChangePosition};
-use crate::sync::lock;
 use crate::tasks::time;
 
 /// How long a request waits at the member for a change.
@@ -79,9 +77,8 @@ impl Watch {
     /// watches.
     pub(crate) async fn begin(shared: Arc<Shared>, plan: Plan, log: Option<ClusterId>, start: Start) -> Result<Watch> {
         plan.check_parts()?;
-        let slot = Arc::clone(&shared.watches).try_acquire_owned();
-        let slot = slot.map_err(|_| Error::Overloaded { limit: WATCHES_MAX })?;
-        let token = shared.token.hash();
+        let slot = shared.permits().watch()?;
+        let token = shared.token().hash();
         let follower = Follower { id: entropy::bytes(), notices: 0, token: None };
         let first =
             WatchRequest { plan: plan.clone(), log, start: start.clone(), wait_ms: 0, follower: Some(follower) };
@@ -158,7 +155,7 @@ impl Watch {
 
     /// If the client has a new token, discards the unread changes, so that the next request gets them again.
     fn follow_token(&mut self) {
-        let token = self.shared.token.hash();
+        let token = self.shared.token().hash();
         if self.ended || std::mem::replace(&mut self.token, token) == token {
             return;
         }
@@ -222,7 +219,7 @@ impl Watch {
 /// Returns `None` if each member can filter the changes.
 fn own_selector(shared: &Shared, plan: &Plan) -> Result<Option<Box<Selector>>> {
     let may_be_newer = plan.version.is_some() && shared.active(plan.record) < plan.version;
-    let vtable = shared.catalog.record(plan.record).filter(|vtable| may_be_newer && vtable.before.is_some());
+    let vtable = shared.catalog().record(plan.record).filter(|vtable| may_be_newer && vtable.before.is_some());
     vtable.map(|vtable| Selector::new(plan, vtable).map(Box::new)).transpose()
 }
 
@@ -230,11 +227,11 @@ fn own_selector(shared: &Shared, plan: &Plan) -> Result<Option<Box<Selector>>> {
 async fn ask(shared: Arc<Shared>, watch: WatchRequest) -> Asked {
     let mut lacking = Vec::new();
     loop {
-        let member = match time::timeout(shared.timeout, shared.member()).await {
+        let member = match time::timeout(shared.timeout(), shared.member()).await {
             Ok(Ok(member)) => member,
             Ok(Err(Error::ShutDown)) => return Asked::ShutDown,
             Ok(Err(error)) => return Asked::Answered(Err(error)),
-            Err(_) => match shared.submitter.unavailable_error() {
+            Err(_) => match shared.submitter().unavailable_error() {
                 Some(error @ Error::NotAuthorized { .. }) => return Asked::Refused(error),
                 _ => continue,
             },
@@ -243,7 +240,7 @@ async fn ask(shared: Arc<Shared>, watch: WatchRequest) -> Asked {
         if lacks_changes(&answer) && !lacking.contains(&member.peer) {
             lacking.push(member.peer);
             if is_kept_elsewhere(&shared, &watch, &lacking).await {
-                shared.leave(member);
+                shared.connection().leave(member);
                 continue;
             }
         }
@@ -280,7 +277,7 @@ async fn is_kept_elsewhere(shared: &Shared, watch: &WatchRequest, lacking: &[Pee
         shared.greet_peer(peer, ANSWER_TIMEOUT).await.is_ok_and(|welcome| welcome.leader.is_some())
             && shared.ask_peer(peer, request.clone(), None, ANSWER_TIMEOUT).await.is_ok_and(|it| it.lagged.is_none())
     };
-    let mut others = lock(&shared.members).clone();
+    let mut others = shared.connection().members();
     others.retain(|peer| !lacking.contains(peer) && shared.network().is_connected(*peer));
     FuturesUnordered::from_iter(others.into_iter().map(has_changes)).any(std::future::ready).await
 }

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::ask::{RETRY_DELAY, into_error};
+use super::connection::{ConnectionState, CurrentMember};
 use super::failure::RequestFailure;
-use super::shared::{ConnectionState, CurrentMember, Shared};
+use super::shared::Shared;
 use crate::cluster::client_message::{
     IsRemovable, ReadText, RemoveEventual, SaveText, SentBasis, ServerError, WriteEventual, WriteId,
 };
@@ -21,7 +22,6 @@ use crate::error::{Error, Result};
 use crate::eventual::{Basis, MERGED_BYTES_MAX, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::schema::merge::{Stamp, StampChange, StampSource};
 use crate::schema::{Plan, RecordId};
-use crate::sync::lock;
 use crate::tasks::time;
 
 /// How much longer a larger write may take, per byte: that is 1 Mbit/s.
@@ -47,10 +47,10 @@ impl Shared {
         };
         let message = |id| WriteEventual { id, request, basis, write: self.for_member(&write) };
         let outcome = self.send_write(write.payload_bytes(), message).await?;
-        let applied = outcome.map_err(|refusal| refusal.into_error(&self.catalog))?;
+        let applied = outcome.map_err(|refusal| refusal.into_error(self.catalog()))?;
 
         if let Some((change, member)) = applied.number.zip(self.used_member()) {
-            lock(&self.own_marks).add(StampChange::from(change).mark, member);
+            self.own_marks().add(StampChange::from(change).mark, member);
         }
         Ok(applied)
     }
@@ -59,11 +59,11 @@ impl Shared {
     fn for_member(&self, write: &Write) -> Write {
         let mut write = write.clone();
         if let Write::Put { record, value } | Write::Insert { record, value } = &mut write
-            && self.catalog.record(*record).is_some_and(|vtable| vtable.merged.is_some())
+            && self.catalog().record(*record).is_some_and(|vtable| vtable.merged.is_some())
         {
             let stamp = Stamp::of(value);
             if *stamp.source() == StampSource::Marks
-                && self.used_member().is_some_and(|member| lock(&self.own_marks).has_other_member(&stamp, member))
+                && self.used_member().is_some_and(|member| self.own_marks().has_other_member(&stamp, member))
             {
                 *value = stamp.with_source(StampSource::OtherMember).attach(value);
             }
@@ -72,7 +72,7 @@ impl Shared {
     }
 
     fn used_member(&self) -> Option<PeerId> {
-        match *self.connection.borrow() {
+        match self.connection().state() {
             ConnectionState::At(member) => Some(member.peer),
             _ => None,
         }
@@ -86,11 +86,11 @@ impl Shared {
         let bytes = save.edits.bytes();
         self.check_write(save.field.record, bytes, MERGED_BYTES_MAX)?;
         let message = |id| SaveText { id, request, save: save.clone() };
-        self.send_write(bytes, message).await?.map_err(|refusal| refusal.into_error(&self.catalog))
+        self.send_write(bytes, message).await?.map_err(|refusal| refusal.into_error(self.catalog()))
     }
 
     fn check_write(&self, record: RecordId, bytes: usize, bytes_max: usize) -> Result<()> {
-        if let Some(refusal) = self.submitter.refusal() {
+        if let Some(refusal) = self.submitter().refusal() {
             return Err(refusal);
         }
         if bytes > bytes_max {
@@ -100,13 +100,13 @@ impl Shared {
     }
 
     fn name_of(&self, record: RecordId) -> String {
-        self.catalog.record(record).map(|vtable| vtable.name.to_owned()).unwrap_or_default()
+        self.catalog().record(record).map(|vtable| vtable.name.to_owned()).unwrap_or_default()
     }
 
     /// Fails if the rules refuse the removal of a record that the plan selects.
     pub(crate) async fn check_removable(&self, plan: &Plan) -> Result<()> {
         let is_removable = self.read_long(IsRemovable { plan: plan.clone() }).await?;
-        if is_removable { Ok(()) } else { Err(Refusal::NotAllowed { record: plan.record }.into_error(&self.catalog)) }
+        if is_removable { Ok(()) } else { Err(Refusal::NotAllowed { record: plan.record }.into_error(self.catalog())) }
     }
 
     /// Removes those of these records that the plan still selects, and counts them in `removed`.
@@ -114,16 +114,16 @@ impl Shared {
         let bytes = keys.iter().map(Bytes::len).sum();
         let request = |id| RemoveEventual { id, plan: plan.clone(), keys: keys.clone() };
         let outcome = self.send_write(bytes, request).await?;
-        *removed += outcome.map_err(|refusal| refusal.into_error(&self.catalog))?.number.unwrap_or(0);
+        *removed += outcome.map_err(|refusal| refusal.into_error(self.catalog()))?.number.unwrap_or(0);
         Ok(())
     }
 
     /// Sends a request with `bytes` of keys and values.
     async fn send_write<R: Rpc>(&self, bytes: usize, request: impl Fn(WriteId) -> R) -> Result<R::Reply> {
-        let slot = self.write_slots.take().await?;
-        let _sent = self.write_slots.reserve(bytes).await?;
+        let slot = self.write_slots().take().await?;
+        let _sent = self.write_slots().reserve(bytes).await?;
         let sending = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
-        let deadline = time::now() + self.timeout + sending;
+        let deadline = time::now() + self.timeout() + sending;
         loop {
             let member = self.member_until(deadline).await?;
             let answer = tokio::select! {
@@ -133,7 +133,7 @@ impl Shared {
                 () = time::sleep_until(deadline) => return Err(Error::Timeout),
             };
             if let Err(failure) = &answer
-                && let Some(error) = lock(&self.full_members).on_failure(member.peer, member.connection_number, failure)
+                && let Some(error) = self.full_members().on_failure(member.peer, member.connection_number, failure)
             {
                 return Err(error());
             }
@@ -181,7 +181,7 @@ impl Shared {
     /// Resolves when the client has not used this member for some time, or has ended.
     async fn left_for_long(&self, member: CurrentMember) {
         let uses = |now: &ConnectionState| matches!(now, ConnectionState::At(now) if now.peer == member.peer);
-        let mut connection = self.connection.subscribe();
+        let mut connection = self.connection().subscribe();
         loop {
             let _ = connection.wait_for(|now| !uses(now)).await;
             let changed = connection.wait_for(|now| uses(now) || *now == ConnectionState::Ended);

@@ -75,5 +75,5 @@ pub(super) fn with_copy<'c>(client: Option<&'c Client>, call: &'static str) -> R
         call,
         reason: "only a client with a copy has this call: connect with `data_dir`".into(),
     };
-    client.map(|client| &*client.shared).filter(|client| client.copy.get().is_some()).ok_or_else(refused)
+    client.map(|client| &*client.shared).filter(|client| client.copy().is_some()).ok_or_else(refused)
 }

@@ -15,7 +15,7 @@ use crate::eventual::device_protocol::{
     Answer, Content, Contribution, Decision, Generation, HybridTime, Known, Request, Row, Slot, Standing, Timestamp,
     Upload, Vector, WriterId, WriterSecret,
 };
-use crate::network::{Channel, Network, NetworkEvent};
+use crate::network::{Network, NetworkEvent};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
 use crate::schema::{Catalog, Key as _, RecordId, codec};
 use crate::testing::{Cluster, Random, Simulation};

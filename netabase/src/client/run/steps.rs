@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::waiting_reads::{Bundle, Found, Wanted};
 use super::{KeptWrite, Run};
 use crate::client::ask::{RETRY_DELAY, into_error};
+use crate::client::connection::CurrentMember;
 use crate::client::failure::RequestFailure;
-use crate::client::shared::CurrentMember;
 use crate::cluster::client_message::{LeaseRef, Noted, ServerError, StepGet, StepPage, StepResult, StepWrites};
 use crate::cluster::rpc::Rpc;
 use crate::command::{Refusal, Transaction};
@@ -51,7 +51,7 @@ impl Run {
         unsent: &UnsentWrites,
         bundle: Bundle,
     ) -> Option<(StepResult<Noted<Found>>, Bundle)> {
-        if let Ok(_turn) = self.shared.asks.try_acquire() {
+        if let Some(_turn) = self.shared.permits().try_ask() {
             // Only one request may create the lease. A second lease would lack the notes of the first.
             let answer = self.fetch(unsent, false, &bundle).await;
             if !matches!(answer, Err(RequestFailure::ServerError(ServerError::NoLease))) {
@@ -90,7 +90,7 @@ impl Run {
     pub(super) async fn unsent_writes(&self, sent_writes: &mut SentWrites) -> Result<UnsentWrites> {
         let member = match sent_writes.member {
             Some(member) => member,
-            None => self.shared.member_until(time::now() + self.shared.timeout).await?,
+            None => self.shared.member_until(time::now() + self.shared.timeout()).await?,
         };
         sent_writes.member = Some(member);
         sent_writes.notes = None;
@@ -124,7 +124,7 @@ impl Run {
                     return Ok(result);
                 }
                 let all = lock(&self.state).writes.clone();
-                lock(&self.earlier_runs).refusals.learn(&all, first, refusals, &self.shared.catalog);
+                lock(&self.earlier_runs).refusals.learn(&all, first, refusals, self.shared.catalog());
                 Err(self.run_again())
             }
             Ok(_) => Err(self.run_again()),
@@ -146,7 +146,7 @@ impl Run {
     async fn ask<T, R: Rpc<Reply = StepResult<T>>>(&self, member: CurrentMember, request: R) -> Answered<T> {
         let deadline = time::now() + LEASE_TIMEOUT;
         loop {
-            let answer = self.shared.ask(member, request.clone(), self.shared.timeout).await;
+            let answer = self.shared.ask(member, request.clone(), self.shared.timeout()).await;
             if let Ok(StepResult { refusals, .. }) = &answer {
                 self.follow_switch(refusals).await;
             }

@@ -70,7 +70,7 @@ impl dyn Backend {
 
 impl Backend for ClientBackend {
     fn records(&self, vtable: &RecordVtable) -> &dyn RecordSource {
-        match self.client.shared.copy.get() {
+        match self.client.shared.copy() {
             Some(copy) if copy.stores(vtable) => &**copy,
             _ => &self.remote,
         }
@@ -102,11 +102,11 @@ impl Running for ClientBackend {
     }
 
     fn memory(&self) -> &Memory {
-        &self.client.shared.submitter.memory
+        &self.client.shared.submitter().memory
     }
 
     fn event_bus(&self) -> &EventBus<Event> {
-        &self.client.shared.event_bus
+        self.client.shared.event_bus()
     }
 
     fn record_bytes_max(&self) -> usize {
@@ -114,7 +114,7 @@ impl Running for ClientBackend {
     }
 
     fn exchanged(&self, call: &str) -> Result<ExchangedRecords> {
-        self.client.shared.copy.get().ok_or_else(|| refused_on_client(call))?.exchanged()
+        self.client.shared.copy().ok_or_else(|| refused_on_client(call))?.exchanged()
     }
 
     fn status(&self) -> BoxFuture<'_, Result<Status>> {
@@ -204,11 +204,11 @@ impl Running for ClientBackend {
 
 impl InCluster for ClientBackend {
     fn submitter(&self) -> &Arc<Submitter> {
-        &self.client.shared.submitter
+        self.client.shared.submitter()
     }
 
     fn catalog(&self) -> &Catalog {
-        &self.client.shared.catalog
+        self.client.shared.catalog()
     }
 
     fn queues(&self) -> &Queues {

@@ -36,8 +36,8 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
         applied_round: welcome.applied,
         lag: welcome.leader.map(|_| welcome.known.saturating_sub(welcome.applied)),
         durable_round: welcome.durable,
-        sync_progress: client.copy.get().and_then(|copy| copy.exchanged().ok()?.progress()),
-        records: known(&client.catalog)
+        sync_progress: client.copy().and_then(|copy| copy.exchanged().ok()?.progress()),
+        records: known(client.catalog())
             .map(|(record, name, newest)| RecordStatus {
                 name,
                 newest,
@@ -47,6 +47,6 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
                 stuck: None,
             })
             .collect(),
-        ..Status::empty(client.network().peer_id(), client.target().cluster, role, level, &client.submitter.memory)
+        ..Status::empty(client.network().peer_id(), client.target().cluster, role, level, &client.submitter().memory)
     })
 }
