@@ -15,8 +15,6 @@ use crate::{TestError, failed};
 const HEARTBEAT_MS: &str = "NETABASE_NODE_HEARTBEAT_MS";
 /// How many seconds the clock of the node is ahead.
 const SKEW_S: &str = "NETABASE_NODE_SKEW_S";
-/// By how much the protocol level of the node is higher than that of this release.
-pub(crate) const LATER_LEVELS: &str = "NETABASE_NODE_LATER_LEVELS";
 
 /// Set if other nodes can find the node with mDNS only.
 const ONLY_MDNS: &str = "NETABASE_NODE_ONLY_MDNS";
@@ -147,7 +145,6 @@ fn apply_clock_and_tuning() -> Tuning {
     if let Ok(seconds) = said(SKEW_S).parse() {
         netabase::testing::skew_clock(seconds);
     }
-    netabase::testing::pretend_later_release(said(LATER_LEVELS).parse().unwrap_or(0));
     let beat = said(HEARTBEAT_MS);
     let milliseconds = |text: &str| text.parse().ok().map(Duration::from_millis);
     // The tests bound the memory of a node, so its cache must not depend on the machine.

@@ -10,7 +10,6 @@ mod error;
 mod eventual;
 mod host;
 mod late_bug;
-mod levels;
 pub mod library;
 pub mod machine;
 #[cfg(all(feature = "second-tier", target_os = "linux"))]
@@ -31,7 +30,6 @@ pub use error::{TestError, failed};
 pub use eventual::{Draft, Memo, Records};
 pub use host::{Host, apply_environment};
 pub use late_bug::LateBug;
-pub use levels::{LEVEL, draw_level};
 use netabase::testing::Cluster;
 pub use netabase::testing::Random;
 use netabase::{Netabase, Schema};

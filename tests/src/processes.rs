@@ -27,7 +27,6 @@ use netabase::Identity;
 use self::acknowledged::Acknowledged;
 pub use self::programs::Program;
 pub use self::usage::cpu_time_of_this_thread;
-use crate::host::LATER_LEVELS;
 use crate::{Host, TestError, failed, words};
 
 /// The longest time that a node may need for an answer.
@@ -179,7 +178,6 @@ impl Processes {
         let mut child = test_node
             .host
             .command(&program.binary)
-            .env(LATER_LEVELS, program.later_levels.to_string())
             .env(VERSION, test_node.version.to_string())
             .env("RUST_LOG", std::env::var("RUST_LOG").unwrap_or_else(|_| "netabase=info".into()))
             .arg(&test_node.dir)

@@ -258,6 +258,7 @@ impl Scrape<'_> {
             ("foreign", refused.foreign),
             ("not_allowed", refused.not_allowed),
             ("slow_readers", refused.slow_readers),
+            ("other_protocol", refused.other_protocol),
         ] {
             metric.encode_family(&[("reason", reason)])?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
         }

@@ -34,7 +34,6 @@ use crate::error::{Error, Result};
 use crate::event::ReadItem;
 use crate::handle::Netabase;
 use crate::handle::Origin;
-use crate::level::Level;
 use crate::network::{Identity, NetworkLimits};
 use crate::node::{
     BootstrapOptions, Limits, Node, NodeMetadata, NodeParts, RECALL_WAIT, Tuning, Volume, apply_invite, leave_cluster,
@@ -384,7 +383,6 @@ impl<S: Schema> Cluster<S> {
 
     /// Returns the arguments with which a node starts.
     async fn node_parts(&mut self, host: usize, rebuild: Option<u64>) -> Result<NodeParts> {
-        self.hosts[host].machine.set_level(Level::of_program().number());
         let memory = self.tuning.memory(Some(self.memory_bytes), Limits::default(), &self.catalog)?;
         let volume = self.hosts[host].disks.mount().with_memory(memory);
         self.hosts[host].older_disks = self.hosts[host].disks.duplicate();

@@ -97,13 +97,11 @@ pub use netabase_store::testing::{ForgetfulDisk, Unsynced};
 pub use private_network::PrivateNetwork;
 #[cfg(feature = "encryption")]
 pub use simulation::encrypt_disks;
-pub use simulation::{Run, Simulation, fault, limit_batches, note, now, set_protocol_level, spawn};
+pub use simulation::{Run, Simulation, fault, limit_batches, note, now, set_protocol_number, spawn};
 pub use slow_link::SlowLink;
 
 pub use crate::clock::skew_clock;
 pub use crate::eventual::keep_tombstones;
-#[doc(hidden)]
-pub use crate::level::pretend_later_release;
 pub use crate::simulated::Random;
 
 pub(crate) use fabric_nodes::temporary_networks;

@@ -203,14 +203,13 @@ pub fn limit_batches(records: usize) {
     }
 }
 
-/// Gives this protocol level to the nodes and clients that start from now on in the running [`Simulation`]. They run the code of
-/// this release, but they and their peers take the branches for that level.
+/// Gives this protocol number to the nodes and clients that start from now on in the running [`Simulation`], as another release
+/// would have it. `None` gives them the number of this release again.
 #[doc(hidden)]
-pub fn set_protocol_level(level: u8) {
-    if let Some(world) = World::current()
-        && world.level.replace(Some(level)) != Some(level)
-    {
-        world.note(format!("programs start with protocol level {level}"));
+pub fn set_protocol_number(number: Option<u8>) {
+    if let Some(world) = World::current() {
+        world.protocol_number.set(number);
+        world.note(format!("programs start with the protocol number {number:?}"));
     }
 }
 

@@ -9,20 +9,13 @@ use crate::{Host, TestError};
 #[derive(Clone, Debug)]
 pub struct Program {
     pub(super) binary: PathBuf,
-    pub(super) later_levels: u8,
 }
 
 impl Program {
     /// Returns the program in this file.
     #[must_use]
     pub fn at(binary: impl AsRef<Path>) -> Self {
-        Program { binary: binary.as_ref().to_owned(), later_levels: 0 }
-    }
-
-    /// Returns the same program with the next protocol level, as a later release would have it.
-    #[must_use]
-    pub fn later_release(self) -> Self {
-        Program { later_levels: self.later_levels + 1, ..self }
+        Program { binary: binary.as_ref().to_owned() }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The records of `put_records` and of an import share commands, but each has the outcome of a write of its own.
 
 use netabase::prelude::*;
-use netabase::testing::{Cluster, set_protocol_level};
+use netabase::testing::Cluster;
 use netabase::{Error, Result};
 use netabase_tests::{HandleKind, test_in_simulation};
 use prometheus_client::registry::Registry;
@@ -16,7 +16,7 @@ test_in_simulation!(
     equal_keys_are_stored_in_their_order
 );
 
-test_in_simulation!(records_share_commands_only_if_all_nodes_know_that);
+test_in_simulation!(records_share_commands);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 struct Seat {
@@ -70,19 +70,15 @@ async fn equal_keys_are_stored_in_their_order(handle_kind: HandleKind) -> Result
     cluster.shutdown().await
 }
 
-async fn records_share_commands_only_if_all_nodes_know_that() -> Result<()> {
-    for (level, commands) in [(5, 640..=660), (6, 10..=40)] {
-        set_protocol_level(level);
-        let cluster = Cluster::<Seat>::start(1).await?;
-        let db = cluster.node(0);
-        let mut registry = Registry::default();
-        db.metrics(&mut registry)?;
-        db.put_records((0..640).map(seat)).await?;
+async fn records_share_commands() -> Result<()> {
+    let cluster = Cluster::<Seat>::start(1).await?;
+    let db = cluster.node(0);
+    let mut registry = Registry::default();
+    db.metrics(&mut registry)?;
+    db.put_records((0..640).map(seat)).await?;
 
-        let count = value(&scrape(&registry), "write_seconds_count");
-        assert!(commands.contains(&count), "{count} commands at level {level}");
-        assert_eq!(db.count(Seat::all()).await?, 640);
-        cluster.shutdown().await?;
-    }
-    Ok(())
+    let count = value(&scrape(&registry), "write_seconds_count");
+    assert!((10..=40).contains(&count), "{count} commands");
+    assert_eq!(db.count(Seat::all()).await?, 640);
+    cluster.shutdown().await
 }

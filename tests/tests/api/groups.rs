@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use netabase::prelude::*;
 use netabase::store::Store;
-use netabase::testing::{Cluster, set_protocol_level};
+use netabase::testing::Cluster;
 use netabase::{ClientRules, GroupOrder, Result};
-use netabase_tests::{LEVEL, test_in_simulation};
+use netabase_tests::test_in_simulation;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
@@ -83,7 +83,7 @@ fn the_best_groups_are_found_among_more_than_a_result_may_have() -> Result<()> {
     Ok(())
 }
 
-test_in_simulation!(a_page_reads_about_its_own_records, an_earlier_member_does_not_ignore_the_order);
+test_in_simulation!(a_page_reads_about_its_own_records,);
 
 /// `totals_by` once read all records for each page.
 async fn a_page_reads_about_its_own_records() -> Result<()> {
@@ -104,16 +104,5 @@ async fn a_page_reads_about_its_own_records() -> Result<()> {
     }
     db.count_by::<u64, _>(listed.limit(2)).await?;
     assert!(read.load(Ordering::Relaxed) <= 100);
-    cluster.shutdown().await
-}
-
-async fn an_earlier_member_does_not_ignore_the_order() -> Result<()> {
-    set_protocol_level(4);
-    let cluster = Cluster::<Line>::start(1).await?;
-    set_protocol_level(LEVEL);
-
-    let ranked = Line::by_customer(..).order_groups_by(GroupOrder::Count);
-    let error = cluster.client().await?.count_by::<u64, _>(ranked).await.expect_err("level 4 cannot rank");
-    assert!(error.to_string().contains("update the nodes"), "{error}");
     cluster.shutdown().await
 }

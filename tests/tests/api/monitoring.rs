@@ -32,7 +32,7 @@ const RELEASED_METRICS: [(&str, &str); 3] = [
     ),
 ];
 const RELEASED_REFUSAL_REASONS: &str =
-    "strangers barred connections streams too_large too_fast malformed foreign not_allowed slow_readers";
+    "strangers barred connections streams too_large too_fast malformed foreign not_allowed slow_readers other_protocol";
 
 /// The routes of all releases, each with a request, its body, and the status of the response. Never remove one.
 const RELEASED_ROUTES: [(&str, &str, u16); 11] = [

@@ -15,14 +15,10 @@ mod world;
 use std::time::Duration;
 
 use netabase::testing::Simulation;
-use netabase_tests::draw_level;
 
 #[test]
 fn nothing_typed_is_lost() {
-    Simulation::seeds(16).time_limit(Duration::from_secs(14_400)).run(async |random| {
-        let level = draw_level(&random, 2);
-        steps::run_with_typists(random, level).await
-    });
+    Simulation::seeds(16).time_limit(Duration::from_secs(14_400)).run(steps::run_with_typists);
 }
 
 #[test]

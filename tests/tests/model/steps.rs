@@ -114,7 +114,7 @@ impl Run {
             110..120 => self.remove_project().await,
             120..126 if self.world.has(Place::Leader) => self.crash_node().await,
             126..150 if self.world.is_in_rollout() => self.next_release().await,
-            150..160 if self.world.nodes() > 1 && self.world.first_level >= 5 => self.move_leader().await,
+            150..160 if self.world.nodes() > 1 => self.move_leader().await,
             _ => {
                 let table = self.table();
                 let request = self.request(table, None, |_, _, _| true);
@@ -143,12 +143,8 @@ impl Run {
             kinds.retain(|kind| fits(&self.world, &way, *kind));
             if !kinds.is_empty() {
                 let kind = pick(&mut self.random, &kinds);
-                let mut call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
+                let call = Generator::new(&mut self.random, self.checker.model(), way.caller, focus.cloned())
                     .call(kind, table);
-                // A member of an earlier level cannot sort groups.
-                if let (Op::CountBy(select) | Op::TotalsBy { select, .. }, ..5) = (&mut call.op, way.first_level) {
-                    select.group_order = None;
-                }
                 return Request { way, call };
             }
         }

@@ -2,8 +2,6 @@
 //!
 //! Each answer must equal that of the model, by the schema of the program that asks. The model has the constraints of exactly one
 //! release. It switches when the cluster does, which must not happen with a violation, an old node or an unfinished trial.
-//!
-//! Half of the seeds begin at an earlier protocol level. Their nodes get the current one along the way, one at a time.
 
 mod generate;
 mod reference;
@@ -11,11 +9,10 @@ mod rollout;
 mod world;
 
 use netabase::testing::Simulation;
-use netabase_tests::{LEVEL, draw_level};
 
 #[test]
 fn five_releases_match_the_model() {
-    for run in Simulation::seeds(6).runs(async |random| rollout::run(draw_level(&random, 1), random).await) {
+    for run in Simulation::seeds(6).runs(rollout::run) {
         assert!(run.failure.is_none(), "{run}");
     }
 }
@@ -23,5 +20,5 @@ fn five_releases_match_the_model() {
 /// The switch overtook the put of an old client, at a member that the client had not greeted since its restart.
 #[test]
 fn a_restarted_member_lets_an_old_client_repeat_an_outdated_put() {
-    Simulation::of_seed(5237).run(async |random| rollout::run(LEVEL, random).await);
+    Simulation::of_seed(5237).run(rollout::run);
 }

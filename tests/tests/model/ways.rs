@@ -55,7 +55,6 @@ pub(crate) struct Way {
     pub(crate) caller: Caller,
     /// With an id, a successful call is made twice.
     pub(crate) request_id: Option<[u8; 16]>,
-    pub(crate) first_level: u8,
 }
 
 impl Way {
@@ -88,10 +87,7 @@ impl Way {
         }
         if is_plain_handle && table.is_eventual() {
             kinds.extend([SaveChanges, Take, ImportMissing].repeat(2));
-            // At an earlier level, an old client does not get the new field for its token.
-            if self.first_level >= 5 || self.caller.new_field != NewField::Lacking {
-                kinds.extend([Undo; 3]);
-            }
+            kinds.extend([Undo; 3]);
         }
         kinds.retain(|kind| kind.exists_for(table));
         kinds
@@ -111,7 +107,7 @@ impl Way {
             // A repeated transaction must not run its closure.
             let expected = if matches!(call.op, Op::Transaction(_)) { &Outcome::Done } else { &outcome };
             assert_eq!(&self.run_once(call).await, expected, "a repetition must return the first outcome");
-            if matches!(self.interface, Interface::Typed(_)) && self.first_level >= 5 {
+            if matches!(self.interface, Interface::Typed(_)) {
                 let other = Call { table: Table::Member, op: Op::Remove(vec![0, 0]) };
                 assert_eq!(
                     self.run_once(&other).await,

@@ -4,9 +4,9 @@ mod site;
 
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Random, limit_batches, note, set_protocol_level};
+use netabase::testing::{Cluster, Random, limit_batches, note};
 use netabase::{Result, ScopeState, StoreKind};
-use netabase_tests::{LEVEL, draw_encryption, draw_level};
+use netabase_tests::draw_encryption;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -41,8 +41,6 @@ pub(crate) struct World {
     has_rules: bool,
     batch_size: usize,
     rollout: Rollout,
-    /// The protocol level at the start. Each restart upgrades a program to the current one.
-    pub(crate) first_level: u8,
 }
 
 impl World {
@@ -54,11 +52,8 @@ impl World {
         limit_batches(batch_size);
 
         let rollout = if nodes > 0 && random.happens(500) { Rollout::ReplacesPrograms } else { Rollout::Never };
-        // Earlier levels lack some of the queries.
-        let first_level = draw_level(random, 4);
         draw_encryption(random);
-        let mut world =
-            World { cluster: None, sites: Vec::new(), leader: 0, has_rules, batch_size, rollout, first_level };
+        let mut world = World { cluster: None, sites: Vec::new(), leader: 0, has_rules, batch_size, rollout };
         if nodes == 0 {
             world.sites.push(Site::of_store()?);
             return Ok(world);
@@ -81,7 +76,6 @@ impl World {
             cluster.delay_messages(Duration::ZERO..Duration::from_millis(3));
         }
         world.cluster = Some(cluster);
-        set_protocol_level(LEVEL);
         Ok(world)
     }
 
@@ -264,7 +258,7 @@ impl World {
                 _ => NewField::Pending,
             },
         };
-        Way { site, place, interface, caller, request_id: None, first_level: self.first_level }
+        Way { site, place, interface, caller, request_id: None }
     }
 
     /// Returns whether two ways certainly write to the same copy of a table.

@@ -12,10 +12,10 @@ use netabase::Identity;
 use netabase::testing::hostile::{Hostile, VoterCredentials, Wire, frame, page, watch};
 use netabase_tests::{Note, TestError};
 
-const PAXOS: &str = "/netabase/paxos/1.0.0";
-const HEARTBEAT: &str = "/netabase/heartbeat/1.0.0";
-const FORWARD: &str = "/netabase/forward/1.0.0";
-const CLIENT: &str = "/netabase/client/6.0.0";
+const PAXOS: &str = "/netabase/7/paxos";
+const HEARTBEAT: &str = "/netabase/7/heartbeat";
+const FORWARD: &str = "/netabase/7/forward";
+const CLIENT: &str = "/netabase/7/client";
 const GIBIBYTE: usize = 1 << 30;
 
 fn request(id: u64, payload: &[u8]) -> Vec<u8> {

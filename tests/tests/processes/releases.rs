@@ -8,9 +8,10 @@ use std::cell::Cell;
 use std::path::Path;
 
 use netabase::NetworkKey;
-use netabase_tests::{Host, LEVEL, Processes, Program, TestError};
+use netabase_tests::{Host, Processes, Program, TestError};
 
 const THIS_RELEASE: &str = env!("CARGO_BIN_EXE_netabase-release-node");
+const LEVEL: u8 = 7;
 const NODES: usize = 3;
 /// How many writes each running process must make after each step.
 const WRITES: usize = 10;
@@ -25,27 +26,9 @@ fn released_level() -> u8 {
 }
 
 #[test]
-fn a_cluster_of_this_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
-    let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-    upgrade_cluster(dir.path(), THIS_RELEASE, LEVEL, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
-}
-
-#[test]
-fn devices_of_this_release_are_upgraded_to_a_later_one() -> Result<(), TestError> {
-    let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-    upgrade_devices(dir.path(), THIS_RELEASE, LEVEL, &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
-}
-
-#[test]
 #[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
 fn an_earlier_release_is_upgraded_to_this_one() -> Result<(), TestError> {
     upgrade(&released(), released_level(), &Program::at(THIS_RELEASE), LEVEL)
-}
-
-#[test]
-#[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
-fn an_earlier_release_is_upgraded_to_a_later_one() -> Result<(), TestError> {
-    upgrade(&released(), released_level(), &Program::at(THIS_RELEASE).later_release(), LEVEL + 1)
 }
 
 fn upgrade(old: &str, old_level: u8, new: &Program, new_level: u8) -> Result<(), TestError> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::prelude::*;
-use netabase::testing::{Cluster, Device, Simulation, set_protocol_level};
+use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{Counter, Error, Result, Schema, Text};
 use netabase_tests::{deploy, scoped};
 use serde_json::{Value, json};
@@ -215,20 +215,6 @@ fn an_edit_passes_through_a_partly_updated_app_and_old_nodes() {
         newer.put_record(Second { id: 1, title: 3, due: 0 }).await?;
         sleep(SYNC).await;
         assert_eq!(db.get_record(1).await?, Some(Third { id: 1, title: 3, due: 0, owner: 9 }));
-        cluster.shutdown().await
-    });
-}
-
-#[test]
-fn an_old_copy_refuses_an_edit_that_an_earlier_release_would_not_complete() {
-    Simulation::seeds(1).run(async |_| {
-        set_protocol_level(4);
-        let cluster = Cluster::<Second>::start(1).await?;
-        cluster.node(0).put_record(Second { id: 1, title: 1, due: 7 }).await?;
-        set_protocol_level(5);
-        let old = cluster.start_copy_with::<First>(&Device::default()).await?;
-        sleep(SYNC).await;
-        assert!(matches!(set(&old, 1, "title", 3).await, Err(Error::Codec { .. })));
         cluster.shutdown().await
     });
 }

@@ -18,6 +18,7 @@ mod machines;
 mod moved_fields;
 mod old_copies;
 mod operators;
+mod other_protocol;
 mod own_conversions;
 mod progress;
 mod pruning;

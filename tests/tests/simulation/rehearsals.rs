@@ -146,7 +146,7 @@ fn seeded() -> [Note; 1] {
     [Note { id: 2, length: 1, ..Note::default() }]
 }
 
-/// Founders without directories agree on the genesis themselves, and begin at the first protocol level.
+/// Founders without directories agree on the genesis themselves.
 async fn founders_run_only_the_seeds() -> Result<()> {
     for voters in [1, 3] {
         let mut cluster = Cluster::<Note>::start(voters).migrations(with_seed()).await?;

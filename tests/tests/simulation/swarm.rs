@@ -17,9 +17,9 @@ mod offline;
 use std::process::Command;
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Random, Setup, Simulation, fault, set_protocol_level};
+use netabase::testing::{Cluster, Random, Setup, Simulation, fault};
 use netabase::{Result, Role, StoreKind, Tuning};
-use netabase_tests::{LEVEL, draw_encryption, draw_level};
+use netabase_tests::draw_encryption;
 use tokio::time::sleep;
 
 use self::load::{Load, NextSchema, SwarmSchema};
@@ -64,7 +64,6 @@ fn a_seed_has_the_same_trace_in_another_process() {
 }
 
 async fn simulate(mut random: Random) -> Result<()> {
-    draw_level(&random, 1);
     draw_encryption(&random);
     run(Cluster::start([1, 3, 3, 3, 3, 5][random.index(6)]), random).await
 }
@@ -90,8 +89,6 @@ async fn run(setup: Setup<SwarmSchema>, mut random: Random) -> Result<()> {
             load.update_handles(&cluster);
             wait_between_faults(&mut random).await;
         }
-        // Each restart now upgrades Netabase.
-        set_protocol_level(LEVEL);
         cluster.repair().await?;
         load.update_handles(&cluster);
     }

@@ -3,14 +3,14 @@
 use chrono::NaiveDateTime;
 use netabase::Result;
 use netabase::prelude::*;
-use netabase::testing::{Cluster, set_protocol_level};
-use netabase_tests::{LEVEL, test_in_simulation};
+use netabase::testing::Cluster;
+use netabase_tests::test_in_simulation;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use super::{assert_refused, records};
 
-test_in_simulation!(a_new_cluster_and_a_tool_store_it, it_waits_for_the_last_node_of_an_earlier_release);
+test_in_simulation!(a_new_cluster_and_a_tool_store_it,);
 
 records! {
     #[derive(Default)]
@@ -61,20 +61,4 @@ async fn a_new_cluster_and_a_tool_store_it() -> Result<()> {
     cluster.converged().await?;
     assert_eq!(db.query(Bill::by_total(Decimal::ONE..)).await?, [bill(1), bill(2)]);
     Ok(())
-}
-
-async fn it_waits_for_the_last_node_of_an_earlier_release() -> Result<()> {
-    set_protocol_level(4);
-    let mut cluster = Cluster::<Bill>::start(2).await?;
-    set_protocol_level(LEVEL);
-    for host in 0..2 {
-        cluster.node(0).put_record(Bill::default()).await?;
-        assert_refused(cluster.node(0).put_record(bill(1)).await, &["upgrade Netabase on all nodes"]);
-        cluster.stop(host).await?;
-        cluster.restart(host).await?;
-    }
-
-    let db = cluster.node(0);
-    netabase_tests::wait_until(|| async { db.status().await.is_ok_and(|it| it.protocol_level == LEVEL) }).await;
-    db.put_record(bill(1)).await.map(drop)
 }

@@ -17,10 +17,6 @@
 //!   are final.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU8, Ordering};
-
-/// How many levels a test adds to the level of this process.
-static PRETENDED: AtomicU8 = AtomicU8::new(0);
 
 /// A protocol level. `docs/internals/formats/format-messages.md` lists what each one adds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,11 +43,7 @@ impl Level {
 
     /// Returns the highest level that this program supports.
     pub fn of_program() -> Level {
-        #[cfg(feature = "testing")]
-        if let Some(number) = crate::simulated::Host::level() {
-            return Level::new(number);
-        }
-        Level(Level::NEWEST.0.saturating_add(PRETENDED.load(Ordering::Relaxed)))
+        Level::NEWEST
     }
 
     pub fn number(self) -> u8 {
@@ -63,12 +55,4 @@ impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "protocol level {}", self.0)
     }
-}
-
-/// Lets all nodes and clients of this process announce a protocol level that is higher by `levels`, as a later release of
-/// Netabase would. Call it before the first one starts.
-#[cfg(feature = "testing")]
-#[doc(hidden)]
-pub fn pretend_later_release(levels: u8) {
-    PRETENDED.store(levels, Ordering::Relaxed);
 }

@@ -42,8 +42,8 @@ pub struct World {
     random: RefCell<Random>,
     pub scheduler: Scheduler,
     pub batch_size_max: Cell<usize>,
-    /// The protocol level of the programs that start from now on, if the test has chosen one.
-    pub level: Cell<Option<u8>>,
+    /// The protocol number of the programs that start from now on, if the test has chosen one.
+    pub protocol_number: Cell<Option<u8>>,
     /// Whether the disks that are created from now on are encrypted.
     pub encrypts_disks: Cell<bool>,
     /// A hash of everything that has happened.
@@ -64,7 +64,7 @@ impl World {
                 scheduler: Scheduler::new(Random::new(random.next_number())),
                 random: RefCell::new(random),
                 batch_size_max: Cell::new(usize::MAX),
-                level: Cell::default(),
+                protocol_number: Cell::default(),
                 encrypts_disks: Cell::default(),
                 trace: RefCell::default(),
                 timeline: RefCell::default(),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use netabase::ScopeAccess;
-use netabase::testing::{Random, set_protocol_level};
-use netabase_tests::{LEVEL, draw_encryption, draw_level};
+use netabase::testing::Random;
+use netabase_tests::draw_encryption;
 
 use super::programs::{READ_ONLY, Write};
 use super::world::{Author, BUSY, DEVICES, Shape, Step, World};
@@ -15,8 +15,6 @@ const STEPS: u64 = 60;
 
 pub(super) async fn run(mut random: Random) -> Checked {
     let random = &mut random;
-    // Below level 3, a device sees no record with a field that it lacks.
-    draw_level(random, 3);
     draw_encryption(random);
     let shape = Shape {
         members: pick(random, &[1, 1, 3]),
@@ -26,9 +24,6 @@ pub(super) async fn run(mut random: Random) -> Checked {
     let mut world = Box::pin(World::start(shape)).await?;
 
     for number in 1..=STEPS {
-        if number == STEPS / 2 {
-            set_protocol_level(LEVEL);
-        }
         let steps = match random.below(100) {
             0..30 => Vec::from_iter(disturbance(random, &world)),
             30..38 if shape.has_rules => vec![change_of_access(random)],

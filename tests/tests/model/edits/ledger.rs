@@ -54,15 +54,9 @@ pub(super) struct Ledger {
     restored_after: Option<usize>,
     /// After `forget_history`, an undo may be a copy. That has only what its app has read, and two copies add up.
     has_forgotten: bool,
-    /// Below protocol level 5, a read may have no stamp.
-    has_stamps: bool,
 }
 
 impl Ledger {
-    pub(super) fn new(level: u8) -> Self {
-        Ledger { has_stamps: level >= 5, ..Ledger::default() }
-    }
-
     pub(super) fn note_edit(&mut self, call: Call, shown: &Card, number: u64) {
         let builds_on = shown.edits.iter().copied().collect();
         self.edits.push(Edit { call, card: shown.id, number, is_creation: false, builds_on });
@@ -162,7 +156,7 @@ impl Ledger {
     }
 
     fn has_all_history(&self) -> bool {
-        self.has_stamps && !self.has_forgotten && self.restored_after.is_none()
+        !self.has_forgotten && self.restored_after.is_none()
     }
 
     fn check_whole(&self, card: &Card) -> Checked {

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use netabase::testing::{DirectoryCopy, Random, fault, note, set_protocol_level};
+use netabase::testing::{DirectoryCopy, Random, fault, note};
 use netabase::{Error, Netabase, RefusedWrite, RemovedRecord, Result};
-use netabase_tests::LEVEL;
 use tokio::time::{sleep, timeout};
 
 use super::card::{Card, HEADING, TEAM, TEMPLATE};
@@ -58,20 +57,20 @@ struct Run {
 }
 
 pub(super) async fn run(random: Random) -> Checked {
-    run_with(random, STEPS, LEVEL, Habits::default(), &[]).await
+    run_with(random, STEPS, Habits::default(), &[]).await
 }
 
-pub(super) async fn run_with_typists(mut random: Random, level: u8) -> Checked {
+pub(super) async fn run_with_typists(mut random: Random) -> Checked {
     let habits = Habits::draw(&mut random);
-    run_with(random, STEPS_WITH_TYPISTS, level, habits, &[Action::TypeTogether, Action::PlanRace]).await
+    run_with(random, STEPS_WITH_TYPISTS, habits, &[Action::TypeTogether, Action::PlanRace]).await
 }
 
 pub(super) async fn run_with_erasures(mut random: Random) -> Checked {
     let habits = Habits::draw(&mut random);
-    run_with(random, STEPS, LEVEL, habits, &[Action::Remove, Action::ForgetHistory, Action::ForgetHistory]).await
+    run_with(random, STEPS, habits, &[Action::Remove, Action::ForgetHistory, Action::ForgetHistory]).await
 }
 
-async fn run_with(mut random: Random, steps: u64, level: u8, habits: Habits, more_actions: &[Action]) -> Checked {
+async fn run_with(mut random: Random, steps: u64, habits: Habits, more_actions: &[Action]) -> Checked {
     use Action::*;
     use Kind::{Client, Device, Node};
     let kinds = [
@@ -82,10 +81,10 @@ async fn run_with(mut random: Random, steps: u64, level: u8, habits: Habits, mor
     ];
     let delay_max = Duration::from_millis(pick(&mut random, &[0, 20, 300]));
     let world = Box::pin(World::start(&pick(&mut random, &kinds), delay_max)).await?;
-    note(format_args!("level {level}, {habits:?}"));
+    note(format_args!("{habits:?}"));
     let mut run = Run {
         world,
-        ledger: Ledger::new(level),
+        ledger: Ledger::default(),
         habits,
         editors: BTreeMap::new(),
         taken: BTreeMap::new(),
@@ -93,8 +92,6 @@ async fn run_with(mut random: Random, steps: u64, level: u8, habits: Habits, mor
     };
     run.world.apps[0].db.put_record(Card { body: HEADING.into(), ..Card::new(TEMPLATE) }).await?;
     run.world.settle().await?;
-    // Each restart now upgrades Netabase.
-    set_protocol_level(LEVEL);
 
     // Each seed leaves some actions out. Otherwise a removal would excuse most edits, and an undo each return.
     let optional: [&[Action]; 9] = [

@@ -19,8 +19,6 @@ impl Refusal {
         match error {
             Error::UniqueViolation { .. } => Some(Refusal::Duplicate),
             Error::MissingReference { .. } => Some(Refusal::Orphan),
-            // A client of protocol level 1 gets only the text.
-            Error::Codec { reason, .. } if reason.contains("store that record first") => Some(Refusal::Orphan),
             Error::StillReferenced { .. } => Some(Refusal::Referenced),
             Error::UpgradePending { .. } => Some(Refusal::Pending),
             _ => None,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Unsynced, limit_batches, note, set_protocol_level};
+use netabase::testing::{Cluster, Unsynced, limit_batches, note};
 use netabase::{Error, RecordStatus, Tuning};
 use netabase_tests::chain::{By, Call, LAST_RELEASE, MistakenRelease3, Table, User};
-use netabase_tests::{LEVEL, Random, with_release};
+use netabase_tests::{Random, with_release};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::generate::{self, TEAMS, USERS};
@@ -14,10 +14,8 @@ use crate::Checked;
 
 /// Longer than the interval in which a leader checks the records again.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Below this protocol level, a cluster switches without a check, and the switch ends its clients.
-const CHECKED_LEVEL: u8 = 3;
 
-pub(super) async fn run(level: u8, mut random: Random) -> Checked {
+pub(super) async fn run(mut random: Random) -> Checked {
     let batch_size = [2, 3, 7, usize::MAX][random.index(4)];
     let nodes = [1, 3, 3][random.index(3)];
     let is_trial = random.happens(500);
@@ -27,18 +25,13 @@ pub(super) async fn run(level: u8, mut random: Random) -> Checked {
     // Most of the virtual time is spent in waits, which cost less with few heartbeats.
     let tuning = Tuning::default().heartbeat(Duration::from_millis(250), Duration::from_secs(1));
     let cluster = Cluster::start(nodes).tuning(tuning.upgrade_trial(is_trial)).await?;
-    let mut world = World::new(cluster, level, if is_trial { 1 } else { LAST_RELEASE });
+    let mut world = World::new(cluster, if is_trial { 1 } else { LAST_RELEASE });
     world.connect(1, generate::query(&mut random, 1)).await?;
     world.call(0, Call::PutKey(Table::Fax, 0)).await?;
 
     for release in 2..=LAST_RELEASE {
-        let mut level = world.levels[0].max(CHECKED_LEVEL);
-        if level < LEVEL && (release == LAST_RELEASE || random.happens(300)) {
-            level = LEVEL;
-        }
-        Rollout { world: &mut world, random: &mut random, release, level, is_trial }.run().await?;
+        Rollout { world: &mut world, random: &mut random, release, is_trial }.run().await?;
     }
-    assert_eq!(world.active_level().await?, LEVEL);
     world.disconnect_all().await?;
     Ok(world.cluster.shutdown().await?)
 }
@@ -48,19 +41,13 @@ struct Rollout<'r> {
     random: &'r mut Random,
     /// The new release.
     release: u8,
-    /// The protocol level of the new release. A rollback of the schema keeps it.
-    level: u8,
     is_trial: bool,
 }
 
 impl Rollout<'_> {
     async fn run(mut self) -> Checked {
         self.fill().await?;
-        if self.world.client_level < CHECKED_LEVEL {
-            self.reach_checked_level().await?;
-        }
-        // Below level 4, nodes refuse each other if a pending version differs.
-        let may_err = self.release == 3 && self.world.client_level >= 4 && !self.switches_at_start();
+        let may_err = self.release == 3 && !self.switches_at_start();
         if may_err && self.random.happens(500) && self.world.model().select(2, &By::ALL).len() > 1 {
             self.correct_a_mistake().await?;
         }
@@ -75,22 +62,6 @@ impl Rollout<'_> {
             self.convert().await?;
         }
         self.world.disconnect_ended(self.release).await
-    }
-
-    /// Upgrades Netabase without a change of the schema: first the nodes, and then the client.
-    async fn reach_checked_level(&mut self) -> Checked {
-        for host in 0..self.world.cluster.len() {
-            self.work(6).await?;
-            self.install(host, 1).await?;
-        }
-        while self.world.active_level().await? < self.level {
-            self.work(1).await?;
-        }
-        self.work(6).await?;
-
-        self.world.disconnect_all().await?;
-        self.world.client_level = self.level;
-        self.world.connect(1, generate::query(self.random, 1)).await
     }
 
     /// Rolls out a program whose check fails, and replaces it with the right one, one node at a time.
@@ -154,7 +125,7 @@ impl Rollout<'_> {
     }
 
     async fn start_nodes(&mut self) -> Checked {
-        let World { cluster, releases, levels, mistaken, .. } = &mut *self.world;
+        let World { cluster, releases, mistaken, .. } = &mut *self.world;
         for (host, release) in releases.iter().enumerate() {
             if !cluster.is_running(host) {
                 note(format!("node {host} starts with release {release}"));
@@ -162,7 +133,6 @@ impl Rollout<'_> {
                 if mistaken.contains(&host) {
                     cluster.change_schema::<MistakenRelease3>()?;
                 }
-                set_protocol_level(levels[host]);
                 cluster.restart(host).await?;
             }
         }
@@ -177,7 +147,6 @@ impl Rollout<'_> {
             self.world.cluster.stop(host).await?;
         }
         self.world.releases[host] = release;
-        self.world.levels[host] = self.level;
         self.start_nodes().await
     }
 

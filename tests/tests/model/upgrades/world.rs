@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use netabase::testing::{Cluster, note, set_protocol_level};
+use netabase::testing::{Cluster, note};
 use netabase::{Error, RecordStatus};
 use netabase_tests::chain::{App, By, Call, LiveUsers, MistakenRelease3, Release1, Release2Client, Reply, Table, User};
 use netabase_tests::with_release;
@@ -25,10 +25,6 @@ pub(super) struct World {
     pub(super) cluster: Cluster<Release1>,
     /// The release that each node runs.
     pub(super) releases: Vec<u8>,
-    /// The protocol level of each node.
-    pub(super) levels: Vec<u8>,
-    /// The cluster has at least this level, too.
-    pub(super) client_level: u8,
     /// The nodes that run the mistaken form of their release.
     pub(super) mistaken: Vec<usize>,
     /// The newest release to which the operator allows a switch.
@@ -38,19 +34,9 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(cluster: Cluster<Release1>, level: u8, approved: u8) -> World {
+    pub(super) fn new(cluster: Cluster<Release1>, approved: u8) -> World {
         let releases = vec![1; cluster.len()];
-        let levels = vec![level; cluster.len()];
-        World {
-            cluster,
-            releases,
-            levels,
-            client_level: level,
-            mistaken: Vec::new(),
-            approved,
-            clients: Vec::new(),
-            model: Model::new(),
-        }
+        World { cluster, releases, mistaken: Vec::new(), approved, clients: Vec::new(), model: Model::new() }
     }
 
     pub(super) fn model(&self) -> &Model {
@@ -75,27 +61,14 @@ impl World {
         Ok(records.into_iter().find(|it| it.name == record).ok_or("the status lacks a record type")?)
     }
 
-    pub(super) async fn active_level(&self) -> Checked<u8> {
-        let active = self.app(0).current_status().await?.protocol_level;
-        assert!(self.levels.iter().all(|level| *level >= active), "level {active} is active too early");
-        Ok(active)
-    }
-
     /// Returns whether the programs and the operator allow the next switch.
     pub(super) fn may_switch(&self) -> bool {
         self.mistaken.is_empty()
             && self.releases.iter().chain([&self.approved]).all(|release| *release > self.model.active)
     }
 
-    /// Below protocol level 4, a client cannot use a new index until it is built.
-    fn needs_built_index(&self, by: &By) -> bool {
-        self.client_level < 4 && by.since() > 1
-    }
-
     pub(super) async fn connect(&mut self, release: u8, by: By) -> Checked {
-        let by = if self.needs_built_index(&by) { By::ALL } else { by };
         note(format!("a client of release {release} connects, with a live query for {by:?}"));
-        set_protocol_level(self.client_level);
         let app: Arc<dyn App> = match release {
             2 => Arc::new(self.cluster.client_with::<Release2Client>().await?),
             _ => with_release!(release, S => Arc::new(self.cluster.client_with::<S>().await?)),
@@ -201,13 +174,6 @@ impl World {
     fn excuses(&self, caller: usize, call: &Call, error: &Error, is_outdated: bool) -> bool {
         match (error, call) {
             (Error::SchemaMismatch { .. }, _) => is_outdated,
-            (Error::InvalidCall { reason, .. }, Call::RemoveAll(_)) if self.client_level == 1 => {
-                reason.contains("update the nodes first")
-            }
-            // Large removals came with level 3, and with small batches a team is large.
-            (Error::CascadeTooLarge { .. } | Error::Codec { .. }, Call::RemoveTeam(_)) if self.client_level < 3 => {
-                caller >= self.releases.len() && error.to_string().contains("the removal would concern more than")
-            }
             (Error::InvalidCall { reason, .. }, _) => is_outdated && reason.contains("update the program"),
             (Error::Codec { reason, .. }, _) => is_outdated && reason.contains("which this program cannot read"),
             // Only a client can reach a node that lacks its index.
@@ -220,7 +186,7 @@ impl World {
                 | Call::Count(by),
             ) => {
                 let is_lacking = by.since() > self.model.active && matches!(error, Error::IndexNotReady { .. });
-                caller >= self.releases.len() && (is_lacking || self.needs_built_index(by))
+                caller >= self.releases.len() && is_lacking
             }
             _ => false,
         }

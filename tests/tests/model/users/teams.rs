@@ -17,7 +17,6 @@ use futures::stream::{self, LocalBoxStream, SelectAll};
 use futures::{Stream, StreamExt as _};
 use netabase::testing::{Cluster, Device, Random, Simulation, note};
 use netabase::{IntoKey, Netabase, Record as _, RecordOf, Result};
-use netabase_tests::draw_level;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -34,7 +33,6 @@ type Seen = RefCell<BTreeMap<String, String>>;
 #[test]
 fn a_removed_member_gets_no_later_record() {
     Simulation::seeds(1).run(async |random| -> Checked {
-        draw_level(&random, 3);
         let mut cluster = Cluster::<App>::start(3).client_rules(rules(&Arc::default())).await?;
         cluster.node(0).put_records([member("ada", "home"), member("ada", TEAM)]).await?;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netabase::testing::{Cluster, Device, Simulation, set_protocol_level};
+use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{Netabase, Result, Tuning, WriteRefusal};
 use netabase_tests::boards::{Boards, Card, content};
 use tokio::time::sleep;
@@ -76,31 +76,6 @@ fn a_node_that_was_down_brings_nothing_back_and_live_records_stay() {
         db.put_record(removed.clone()).await?;
         assert_eq!(stored(&db, 1).await?, removed);
         Ok(())
-    });
-}
-
-#[test]
-fn merged_fields_stay_until_every_node_has_level_5() {
-    Simulation::seeds(1).run(async |_| {
-        set_protocol_level(4);
-        // The refusal takes five minutes, which cost less with few heartbeats.
-        let tuning = Tuning::default().heartbeat(Duration::from_secs(1), Duration::from_secs(4));
-        let mut cluster = Cluster::<Boards>::start(2).tuning(tuning).await?;
-        set_protocol_level(5);
-        cluster.stop(0).await?;
-        cluster.restart(0).await?;
-
-        let db = cluster.node(0);
-        db.put_record(card(1, SECRET)).await?;
-        db.remove_record::<Card>((TEAM, 1)).await?;
-        let error = db.forget_history().await.expect_err("node 1 has level 4");
-        assert!(error.to_string().contains("on every node: update them"), "{error}");
-        assert!(has_secret(&db).await?);
-
-        cluster.stop(1).await?;
-        cluster.restart(1).await?;
-        sleep(SYNC).await;
-        assert_erased(&cluster).await
     });
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use netabase::testing::{Cluster, Device, set_protocol_level};
+use netabase::testing::{Cluster, Device};
 use netabase::{Change, Error, Netabase, Record as _, Result, WriteRefusal};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::{HandleKind, test_in_simulation};
@@ -63,40 +63,6 @@ async fn each_kind_of_read_names_its_record(kind: HandleKind) -> Result<()> {
         assert_eq!(stored(&db, 1).await?, card(1, "minutes"));
     }
     Ok(())
-}
-
-#[test]
-fn an_older_client_undoes_the_last_removal() {
-    simulate(async |_| {
-        let cluster = Cluster::<Boards>::start(1).await?;
-        set_protocol_level(4);
-        let db = cluster.client().await?;
-        db.put_record(card(1, "first")).await?;
-        let read = stored(&db, 1).await?;
-        append(&db, 1, " draft").await?;
-
-        replace(&db, card(1, "second")).await?;
-        replace(&db, read).await?;
-        assert_eq!(stored(&db, 1).await?.text, "second");
-        Ok(())
-    });
-}
-
-#[test]
-fn an_older_client_does_not_give_a_new_record_the_readers_of_a_removed_one() {
-    simulate(async |_| {
-        let cluster = Cluster::<Memo>::start(1).client_rules(public_memos()).await?;
-        set_protocol_level(4);
-        let db = cluster.client().await?;
-        db.put_record(Memo { id: 1, is_public: true, text: "first".into() }).await?;
-        let read = db.get_record::<Memo>(1).await?.expect("it is public");
-
-        db.remove_record::<Memo>(1).await?;
-        cluster.node(0).put_record(Memo { id: 1, is_public: false, text: "secret".into() }).await?;
-        assert!(db.put_record(read).await.is_err());
-        assert_eq!(db.count(Memo::all()).await?, 0);
-        Ok(())
-    });
 }
 
 async fn lengthen(db: &Netabase<Boards>) -> Result<()> {

@@ -1,7 +1,6 @@
 //! A flush of the store that takes long, while the log is fast. Calls once failed with "no quorum", and nothing named the cause.
 
 use netabase::StallCause;
-use netabase::testing::set_protocol_level;
 use netabase_tests::test_in_simulation;
 
 use super::*;
@@ -17,7 +16,6 @@ test_in_simulation!(
     a_client_waits_for_the_flushes_of_all_voters,
     the_leader_waits_for_the_flushes_of_its_followers,
     a_leader_with_a_slow_store_hands_over,
-    a_node_of_an_earlier_level_still_decodes_the_probes
 );
 
 async fn start(voters: usize) -> Result<(Cluster<Parcel>, usize)> {
@@ -84,14 +82,5 @@ async fn a_leader_with_a_slow_store_hands_over() -> Result<()> {
     assert_eq!(import(&cluster, cluster.node(follower), RECORDS, follower).await?, [(leader, StallCause::SlowStore)]);
     assert!(began.elapsed() < FLUSH_TIME / 2, "{:?}", began.elapsed());
     assert_ne!(cluster.leader().await?, leader);
-    Ok(())
-}
-
-async fn a_node_of_an_earlier_level_still_decodes_the_probes() -> Result<()> {
-    set_protocol_level(5);
-    let (cluster, leader) = start(3).await?;
-    cluster.delay_flushes(leader, Some(FLUSH_TIME));
-    let follower = (leader + 1) % 3;
-    assert_eq!(import(&cluster, cluster.node(follower), RECORDS, follower).await?, []);
     Ok(())
 }

@@ -7,11 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 
-use netabase::testing::{
-    Cluster, Random, Simulation, fault, in_own_process, keep_tombstones, set_protocol_level, spawn,
-};
+use netabase::testing::{Cluster, Random, Simulation, fault, in_own_process, keep_tombstones, spawn};
 use netabase::{Counter, Netabase, NetabaseSchema, Record, Result, Set};
-use netabase_tests::{LEVEL, draw_encryption, draw_level, impl_from, record, wait_until};
+use netabase_tests::{draw_encryption, impl_from, record, wait_until};
 
 use super::wait_between_faults;
 
@@ -172,11 +170,8 @@ fn records_that_are_written_offline_converge_for_every_seed() {
 }
 
 pub(super) async fn simulate(mut random: Random) -> Result<()> {
-    // Level 1 refuses the writes of clocks that are ahead.
-    draw_level(&random, 2);
     draw_encryption(&random);
     let mut cluster = Cluster::<Wiki>::start(NODES).await?;
-    set_protocol_level(LEVEL);
     for id in 0..POLLS {
         let poll = Poll { id, votes: Counter::default(), voters: Set::default() };
         cluster.node(0).put_record(poll).await.expect("the node runs");

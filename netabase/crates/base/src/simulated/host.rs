@@ -28,8 +28,6 @@ struct Faults {
     disk_delay: Option<Range<Duration>>,
     flush_delay: Option<Duration>,
     frozen_until: Option<Instant>,
-    /// The protocol level with which the node has started.
-    level: Option<u8>,
 }
 
 impl Host {
@@ -48,16 +46,6 @@ impl Host {
 
     pub fn skew(&self, seconds: i64) {
         self.faults().skew_s = seconds;
-    }
-
-    /// Returns the protocol level that a simulation has chosen for the program of this task.
-    pub(crate) fn level() -> Option<u8> {
-        let world = World::current()?;
-        Host::current().faults().level.or(world.level.get())
-    }
-
-    pub fn set_level(&self, level: u8) {
-        self.faults().level = Some(level);
     }
 
     pub(super) fn disk_delay(&self) -> Range<Duration> {

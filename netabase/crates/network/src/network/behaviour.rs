@@ -1,5 +1,5 @@
-//! `PaxosBehaviour` gives each allowed connection a handler, and closes the connections of peers that break the
-//! protocol.
+//! `PaxosBehaviour` gives each allowed connection a handler, closes the connections of peers that break the
+//! protocol, and reports peers with another protocol number.
 //!
 //! A stranger gets no handler: libp2p then closes its connection, right after the handshake that revealed its peer id.
 //! Only a counter remains of it.
@@ -22,10 +22,12 @@ use libp2p::{
 use tokio::sync::mpsc;
 
 use super::{
+    bucket::TokenBucket,
     directory::{Directory, OutboundQueues},
     handle::Transport,
-    handler::{Handler, ProtocolViolation},
+    handler::{Handler, Report, ViolationKind},
     inbound::NetworkEvent,
+    protocol::{Channel, PROTOCOL_NUMBER},
     reachability::Route,
     refused::RefusalReason,
     stranger_warnings::StrangerWarnings,
@@ -36,26 +38,30 @@ const LOG_TARGET: &str = "netabase::network::behaviour";
 
 /// How many times `connections_per_peer_max` a node may have if its closing connections are included.
 const CLOSING_FACTOR: usize = 4;
+/// The warnings about peers with another protocol number, at once and then per second.
+const WARNINGS_BURST: u32 = 16;
+const WARNINGS_PER_SECOND: u32 = 1;
 
 pub(super) struct PaxosBehaviour {
     directory: Arc<Directory>,
     events: mpsc::Sender<NetworkEvent>,
     /// Queues of connections that have a handler, but that another behaviour may still deny.
     opening: HashMap<ConnectionId, OutboundQueues>,
-    /// Established connections, including those that are closing.
-    established: HashMap<ConnectionId, PeerId>,
+    /// Established connections, including those that are closing, with the address of the peer.
+    established: HashMap<ConnectionId, (PeerId, Multiaddr)>,
     /// The handshakes in progress. libp2p's `connection_limits` would keep an entry for each peer that has ever connected.
     incoming: HashSet<ConnectionId>,
     outgoing: HashSet<ConnectionId>,
-    /// Actions for the swarm. At most two per connection, since a handler reports one violation.
-    actions: VecDeque<ToSwarm<ClosedForViolation, Infallible>>,
+    /// Actions for the swarm. At most three per connection, since a handler sends each report once.
+    actions: VecDeque<ToSwarm<Unusable, Infallible>>,
     stranger_warnings: StrangerWarnings,
+    protocol_warnings: TokenBucket,
 }
 
-/// The connection of this peer is being closed because the peer broke the protocol. The kernel may take long to close
-/// it; this node treats it as closed already.
+/// A connection of this peer carries no more requests. The peer has another protocol number, or it broke the protocol and the
+/// connection is being closed.
 #[derive(Debug)]
-pub(super) struct ClosedForViolation(pub(super) PeerId);
+pub(super) struct Unusable(pub(super) PeerId);
 
 impl PaxosBehaviour {
     pub(super) fn new(directory: Arc<Directory>, events: mpsc::Sender<NetworkEvent>) -> Self {
@@ -68,6 +74,7 @@ impl PaxosBehaviour {
             outgoing: HashSet::new(),
             actions: VecDeque::new(),
             stranger_warnings: StrangerWarnings::default(),
+            protocol_warnings: TokenBucket::new(WARNINGS_BURST, WARNINGS_PER_SECOND, Instant::now()),
         }
     }
 
@@ -93,11 +100,11 @@ impl PaxosBehaviour {
             }
             return Err(ConnectionDenied::new(DenyReason::Stranger(peer)));
         };
-        let established = self.established.values().filter(|other| **other == peer).count();
+        let established = self.established.values().filter(|(other, _)| *other == peer).count();
         let clients_max = limits.connections_max as usize;
         let crowded = || {
             self.established.len() >= clients_max
-                && self.directory.count_restricted(self.established.values()) >= clients_max
+                && self.directory.count_restricted(self.established.values().map(|(peer, _)| peer)) >= clients_max
         };
         let per_peer_max = limits.connections_per_peer_max as usize;
         // The old connections of a node that was cut off may take long to close. They must not keep out its new ones.
@@ -125,6 +132,34 @@ impl PaxosBehaviour {
         Ok(handler)
     }
 
+    fn on_violation(&mut self, peer: PeerId, connection: ConnectionId, channel: Channel, error: &ViolationKind) {
+        let refused = self.directory.refusals().count(error.reason());
+        if refused.is_power_of_two() {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %peer, ?channel, %error, refused, "closed a connection: the peer broke the protocol"
+            );
+        }
+        self.directory.remove_connection(peer, connection);
+        let connection = CloseConnection::One(connection);
+        self.actions.push_back(ToSwarm::CloseConnection { peer_id: peer, connection });
+    }
+
+    fn on_other_protocol(&mut self, peer: PeerId, connection: ConnectionId) {
+        let Some((_, address)) = self.established.get(&connection) else { return };
+        self.directory.set_other_protocol(peer, connection, address.clone());
+        self.directory.refusals().count(RefusalReason::OtherProtocol);
+
+        if self.protocol_warnings.take(Instant::now()).is_ok() {
+            tracing::warn!(
+                target: LOG_TARGET,
+                %peer, %address, protocol = PROTOCOL_NUMBER,
+                "refused a peer whose release of Netabase has another protocol, such as 0.1: \
+                 build all nodes, clients and tools with the same release"
+            );
+        }
+    }
+
     fn end_handshake(&mut self, connection: ConnectionId) -> Option<OutboundQueues> {
         self.incoming.remove(&connection);
         self.outgoing.remove(&connection);
@@ -134,7 +169,7 @@ impl PaxosBehaviour {
 
 impl NetworkBehaviour for PaxosBehaviour {
     type ConnectionHandler = Handler;
-    type ToSwarm = ClosedForViolation;
+    type ToSwarm = Unusable;
 
     fn handle_pending_inbound_connection(
         &mut self,
@@ -192,7 +227,7 @@ impl NetworkBehaviour for PaxosBehaviour {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
             FromSwarm::ConnectionEstablished(ConnectionEstablished { peer_id, connection_id, endpoint, .. }) => {
-                self.established.insert(connection_id, peer_id);
+                self.established.insert(connection_id, (peer_id, endpoint.get_remote_address().clone()));
                 if let Some(mut outbound) = self.end_handshake(connection_id) {
                     outbound.route = if endpoint.is_relayed() { Route::Relayed } else { Route::Direct };
                     self.directory.add_connection(peer_id, connection_id, outbound);
@@ -210,19 +245,12 @@ impl NetworkBehaviour for PaxosBehaviour {
         }
     }
 
-    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, violation: ProtocolViolation) {
-        let ProtocolViolation { channel, error } = violation;
-        let refused = self.directory.refusals().count(error.reason());
-        if refused.is_power_of_two() {
-            tracing::warn!(
-                target: LOG_TARGET,
-                %peer, ?channel, %error, refused, "closed a connection: the peer broke the protocol"
-            );
+    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, report: Report) {
+        match report {
+            Report::Violation { channel, error } => self.on_violation(peer, connection, channel, &error),
+            Report::OtherProtocol => self.on_other_protocol(peer, connection),
         }
-        self.directory.remove_connection(peer, connection);
-        let connection = CloseConnection::One(connection);
-        self.actions.push_back(ToSwarm::CloseConnection { peer_id: peer, connection });
-        self.actions.push_back(ToSwarm::GenerateEvent(ClosedForViolation(peer)));
+        self.actions.push_back(ToSwarm::GenerateEvent(Unusable(peer)));
     }
 
     /// The swarm polls this after each event that it delivers, so no waker is needed.
@@ -247,7 +275,7 @@ pub(super) enum DenyReason {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::{Channel, NetworkLimits, peer_limits::Access};
+    use crate::network::{NetworkLimits, peer_limits::Access};
 
     #[test]
     fn handshakes_are_limited_while_they_are_in_progress() {
@@ -275,7 +303,7 @@ mod tests {
         let next = ConnectionId::new_unchecked(ids.len());
         for (peer, is_accepted) in [(node, true), (client, false)] {
             for id in &ids {
-                behaviour.established.insert(*id, peer);
+                behaviour.established.insert(*id, (peer, Multiaddr::empty()));
                 directory.add_connection(peer, *id, OutboundQueues::open(&limits).0);
             }
             assert!(behaviour.handler(peer, next, None).is_err(), "the limit of open connections");

@@ -1,4 +1,4 @@
-//! Compresses the messages of the log on narrow links, from protocol level 5 on.
+//! Compresses the messages of the log on narrow links.
 //!
 //! A compressed payload is its original length (4, big-endian), and one LZ4 block. The requester decides for the request and for its
 //! answer, since it has measured the link.

@@ -30,12 +30,11 @@ use super::{
     limits::NetworkLimits,
     peer_limits::{Access, PeerLimits},
     protocol::Channel,
-    reachability::{DialResults, PeerConnection},
+    reachability::{AddressError, DialFailure, DialResults, PeerConnection},
     refused::{RefusalCounters, RefusalReason},
     strangers::StrangerLimits,
     transfer::NewTransfers,
 };
-use crate::level::Level;
 use crate::network::NetworkLimitsInternal as _;
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
@@ -63,7 +62,16 @@ impl Peer {
     }
 
     fn newest_open(&self) -> Option<&(ConnectionId, OutboundQueues)> {
-        self.connections.iter().rev().find(|(_, outbound)| outbound.is_open())
+        self.connections.iter().rev().find(|(_, outbound)| outbound.carries_requests())
+    }
+
+    /// Returns why this peer does not count as connected, although it has a connection.
+    fn protocol_error(&self) -> Option<AddressError> {
+        if self.newest_open().is_some() {
+            return None;
+        }
+        let address = self.connections.iter().find_map(|(_, outbound)| outbound.other_protocol_at.as_ref())?;
+        Some(AddressError::new(address, DialFailure::OtherProtocol))
     }
 
     fn is_silent(&self, now: Instant) -> bool {
@@ -194,13 +202,28 @@ impl Directory {
         self.peers_mut().remove_connections();
     }
 
-    /// Returns the newest open connection of the peer.
+    /// Records that the program at the other end of this connection has another protocol number.
+    pub(super) fn set_other_protocol(&self, peer: PeerId, connection: ConnectionId, address: Multiaddr) {
+        if let Some(peer) = self.peers_mut().get_mut(&peer)
+            && let Some((_, outbound)) = peer.connections.iter_mut().find(|(id, _)| *id == connection)
+        {
+            outbound.other_protocol_at = Some(address);
+        }
+    }
+
+    /// Unlike `is_connected`, this counts the connections to a program with another protocol number.
+    pub(super) fn has_connection(&self, peer: PeerId) -> bool {
+        self.peers().get(&peer).is_some_and(|peer| peer.connections.iter().any(|(_, outbound)| outbound.is_open()))
+    }
+
+    /// Returns the connection that carries the requests to the peer.
     pub(super) fn newest_connection(&self, peer: PeerId) -> Option<ConnectionId> {
         self.peers().get(&peer)?.newest_open().map(|(id, _)| *id)
     }
 
     pub(super) fn is_open(&self, peer: PeerId, connection: ConnectionId) -> bool {
-        let is_this = |(id, outbound): &(ConnectionId, OutboundQueues)| *id == connection && outbound.is_open();
+        let is_this =
+            |(id, outbound): &(ConnectionId, OutboundQueues)| *id == connection && outbound.carries_requests();
         self.peers().get(&peer).is_some_and(|peer| peer.connections.iter().any(is_this))
     }
 
@@ -296,10 +319,6 @@ impl Transport for Directory {
         self.newest_connection(peer).is_some()
     }
 
-    fn level_with(&self, peer: PeerId) -> Option<Level> {
-        self.peers().get(&peer)?.newest_open().map(|(_, outbound)| outbound.level.common())
-    }
-
     fn connected_peers(&self) -> Vec<PeerId> {
         let peers = self.peers();
         peers.nodes().filter(|id| peers.get(id).and_then(Peer::newest_open).is_some()).collect()
@@ -309,7 +328,8 @@ impl Transport for Directory {
         let mut errors: BTreeMap<_, _> = self.dial_results.errors().into_iter().collect();
         let peers = self.peers();
         for id in peers.nodes() {
-            errors.entry(id).or_default();
+            let errors = errors.entry(id).or_default();
+            errors.extend(peers.get(&id).and_then(Peer::protocol_error));
         }
 
         let route = |id| peers.get(&id)?.newest_open().map(|(_, outbound)| outbound.route);
@@ -317,7 +337,7 @@ impl Transport for Directory {
     }
 
     fn answered_at(&self, peer: PeerId) -> Option<Instant> {
-        if self.is_connected(peer) { Some(time::now()) } else { self.dial_results.answered_at(peer) }
+        if self.has_connection(peer) { Some(time::now()) } else { self.dial_results.answered_at(peer) }
     }
 
     fn refusals(&self) -> &RefusalCounters {

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 
 use self::dialing::Dials;
 use super::address::is_relayed;
-use super::behaviour::ClosedForViolation;
+use super::behaviour::Unusable;
 use super::dialer::Dialer;
 use super::directory::{Directory, Dismissed};
 #[cfg(feature = "discovery")]
@@ -330,7 +330,7 @@ impl Driver {
                 tracing::error!(target: LOG_TARGET, ?addresses, ?reason, "stopped listening");
                 self.update_listen_addresses();
             }
-            SwarmEvent::Behaviour(BehaviourEvent::Paxos(ClosedForViolation(peer))) => self.on_lost(peer),
+            SwarmEvent::Behaviour(BehaviourEvent::Paxos(Unusable(peer))) => self.on_lost(peer),
             SwarmEvent::Behaviour(BehaviourEvent::Ping(event)) => self.on_ping(event),
             _ => {}
         }
@@ -398,7 +398,7 @@ impl Driver {
 
     fn on_lost(&mut self, peer: PeerId) {
         self.note_change(peer);
-        if !self.directory.is_connected(peer) {
+        if !self.directory.has_connection(peer) {
             self.dialer.on_disconnected(peer, Instant::now(), entropy::fraction());
             #[cfg(feature = "dht")]
             self.search_for_lost(peer);

@@ -67,10 +67,11 @@ pub trait Transport: Send + Sync {
     ) -> Result<oneshot::Receiver<RequestResult>, RequestError>;
     /// Returns the bound addresses, with the assigned port where port 0 was configured. The best one comes first.
     fn listen_addresses(&self) -> Vec<Multiaddr>;
+    /// A peer with another protocol number does not count as connected, from the first request in either direction on.
     fn is_connected(&self, peer: PeerId) -> bool;
-    /// Returns the highest protocol level that this program and a connected peer both support. On a new connection it
-    /// is the first level, until a request or an answer has arrived.
-    fn level_with(&self, peer: PeerId) -> Option<Level>;
+    fn level_with(&self, peer: PeerId) -> Option<Level> {
+        self.is_connected(peer).then(Level::of_program)
+    }
     fn connected_peers(&self) -> Vec<PeerId>;
     /// Returns the nodes that are connected or should be, sorted by their ids.
     fn connections(&self) -> Vec<PeerConnection>;

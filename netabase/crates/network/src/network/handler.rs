@@ -6,6 +6,7 @@ use std::{
     array,
     convert::Infallible,
     future::{Ready, ready},
+    iter, slice,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -29,24 +30,33 @@ use super::inbound::NetworkEvent;
 use super::inlet::{Inlet, Source};
 use super::limits::RECEIPT_INTERVAL;
 use super::outlet::{Outlet, OutletAction};
-use super::peer_level::PeerLevel;
 use super::peer_limits::PeerLimits;
-use super::protocol::{Channel, PerChannel};
+use super::protocol::{Channel, PerChannel, STREAM_NAMES};
 use super::refused::RefusalReason;
 use super::substream::SubstreamError;
 use super::transfer::Transfer;
 use super::woken::PartWaker;
-use crate::level::Level;
 use crate::network::NetworkLimitsInternal as _;
 use crate::tasks::time::Instant;
 
 const LOG_TARGET: &str = "netabase::network::handler";
 
-/// The peer broke the protocol: its connection must be closed.
+/// What a handler tells the behaviour. It reports each of the two at most once.
 #[derive(Debug)]
-pub(super) struct ProtocolViolation {
-    pub(super) channel: Channel,
-    pub(super) error: ViolationKind,
+pub(super) enum Report {
+    /// The peer broke the protocol: its connection must be closed.
+    Violation { channel: Channel, error: ViolationKind },
+    /// The peer has another protocol number.
+    OtherProtocol,
+}
+
+/// Whether the peer has the protocol number of this program.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ProtocolMatch {
+    Assumed,
+    /// A substream has shown that it has not.
+    Failed,
+    Reported,
 }
 
 /// How the peer broke the protocol.
@@ -88,7 +98,7 @@ pub(super) struct Handler {
     wakers: PerChannel<PartWaker>,
     #[cfg(not(target_family = "wasm"))]
     task: Arc<std::sync::OnceLock<Arc<ConnectionTask>>>,
-    level: PeerLevel,
+    protocol_match: ProtocolMatch,
     transfer: Arc<Transfer>,
     /// The earliest time for the next receipt.
     receipt_due: Instant,
@@ -108,15 +118,14 @@ impl Handler {
         events: &mpsc::Sender<NetworkEvent>,
     ) -> Self {
         let limits = &directory.limits;
-        let level = &outbound.level;
         let transfer = Arc::clone(&outbound.transfer);
         let connection = u64::from_be_bytes(crate::entropy::bytes());
         let sources = Channel::ALL.map(|channel| Source {
             peer,
             connection,
-            level: level.clone(),
             transfer: Arc::clone(&transfer),
             channel,
+            has_other_protocol: false,
             payload_bytes_max: limits.payload_bytes_max(channel),
             peer_limits: Arc::clone(&peer_limits),
             directory: Arc::clone(directory),
@@ -125,7 +134,7 @@ impl Handler {
         let mut queues = queues.into_iter();
         let outlets = Channel::ALL.map(|channel| {
             let queue = queues.next().expect("a queue for every channel");
-            Outlet::new(channel, limits.payload_bytes_max(channel), queue, level.clone(), Arc::clone(&transfer))
+            Outlet::new(channel, limits.payload_bytes_max(channel), queue, Arc::clone(&transfer))
         });
         Handler {
             peer_limits,
@@ -135,7 +144,7 @@ impl Handler {
             wakers: PerChannel::default(),
             #[cfg(not(target_family = "wasm"))]
             task: Arc::clone(&outbound.task),
-            level: level.clone(),
+            protocol_match: ProtocolMatch::Assumed,
             transfer,
             receipt_due: Instant::now(),
             unreported: None,
@@ -145,7 +154,7 @@ impl Handler {
 
     /// Tells the peer that its message is arriving. This needs no timer: each further part causes a poll.
     fn queue_receipt(&mut self) {
-        if !self.transfer.take_needs_receipt() || self.level.common() < Level::SECOND {
+        if !self.transfer.take_needs_receipt() {
             return;
         }
         let now = Instant::now();
@@ -208,25 +217,31 @@ impl Handler {
         self.outlets.iter_mut().for_each(Outlet::shut);
     }
 
+    fn on_other_protocol(&mut self) {
+        if self.protocol_match == ProtocolMatch::Assumed {
+            self.protocol_match = ProtocolMatch::Failed;
+        }
+    }
+
     fn report_violation(&mut self, channel: Channel, error: ViolationKind) -> Poll<Event> {
         self.violated = true;
         self.shut();
-        Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(ProtocolViolation { channel, error }))
+        Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(Report::Violation { channel, error }))
     }
 }
 
-type Event = ConnectionHandlerEvent<Protocols, Channel, ProtocolViolation>;
+type Event = ConnectionHandlerEvent<Protocols, Channel, Report>;
 
 impl ConnectionHandler for Handler {
     type FromBehaviour = Infallible;
-    type ToBehaviour = ProtocolViolation;
+    type ToBehaviour = Report;
     type InboundProtocol = Protocols;
     type OutboundProtocol = Protocols;
     type InboundOpenInfo = ();
     type OutboundOpenInfo = Channel;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Protocols> {
-        SubstreamProtocol::new(Protocols(&Channel::ALL), ())
+        SubstreamProtocol::new(Protocols(&STREAM_NAMES), ())
     }
 
     /// Connections to allowed peers stay open until one side closes them.
@@ -241,6 +256,10 @@ impl ConnectionHandler for Handler {
         if let Some((channel, kind)) = self.unreported.take() {
             return self.report_violation(channel, kind);
         }
+        if self.protocol_match == ProtocolMatch::Failed {
+            self.protocol_match = ProtocolMatch::Reported;
+            return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(Report::OtherProtocol));
+        }
         #[cfg(not(target_family = "wasm"))]
         if self.task.get().is_none()
             && let Some(task) = ConnectionTask::current()
@@ -252,7 +271,7 @@ impl ConnectionHandler for Handler {
         for channel in Channel::ALL {
             match self.poll_channel(channel, cx) {
                 Poll::Ready(ChannelEvent::NeedsStream) => {
-                    let protocol = Protocols(&Channel::ALL[channel.index()..=channel.index()]);
+                    let protocol = Protocols(slice::from_ref(channel.protocol()));
                     return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
                         protocol: SubstreamProtocol::new(protocol, channel),
                     });
@@ -265,7 +284,7 @@ impl ConnectionHandler for Handler {
     }
 
     /// Ends the requests now: the multiplexer may take long to close.
-    fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<Option<ProtocolViolation>> {
+    fn poll_close(&mut self, _: &mut Context<'_>) -> Poll<Option<Report>> {
         self.shut();
         Poll::Ready(None)
     }
@@ -277,10 +296,10 @@ impl ConnectionHandler for Handler {
     fn on_connection_event(&mut self, event: ConnectionEvent<'_, Protocols, Protocols, (), Channel>) {
         match event {
             // A second substream replaces the first: the peer has opened it because the first one failed.
-            ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
-                protocol: Some((channel, stream)),
-                ..
-            }) if !self.violated => {
+            ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound { protocol: (name, stream), .. })
+                if !self.violated =>
+            {
+                let channel = Channel::of_protocol(&name).expect("libp2p accepts only the names that were offered");
                 if !self.peer_limits.may_use(channel) {
                     self.unreported = Some((channel, ViolationKind::NotAllowed));
                     return;
@@ -289,7 +308,13 @@ impl ConnectionHandler for Handler {
                     self.unreported = Some((channel, ViolationKind::Streams));
                     return;
                 }
-                let source = self.sources[channel.index()].clone();
+
+                let has_other_protocol = name != *channel.protocol();
+                if has_other_protocol {
+                    self.on_other_protocol();
+                }
+
+                let source = Source { has_other_protocol, ..self.sources[channel.index()].clone() };
                 self.inlets[channel.index()] = Some(Inlet::new(stream, source));
                 self.wakers[channel.index()].mark();
                 #[cfg(not(target_family = "wasm"))]
@@ -298,7 +323,7 @@ impl ConnectionHandler for Handler {
                 }
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
-                protocol: Some((_, stream)),
+                protocol: (_, stream),
                 info: channel,
             }) if !self.violated => {
                 self.outlets[channel.index()].on_opened(stream);
@@ -307,7 +332,8 @@ impl ConnectionHandler for Handler {
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info: channel, error }) => {
                 let error = match error {
                     StreamUpgradeError::NegotiationFailed => {
-                        RequestError::Refused(format!("the peer does not support {}", channel.protocol()))
+                        self.on_other_protocol();
+                        RequestError::NotConnected
                     }
                     StreamUpgradeError::Timeout | StreamUpgradeError::Io(_) => RequestError::ConnectionLost,
                     StreamUpgradeError::Apply(never) => match never {},
@@ -320,36 +346,35 @@ impl ConnectionHandler for Handler {
     }
 }
 
-/// The protocols that may be negotiated for a substream. The result says which channel was chosen.
+/// The protocols that may be negotiated for a substream. The result says which one was chosen.
 #[derive(Debug, Clone)]
-pub(super) struct Protocols(&'static [Channel]);
+pub(super) struct Protocols(&'static [StreamProtocol]);
 
 impl UpgradeInfo for Protocols {
     type Info = StreamProtocol;
-    type InfoIter = std::iter::Map<std::slice::Iter<'static, Channel>, fn(&Channel) -> StreamProtocol>;
+    type InfoIter = iter::Cloned<slice::Iter<'static, StreamProtocol>>;
 
     fn protocol_info(&self) -> Self::InfoIter {
-        self.0.iter().map(|channel| channel.protocol())
+        self.0.iter().cloned()
     }
 }
 
 impl InboundUpgrade<Stream> for Protocols {
-    /// `None` cannot occur: only the protocols of [`Channel`] are offered.
-    type Output = Option<(Channel, Stream)>;
+    type Output = (StreamProtocol, Stream);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
 
     fn upgrade_inbound(self, stream: Stream, protocol: StreamProtocol) -> Self::Future {
-        ready(Ok(Channel::of_protocol(&protocol).map(|channel| (channel, stream))))
+        ready(Ok((protocol, stream)))
     }
 }
 
 impl OutboundUpgrade<Stream> for Protocols {
-    type Output = Option<(Channel, Stream)>;
+    type Output = (StreamProtocol, Stream);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
 
     fn upgrade_outbound(self, stream: Stream, protocol: StreamProtocol) -> Self::Future {
-        ready(Ok(Channel::of_protocol(&protocol).map(|channel| (channel, stream))))
+        ready(Ok((protocol, stream)))
     }
 }

@@ -63,8 +63,6 @@ pub struct Inbound {
 pub trait ReplyPath: Send {
     fn send_answer(self: Box<Self>, answer: Answer);
 
-    fn level(&self) -> Level;
-
     /// Ready while the answers that the requester has not read yet are within their limit.
     fn poll_answer_capacity(&self, _cx: &Context<'_>) -> Poll<()> {
         Poll::Ready(())
@@ -91,7 +89,7 @@ impl Reply {
 
     /// Returns the highest protocol level that the requester and this program both support.
     pub fn level(&self) -> Level {
-        self.path.as_ref().map_or(Level::FIRST, |path| path.level())
+        Level::of_program()
     }
 
     /// Waits until the requester has read enough of its earlier answers.

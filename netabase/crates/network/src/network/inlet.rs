@@ -3,6 +3,7 @@
 //! Invariants:
 //! - A peer has at most `UNANSWERED_MAX` unanswered requests per channel, over all its connections.
 //! - The peer is not read while it is at that limit, while the queue of the node is full, or while it exceeds its rate.
+//! - No request of another protocol reaches the node.
 //! - Answers are always written. A peer that reads none of them for too long loses its connection.
 
 use std::{
@@ -24,14 +25,12 @@ use super::{
     in_flight::InFlightPermit,
     inbound::{Answer, Inbound, NetworkEvent, Reply, ReplyPath},
     limits::{FRAMES_PER_POLL, UNANSWERED_MAX},
-    peer_level::PeerLevel,
     peer_limits::PeerLimits,
-    protocol::{Channel, REFUSAL_BYTES_MAX},
+    protocol::{Channel, OTHER_PROTOCOL_REFUSAL, REFUSAL_BYTES_MAX},
     refused::RefusalReason,
     substream::{Substream, SubstreamError},
     transfer::Transfer,
 };
-use crate::level::Level;
 use crate::tasks::time::{Instant, Sleep, sleep_until};
 
 const LOG_TARGET: &str = "netabase::network::inlet";
@@ -41,9 +40,10 @@ const LOG_TARGET: &str = "netabase::network::inlet";
 pub(super) struct Source {
     pub(super) peer: PeerId,
     pub(super) connection: u64,
-    pub(super) level: PeerLevel,
     pub(super) transfer: Arc<Transfer>,
     pub(super) channel: Channel,
+    /// Whether the peer has opened the substream under a name of Netabase 0.1.
+    pub(super) has_other_protocol: bool,
     pub(super) payload_bytes_max: usize,
     pub(super) peer_limits: Arc<PeerLimits>,
     pub(super) directory: Arc<Directory>,
@@ -122,7 +122,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
     /// Passes one request to the node.
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), SubstreamError>> {
         if self.admitted.is_none() {
-            self.admitted = Some(ready!(self.poll_admitted(cx))?);
+            let request = ready!(self.poll_admitted(cx))?;
+            if self.source.has_other_protocol {
+                request.reply.refuse(OTHER_PROTOCOL_REFUSAL);
+                return Poll::Ready(Ok(()));
+            }
+            self.admitted = Some(request);
         }
         let events = self.source.directory.routes.queue_for(self.source.channel, &self.source.events);
         let permit = ready!(self.reservation.poll_permit(events, cx))?;
@@ -154,8 +159,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inlet<S> {
             return Poll::Pending;
         };
         let reply = Reply::new(InletReplyPath {
-            id: self.source.level.on_request(frame.id),
-            level: self.source.level.common(),
+            id: frame.id,
             payload_bytes_max: self.source.payload_bytes_max,
             is_narrow: frame.kind == FrameKind::NarrowRequest,
             permit,
@@ -262,7 +266,6 @@ impl SlotReservation {
 /// Carries the answer of one request back to its sender.
 struct InletReplyPath {
     id: u64,
-    level: Level,
     payload_bytes_max: usize,
     is_narrow: bool,
     permit: InFlightPermit,
@@ -270,10 +273,6 @@ struct InletReplyPath {
 }
 
 impl ReplyPath for InletReplyPath {
-    fn level(&self) -> Level {
-        self.level
-    }
-
     fn poll_answer_capacity(&self, cx: &Context<'_>) -> Poll<()> {
         self.permit.poll_answer_capacity(cx)
     }

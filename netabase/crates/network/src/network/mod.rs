@@ -56,7 +56,6 @@ mod muxer;
 #[cfg(feature = "nat")]
 mod nat;
 mod outlet;
-mod peer_level;
 mod peer_limits;
 mod pending;
 mod pings;
@@ -101,7 +100,7 @@ pub use handle::{Network, RequestError};
 pub use inbound::{Inbound, NetworkEvent, Reply};
 pub use interfaces::Reach;
 pub use peer_limits::{Access, RestrictedPeers};
-pub use protocol::Channel;
+pub use protocol::{Channel, PROTOCOL_NUMBER};
 pub use reachability::describe_addresses;
 pub use refused::RefusalReason;
 pub use sockets::Sockets;

@@ -18,12 +18,10 @@ use super::{
     directory::Outgoing,
     handle::{RequestError, RequestResult},
     limits::{FRAMES_PER_POLL, IN_FLIGHT_MAX},
-    peer_level::PeerLevel,
     protocol::Channel,
     substream::{Substream, SubstreamError},
     transfer::Transfer,
 };
-use crate::level::Level;
 use crate::tasks::time::Instant;
 
 const LOG_TARGET: &str = "netabase::network::outlet";
@@ -43,7 +41,6 @@ pub(super) struct Outlet<S> {
     queue: mpsc::Receiver<Outgoing>,
     state: State<S>,
     awaited: AwaitedAnswers,
-    level: PeerLevel,
     transfer: Arc<Transfer>,
 }
 
@@ -63,18 +60,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
         channel: Channel,
         payload_bytes_max: usize,
         queue: mpsc::Receiver<Outgoing>,
-        level: PeerLevel,
         transfer: Arc<Transfer>,
     ) -> Self {
-        Outlet {
-            channel,
-            payload_bytes_max,
-            queue,
-            state: State::Closed,
-            awaited: AwaitedAnswers::default(),
-            level,
-            transfer,
-        }
+        Outlet { channel, payload_bytes_max, queue, state: State::Closed, awaited: AwaitedAnswers::default(), transfer }
     }
 
     pub(super) fn on_opened(&mut self, stream: S) {
@@ -111,7 +99,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
         let State::Open { substream, first } = &mut self.state else {
             return self.poll_open(cx);
         };
-        let error = match self.awaited.poll_read(substream, &self.level, cx) {
+        let error = match self.awaited.poll_read(substream, cx) {
             Poll::Ready(error) => error,
             Poll::Pending => {
                 let written = substream.poll_write(cx, |cx| {
@@ -123,7 +111,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outlet<S> {
                         let Some(outgoing) = outgoing else {
                             return Poll::Ready(None);
                         };
-                        if let Some(frame) = self.awaited.register(outgoing, &self.level) {
+                        if let Some(frame) = self.awaited.register(outgoing) {
                             return Poll::Ready(Some(frame));
                         }
                     }
@@ -182,7 +170,7 @@ impl AwaitedAnswers {
     const SWEEP_MIN: usize = 256;
 
     /// Registers a request and returns its frame. `None` if its deadline has passed or too many requests are in flight.
-    fn register(&mut self, outgoing: Outgoing, level: &PeerLevel) -> Option<Frame> {
+    fn register(&mut self, outgoing: Outgoing) -> Option<Frame> {
         let Outgoing { payload, is_narrow, deadline, requester, .. } = outgoing;
         if deadline <= Instant::now() {
             let _ = requester.send(Err(RequestError::Timeout));
@@ -198,21 +186,20 @@ impl AwaitedAnswers {
         }
         self.last_id += 1;
         self.requesters.insert(self.last_id, requester);
-        let frame = Frame { id: level.request_id(self.last_id), kind: FrameKind::Request, payload };
-        Some(if is_narrow && level.common() >= Level::FIFTH { frame.compressed() } else { frame })
+        let frame = Frame { id: self.last_id, kind: FrameKind::Request, payload };
+        Some(if is_narrow { frame.compressed() } else { frame })
     }
 
     /// Ready only with the error that ends the substream.
     fn poll_read<S: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
         substream: &mut Substream<S>,
-        level: &PeerLevel,
         cx: &mut Context<'_>,
     ) -> Poll<SubstreamError> {
         for _ in 0..FRAMES_PER_POLL {
             match substream.poll_read(cx) {
                 Poll::Ready(Ok(frame)) => {
-                    if let Err(error) = self.on_answer(frame, level) {
+                    if let Err(error) = self.on_answer(frame) {
                         return Poll::Ready(error.into());
                     }
                 }
@@ -226,14 +213,14 @@ impl AwaitedAnswers {
 
     /// Delivers an answer. Ignores unknown ids: of repeated answers, and of answers that arrive after the requester has
     /// given up.
-    fn on_answer(&mut self, frame: Frame, level: &PeerLevel) -> Result<(), FrameError> {
+    fn on_answer(&mut self, frame: Frame) -> Result<(), FrameError> {
         let Frame { id, kind, payload } = frame;
         let result = match kind {
             FrameKind::Response => Ok(payload),
             FrameKind::Refused => Err(RequestError::Refused(String::from_utf8_lossy(&payload).into_owned())),
             _ => return Err(FrameError::Misplaced(kind)),
         };
-        if let Some(requester) = self.requesters.remove(&level.on_answer(id)) {
+        if let Some(requester) = self.requesters.remove(&id) {
             let _ = requester.send(result);
         }
         Ok(())

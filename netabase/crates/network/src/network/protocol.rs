@@ -1,8 +1,32 @@
 //! All names and numbers of the wire format below the messages: protocols, channels, frame header, size limits.
 //!
-//! A node can only talk to nodes with the same values, so they never change: a new message gets a protocol level (`level`).
+//! Two programs talk to each other only if they have the same [`PROTOCOL_NUMBER`]. It is a part of the name of each channel, so
+//! libp2p compares it when it opens a substream, before any request is written or read.
 
 use libp2p::StreamProtocol;
+
+/// The number of all messages and frames. A release that changes one of them gets the next number.
+pub const PROTOCOL_NUMBER: u8 = 7;
+
+/// The names for which this program accepts substreams: first those of its channels, and then the same channels of Netabase 0.1.
+/// The latter are accepted only to refuse each request with [`OTHER_PROTOCOL_REFUSAL`], which the old program shows.
+pub(super) static STREAM_NAMES: [StreamProtocol; 2 * Channel::COUNT] = [
+    StreamProtocol::new("/netabase/7/paxos"),
+    StreamProtocol::new("/netabase/7/heartbeat"),
+    StreamProtocol::new("/netabase/7/forward"),
+    StreamProtocol::new("/netabase/7/sync"),
+    StreamProtocol::new("/netabase/7/client"),
+    StreamProtocol::new("/netabase/7/records"),
+    StreamProtocol::new("/netabase/paxos/1.0.0"),
+    StreamProtocol::new("/netabase/heartbeat/1.0.0"),
+    StreamProtocol::new("/netabase/forward/1.0.0"),
+    StreamProtocol::new("/netabase/sync/1.0.0"),
+    StreamProtocol::new("/netabase/client/6.0.0"),
+    StreamProtocol::new("/netabase/records/2.0.0"),
+];
+
+/// A client of Netabase 0.1 shows this text and tries again. It erases or locks its copy only for two other texts.
+pub(super) const OTHER_PROTOCOL_REFUSAL: &str = "this node runs a later Netabase, which cannot talk to Netabase 0.1: build your program with the Netabase of this node";
 
 /// The multiplexer of all connections except those over QUIC.
 pub(crate) const YAMUX_PROTOCOL: &str = "/yamux/1.0.0";
@@ -31,15 +55,8 @@ impl Channel {
         [Channel::Paxos, Channel::Heartbeat, Channel::Forward, Channel::Sync, Channel::Client, Channel::Records];
 
     /// Returns the protocol name that is negotiated for substreams of this channel.
-    pub(crate) const fn protocol(self) -> StreamProtocol {
-        StreamProtocol::new(match self {
-            Channel::Paxos => "/netabase/paxos/1.0.0",
-            Channel::Heartbeat => "/netabase/heartbeat/1.0.0",
-            Channel::Forward => "/netabase/forward/1.0.0",
-            Channel::Sync => "/netabase/sync/1.0.0",
-            Channel::Client => "/netabase/client/6.0.0",
-            Channel::Records => "/netabase/records/2.0.0",
-        })
+    pub(crate) fn protocol(self) -> &'static StreamProtocol {
+        &STREAM_NAMES[self.index()]
     }
 
     /// Returns the index of this channel in arrays with one element per channel.
@@ -52,8 +69,10 @@ impl Channel {
         matches!(self, Channel::Paxos | Channel::Forward | Channel::Sync)
     }
 
-    pub(crate) fn of_protocol(protocol: &StreamProtocol) -> Option<Channel> {
-        Channel::ALL.into_iter().find(|channel| channel.protocol() == *protocol)
+    /// Returns the channel that one of the [`STREAM_NAMES`] stands for.
+    pub(super) fn of_protocol(protocol: &StreamProtocol) -> Option<Channel> {
+        let index = STREAM_NAMES.iter().position(|name| name == protocol)?;
+        Some(Channel::ALL[index % Channel::COUNT])
     }
 }
 
@@ -83,7 +102,7 @@ pub(crate) const COUNTED_BYTES: usize = ID_BYTES + KIND_BYTES;
 pub(crate) const KIND_REQUEST: u8 = 1;
 pub(crate) const KIND_RESPONSE: u8 = 2;
 pub(crate) const KIND_REFUSED: u8 = 3;
-/// From protocol level 5 on, and only on the channels of the log (`compression.rs`).
+/// Only on the channels of the log (`compression.rs`).
 pub(crate) const KIND_NARROW_REQUEST: u8 = 4;
 pub(crate) const KIND_COMPRESSED_REQUEST: u8 = 5;
 pub(crate) const KIND_COMPRESSED_RESPONSE: u8 = 6;
@@ -99,3 +118,16 @@ pub(crate) const PAYLOAD_BYTES_CEILING: usize = 1 << 30;
 
 /// One value per channel.
 pub(super) type PerChannel<T> = [T; Channel::COUNT];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_each_channel_has_the_protocol_number() {
+        for channel in Channel::ALL {
+            let name = format!("/netabase/{PROTOCOL_NUMBER}/{channel:?}").to_lowercase();
+            assert_eq!(channel.protocol().as_ref(), name);
+        }
+    }
+}

@@ -31,8 +31,7 @@ use crate::tasks::time::Instant;
 /// | an earlier one of a peer that connects again, except with a shared invite | at once |
 ///
 /// A connection is closed if its ping has no answer within 20 s, or 5 s in the last case. It stays open while a large
-/// message is crossing it. Over QUIC, a connection also gets a keep-alive after 28 silent seconds, and ends after 40. Peers
-/// of 0.1.4 and earlier send pings and keep-alives more often.
+/// message is crossing it. Over QUIC, a connection also gets a keep-alive after 28 silent seconds, and ends after 40.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PeerConnection {
@@ -109,6 +108,11 @@ pub enum DialFailure {
     /// That node has not admitted this one, or the invite was revoked. Read the warning in its log.
     #[error("the peer hangs up: it has not admitted this one, or has too many connections")]
     HangsUp,
+    /// The node answers, but its release of Netabase has other messages. Neither side serves or sends a request.
+    ///
+    /// Netabase 0.1 and 0.2 cannot talk to each other. Build all nodes, clients and tools with one release.
+    #[error("the peer runs a release of Netabase with another protocol: build both programs with the same release")]
+    OtherProtocol,
     /// Any other failure, with its message.
     #[error("{0}")]
     Other(String),
@@ -166,7 +170,7 @@ impl AddressError {
         errors
     }
 
-    fn new(address: &Multiaddr, cause: DialFailure) -> Self {
+    pub(crate) fn new(address: &Multiaddr, cause: DialFailure) -> Self {
         AddressError { address: without_peer(address), cause }
     }
 }
@@ -194,6 +198,11 @@ impl fmt::Display for Route {
 /// Lists these addresses of a peer for a message, each with its failure if it has one in `connections`.
 pub fn describe_addresses(connections: &[PeerConnection], peer: PeerId, addresses: &[Multiaddr]) -> String {
     let errors = connections.iter().filter(|known| known.peer_id == peer).flat_map(|known| &known.errors);
+    // The peer may have dialled, from an address that is not in the list.
+    if let Some(error) = errors.clone().find(|error| error.cause == DialFailure::OtherProtocol) {
+        return error.to_string();
+    }
+
     let describe = |address: &Multiaddr| {
         let error = errors.clone().find(|error| error.address == without_peer(address));
         error.map_or_else(|| address.to_string(), ToString::to_string)

@@ -32,6 +32,8 @@ pub struct Refused {
     pub not_allowed: u64,
     /// Connections closed because the peer did not read its answers.
     pub slow_readers: u64,
+    /// Connections with a node, client or tool whose release of Netabase has another protocol, such as 0.1. The log names the peer.
+    pub other_protocol: u64,
 }
 
 /// Why something was refused; see the fields of [`Refused`].
@@ -47,9 +49,10 @@ pub enum RefusalReason {
     Foreign,
     NotAllowed,
     SlowReader,
+    OtherProtocol,
 }
 
-const REASONS: usize = RefusalReason::SlowReader as usize + 1;
+const REASONS: usize = RefusalReason::OtherProtocol as usize + 1;
 
 /// Counts refusals by reason.
 #[derive(Debug, Default)]
@@ -87,6 +90,7 @@ impl RefusalCounters {
             foreign: self.of(RefusalReason::Foreign),
             not_allowed: self.of(RefusalReason::NotAllowed),
             slow_readers: self.of(RefusalReason::SlowReader),
+            other_protocol: self.of(RefusalReason::OtherProtocol),
         }
     }
 }

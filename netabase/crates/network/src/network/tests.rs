@@ -3,6 +3,7 @@
 mod dead_connections;
 mod hostile;
 mod limits;
+mod other_protocol;
 mod raw;
 mod recovery;
 #[cfg(feature = "nat")]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! sender ── a part of a message ─▶ receiver: records it (`Metered`, `Substream`)
-//! sender: records it ◀── receipt ─ receiver, from protocol level 2 on
+//! sender: records it ◀── receipt ─ receiver
 //! ```
 //! Only parts of messages count. Heartbeats and pings arrive whole, so they do not hide a peer that has stopped answering.
 

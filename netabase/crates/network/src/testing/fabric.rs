@@ -26,7 +26,6 @@ use tokio::{
 };
 
 use crate::collections::{HashMap, HashSet};
-use crate::level::Level;
 use crate::network::{
     Answer, Channel, EVENT_QUEUE_MAX, Faults, Network, NetworkEvent, NetworkLimits, NetworkLimitsInternal as _,
     PartitionMode, RequestError, RequestResult, Routes, compress,
@@ -366,16 +365,16 @@ impl State {
         }
     }
 
-    /// Returns whether the connection between two peers is open.
+    /// Returns whether two peers can send requests to each other.
     fn connected(&self, a: PeerId, b: PeerId) -> bool {
+        self.has_connection(a, b) && self.ports[&a].protocol_number == self.ports[&b].protocol_number
+    }
+
+    /// Returns whether the connection between two peers is open.
+    fn has_connection(&self, a: PeerId, b: PeerId) -> bool {
         let is_paused = self.paused.contains(&a) || self.paused.contains(&b);
         let can_dial = !is_paused && (!self.clients.contains(&a) || !self.clients.contains(&b));
         a != b && can_dial && self.ports.contains_key(&a) && self.ports.contains_key(&b) && self.faults.keeps_open(a, b)
-    }
-
-    /// Returns the highest level that both peers support. `None` if one of them has left.
-    fn common_level(&self, a: PeerId, b: PeerId) -> Option<Level> {
-        Some(self.ports.get(&a)?.level.min(self.ports.get(&b)?.level))
     }
 
     /// Decides whether this message is delivered.

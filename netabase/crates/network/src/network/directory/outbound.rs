@@ -6,15 +6,14 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use libp2p::Multiaddr;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::level::Level;
 #[cfg(not(target_family = "wasm"))]
 use crate::network::connection_task::ConnectionTask;
 use crate::network::handle::{RequestError, RequestResult};
 use crate::network::in_flight::{InFlightLimit, InFlightPermit};
 use crate::network::limits::{NetworkLimits, OUTBOUND_QUEUE_MAX};
-use crate::network::peer_level::PeerLevel;
 use crate::network::protocol::{Channel, PerChannel};
 use crate::network::reachability::Route;
 use crate::network::transfer::Transfer;
@@ -48,7 +47,9 @@ pub(in crate::network) type OutboundReceivers = PerChannel<mpsc::Receiver<Outgoi
 #[derive(Debug)]
 pub(in crate::network) struct OutboundQueues {
     queues: PerChannel<(mpsc::Sender<Outgoing>, Arc<InFlightLimit>)>,
-    pub(in crate::network) level: PeerLevel,
+    /// The address of the peer, once it has turned out to have another protocol number. The connection stays open, so that the peer
+    /// gets the reason and neither side dials again. It carries no more requests of this node.
+    pub(super) other_protocol_at: Option<Multiaddr>,
     pub(in crate::network) transfer: Arc<Transfer>,
     pub(in crate::network) route: Route,
     /// Set when the task first polls the handler.
@@ -65,10 +66,9 @@ impl OutboundQueues {
             (sender, InFlightLimit::new(OUTBOUND_QUEUE_MAX, limits.outbound_bytes_max()))
         });
         let receivers = receivers.map(|receiver| receiver.expect("the loop above creates a queue for every channel"));
-        let level = PeerLevel::new(Level::of_program());
         let outbound = OutboundQueues {
             queues,
-            level,
+            other_protocol_at: None,
             transfer: Arc::default(),
             route: Route::Direct,
             #[cfg(not(target_family = "wasm"))]
@@ -89,5 +89,9 @@ impl OutboundQueues {
 
     pub(super) fn is_open(&self) -> bool {
         !self.queues[0].0.is_closed()
+    }
+
+    pub(super) fn carries_requests(&self) -> bool {
+        self.is_open() && self.other_protocol_at.is_none()
     }
 }

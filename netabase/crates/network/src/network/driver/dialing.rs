@@ -133,7 +133,7 @@ impl Driver {
     pub(super) fn on_dialled_closed(&mut self, peer: PeerId, address: &Multiaddr) {
         let results = &self.directory.dial_results;
         let is_young = results.answered_at(peer).is_some_and(|at| at.elapsed() < HANG_UP_WITHIN);
-        if is_young && !self.directory.is_connected(peer) {
+        if is_young && !self.directory.has_connection(peer) {
             // A refused device keeps resting.
             results.on_hung_up(peer, address);
         } else {
@@ -149,7 +149,7 @@ impl Driver {
         let errors = AddressError::of_dial(error);
 
         // A connected peer has the key.
-        let is_absent = !self.directory.is_connected(peer);
+        let is_absent = !self.directory.has_connection(peer);
         let has_other_key = errors.iter().any(|error| error.cause == DialFailure::OtherKey);
         if self.directory.is_private && is_absent && has_other_key {
             if self.dialer.on_stranger(peer, Instant::now()) {

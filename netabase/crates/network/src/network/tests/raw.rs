@@ -52,17 +52,22 @@ impl Raw {
 
     /// Like `start`, with a substream of this channel.
     pub(super) async fn start_on(channel: Channel, keypair: &Keypair, dial: Option<Multiaddr>) -> Raw {
-        Raw::start_with(channel, false, keypair, dial).await
+        Raw::start_with(channel.protocol().clone(), false, keypair, dial).await
     }
 
     /// Like `start_on`, but opens one substream after the other.
     pub(super) async fn start_repeating(channel: Channel, keypair: &Keypair, dial: Option<Multiaddr>) -> Raw {
-        Raw::start_with(channel, true, keypair, dial).await
+        Raw::start_with(channel.protocol().clone(), true, keypair, dial).await
     }
 
-    async fn start_with(channel: Channel, repeats: bool, keypair: &Keypair, dial: Option<Multiaddr>) -> Raw {
+    pub(super) async fn start_with(
+        name: StreamProtocol,
+        repeats: bool,
+        keypair: &Keypair,
+        dial: Option<Multiaddr>,
+    ) -> Raw {
         let (sender, events) = mpsc::channel(1024);
-        let behaviour = RawBehaviour { channel, repeats, events: sender.clone() };
+        let behaviour = RawBehaviour { name, repeats, events: sender.clone() };
         let transport = Tcp::default()
             .upgrade(Version::V1Lazy)
             .authenticate(noise::Config::new(keypair).unwrap())
@@ -124,7 +129,7 @@ impl Raw {
 }
 
 struct RawBehaviour {
-    channel: Channel,
+    name: StreamProtocol,
     repeats: bool,
     events: mpsc::Sender<RawEvent>,
 }
@@ -140,7 +145,7 @@ impl NetworkBehaviour for RawBehaviour {
         _: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(RawHandler { channel: self.channel, repeats: self.repeats, events: self.events.clone(), requested: false })
+        Ok(RawHandler { name: self.name.clone(), repeats: self.repeats, events: self.events.clone(), requested: false })
     }
 
     fn handle_established_outbound_connection(
@@ -151,7 +156,7 @@ impl NetworkBehaviour for RawBehaviour {
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(RawHandler { channel: self.channel, repeats: self.repeats, events: self.events.clone(), requested: false })
+        Ok(RawHandler { name: self.name.clone(), repeats: self.repeats, events: self.events.clone(), requested: false })
     }
 
     fn on_swarm_event(&mut self, _: FromSwarm<'_>) {}
@@ -166,7 +171,7 @@ impl NetworkBehaviour for RawBehaviour {
 }
 
 struct RawHandler {
-    channel: Channel,
+    name: StreamProtocol,
     repeats: bool,
     events: mpsc::Sender<RawEvent>,
     requested: bool,
@@ -181,7 +186,7 @@ impl ConnectionHandler for RawHandler {
     type OutboundOpenInfo = ();
 
     fn listen_protocol(&self) -> SubstreamProtocol<Self::InboundProtocol> {
-        SubstreamProtocol::new(ReadyUpgrade::new(self.channel.protocol()), ())
+        SubstreamProtocol::new(ReadyUpgrade::new(self.name.clone()), ())
     }
 
     fn connection_keep_alive(&self) -> bool {

@@ -9,10 +9,9 @@ use tokio::time::Instant;
 
 use super::{Fabric, Pending};
 use crate::collections::HashMap;
-use crate::level::Level;
 use crate::network::{
-    Access, AllowedPeers, Channel, LinkMeter, NetworkEvent, PeerConnection, RefusalCounters, RefusalReason,
-    RequestError, RequestResult, RestrictedPeers, Route, Routes, Transport,
+    Access, AddressError, AllowedPeers, Channel, DialFailure, LinkMeter, NetworkEvent, PeerConnection, RefusalCounters,
+    RefusalReason, RequestError, RequestResult, RestrictedPeers, Route, Routes, Transport,
 };
 use crate::sync::lock;
 
@@ -40,8 +39,7 @@ impl Transport for FabricLink {
         payload: Bytes,
         _deadline: Instant,
     ) -> Result<oneshot::Receiver<RequestResult>, RequestError> {
-        let can_compress = channel.carries_log() && self.level_with(to) >= Some(Level::FIFTH);
-        let is_narrow = can_compress && self.meter(to).is_some_and(|it| lock(&it).estimate().is_narrow());
+        let is_narrow = channel.carries_log() && self.meter(to).is_some_and(|it| lock(&it).estimate().is_narrow());
         let (requester, response) = oneshot::channel();
         let pending = Pending { from: self.peer, to, channel, is_narrow, requester };
         self.fabric.lock().request(self.incarnation, pending, payload)?;
@@ -76,25 +74,30 @@ impl Transport for FabricLink {
     /// Does nothing: the fabric connects at once.
     fn dial_soon(&self) {}
 
-    fn level_with(&self, peer: PeerId) -> Option<Level> {
-        let state = self.fabric.lock();
-        if state.connected(self.peer, peer) { state.common_level(self.peer, peer) } else { None }
-    }
-
     fn connected_peers(&self) -> Vec<PeerId> {
         let state = self.fabric.lock();
         state.ports.keys().copied().filter(|peer| *peer != self.peer && state.connected(self.peer, *peer)).collect()
     }
 
     fn connections(&self) -> Vec<PeerConnection> {
-        let direct = |peer_id| PeerConnection { peer_id, route: Some(Route::Direct), errors: Vec::new() };
-        let mut peers = self.connected_peers();
+        let state = self.fabric.lock();
+        let mut peers =
+            Vec::from_iter(state.ports.keys().copied().filter(|peer| state.has_connection(self.peer, *peer)));
         peers.sort_unstable();
-        peers.into_iter().map(direct).collect()
+
+        let describe = |peer_id| {
+            if state.connected(self.peer, peer_id) {
+                PeerConnection { peer_id, route: Some(Route::Direct), errors: Vec::new() }
+            } else {
+                let error = AddressError::new(&Multiaddr::empty(), DialFailure::OtherProtocol);
+                PeerConnection { peer_id, route: None, errors: vec![error] }
+            }
+        };
+        peers.into_iter().map(describe).collect()
     }
 
     fn answered_at(&self, peer: PeerId) -> Option<Instant> {
-        self.is_connected(peer).then(Instant::now)
+        self.fabric.lock().has_connection(self.peer, peer).then(Instant::now)
     }
 
     fn refusals(&self) -> &RefusalCounters {

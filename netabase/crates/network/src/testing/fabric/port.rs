@@ -17,10 +17,11 @@ use tokio::{
 
 use super::Fabric;
 use crate::collections::HashMap;
-use crate::level::Level;
 use crate::network::{
-    Answer, Channel, EVENT_QUEUE_MAX, Inbound, NetworkEvent, Reply, ReplyPath, RequestError, RequestResult, Routes,
+    Answer, Channel, EVENT_QUEUE_MAX, Inbound, NetworkEvent, PROTOCOL_NUMBER, Reply, ReplyPath, RequestError,
+    RequestResult, Routes,
 };
+use crate::simulated::World;
 
 /// A request in transit.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ pub(super) struct QueuedRequest {
 
 pub(super) struct Port {
     pub(super) incarnation: u64,
-    pub(super) level: Level,
+    pub(super) protocol_number: u8,
     requests: mpsc::Sender<QueuedRequest>,
     connected: Arc<Connected>,
     peers: PortNumbers,
@@ -78,7 +79,7 @@ impl Port {
         drop(crate::tasks::spawn(delivery.run()));
         Port {
             incarnation,
-            level: Level::of_program(),
+            protocol_number: World::current().and_then(|world| world.protocol_number.get()).unwrap_or(PROTOCOL_NUMBER),
             requests,
             connected,
             peers: PortNumbers::new(),
@@ -202,8 +203,7 @@ impl Delivery {
             if !self.fabric.still_carries(id) {
                 continue;
             }
-            let Some(level) = self.fabric.lock().common_level(from, self.peer) else { continue };
-            let reply = Reply::new(AnswerPath { id, level, fabric: self.fabric.clone() });
+            let reply = Reply::new(AnswerPath { id, fabric: self.fabric.clone() });
             let connection = self.announced.get(&from).copied().unwrap_or_default();
             let request =
                 NetworkEvent::Request(Inbound { from, connection, delayed_requests: 0, channel, payload, reply });
@@ -225,15 +225,10 @@ struct Closed;
 /// Returns the answer of one request to the fabric.
 struct AnswerPath {
     id: u64,
-    level: Level,
     fabric: Fabric,
 }
 
 impl ReplyPath for AnswerPath {
-    fn level(&self) -> Level {
-        self.level
-    }
-
     fn send_answer(self: Box<Self>, answer: Answer) {
         self.fabric.lock().answer(self.id, answer);
     }
