@@ -12,8 +12,8 @@ use crate::cluster::client_message::{Hello, Scopes, ServerError};
 use crate::cluster::rpc::{Rpc, ask_once};
 use crate::eventual::ScopeId;
 use crate::eventual::device_protocol::{
-    Answer, Content, Contribution, Decision, Generation, HybridTime, Known, Request, Row, Slot, Standing, Timestamp,
-    Upload, Vector, WriterId, WriterSecret,
+    Answer, Answered, Content, Contribution, Decision, Generation, HybridTime, Known, ListChanges, Request, Row, Slot,
+    Standing, Timestamp, Upload, Vector, Wanted, WriterId, WriterSecret,
 };
 use crate::network::{Network, NetworkEvent};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
@@ -99,12 +99,24 @@ impl Hostile {
 
     async fn ask(&self, request: &Request) -> Answer {
         let answer = self.ask_bytes(codec::encode(request).expect("it can be encoded")).await;
-        codec::decode(&answer.expect("the request is valid")).expect("the answer is valid")
+        let answer = answer.expect("the request is valid");
+        if matches!(request, Request::Fetch { .. } | Request::Upload(_)) {
+            codec::decode::<Vec<Answered>>(&answer).expect("the answer is valid").remove(0).answer
+        } else {
+            codec::decode(&answer).expect("the answer is valid")
+        }
     }
 
     fn upload(&self, team: u64, rows: Vec<Row>) -> Request {
+        self.upload_records(team, vec![rows])
+    }
+
+    fn upload_records(&self, team: u64, records: Vec<Vec<Row>>) -> Request {
         let scope = team.to_bytes().into();
-        Request::Upload(Upload { scope, secrets: vec![self.secret], above: Vector::default(), records: vec![rows] })
+        Request::Upload(vec![(
+            Upload { scope, secrets: vec![self.secret], above: Vector::default(), records },
+            Vec::new(),
+        )])
     }
 
     async fn decision(&self, team: u64, rows: Vec<Row>) -> Option<Decision> {
@@ -154,16 +166,21 @@ impl Hostile {
     async fn look_around(&self) -> String {
         let known =
             |team: u64| Known { scope: team.to_bytes().into(), is_denied: false, standing: Standing::Allowed([0; 8]) };
-        let compared = self.ask(&Request::Compare { scopes: [OWN, OTHER, 4].map(known).into(), wait_ms: 0 }).await;
+        let compared =
+            self.ask(&Request::Compare { changes: ListChanges::whole([OWN, OTHER, 4].map(known)), wait_ms: 0 }).await;
         let Answer::Compared { changed, .. } = compared else { panic!("{compared:?}") };
         let mut answers = format!("{changed:?}");
         for scope in [OWN, OTHER, 4].map(|team| Bytes::from(team.to_bytes())) {
             let names = Request::Names { scope: scope.clone(), from: Default::default(), bytes_max: u32::MAX };
-            let fetch = Request::Fetch { scope, above: Vector::default(), bytes_max: u32::MAX };
+            let fetch = fetch(scope, u32::MAX);
             answers += &format!("{:?}", [self.ask(&fetch).await, self.ask(&names).await]);
         }
         answers
     }
+}
+
+fn fetch(scope: Bytes, bytes_max: u32) -> Request {
+    Request::Fetch { scopes: vec![Wanted { scope, above: Vector::default() }], bytes_max, takes_patches: false }
 }
 
 fn with_value(row: Row, change: impl FnOnce(&mut Vec<u8>)) -> Row {
@@ -179,9 +196,7 @@ fn a_device_that_breaks_a_rule_changes_nothing() {
         let (node, device) = (cluster.node(0), Hostile::at(&cluster, 0, WriterSecret::new()).await?);
         let rounds = || cluster.running(0).view_of(&Tally::__VTABLE).map(|view| view.applied());
         let (before, valid) = (rounds()?, device.write(&tally(OWN, 0, "good")));
-        let Answer::Page(page) =
-            device.ask(&Request::Fetch { scope: OWN.to_bytes().into(), above: Vector::default(), bytes_max: 99 }).await
-        else {
+        let Answer::Page(page, _) = device.ask(&fetch(OWN.to_bytes().into(), 99)).await else {
             panic!("the scope is allowed")
         };
         let by = |writer, row: Row| Row { timestamp: Timestamp { writer, ..row.timestamp }, ..row };
@@ -265,9 +280,8 @@ fn small_changes_to_a_large_record_get_a_limited_share_of_the_member() {
         let cluster = start(1).await?;
         cluster.node(0).put_record(tally(OWN, 0, &"x".repeat(300_000))).await?;
         let device = Hostile::at(&cluster, 0, WriterSecret::new()).await?;
-        let Request::Upload(upload) = device.upload(OWN, Vec::new()) else { unreachable!() };
         let records = (1..100).map(|sequence| vec![Row { sequence, ..device.add(OWN, 0, sequence as i64) }]).collect();
-        let answer = device.ask(&Request::Upload(Upload { records, ..upload })).await;
+        let answer = device.ask(&device.upload_records(OWN, records)).await;
         assert!(matches!(&answer, Answer::Decided(decided) if decided.decisions.len() == 2), "{answer:?}");
         cluster.shutdown().await
     });
@@ -284,8 +298,8 @@ fn no_answer_depends_on_another_scope() {
         assert_eq!(device.look_around().await, before);
 
         node.put_record(tally(OWN, 1, "next")).await?;
-        let fetch = Request::Fetch { scope: OWN.to_bytes().into(), above: Vector::default(), bytes_max: u32::MAX };
-        let Answer::Page(page) = device.ask(&fetch).await else { panic!("the scope is allowed") };
+        let fetch = fetch(OWN.to_bytes().into(), u32::MAX);
+        let Answer::Page(page, _) = device.ask(&fetch).await else { panic!("the scope is allowed") };
         assert_eq!(page.covered.count(), 3, "the declaration and two writes, without those to other scopes in between");
         cluster.shutdown().await
     });

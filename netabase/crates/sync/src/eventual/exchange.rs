@@ -42,7 +42,6 @@ use super::session::Session;
 use crate::collections::HashMap;
 use crate::error::{Error, Result};
 use crate::eventual::SyncEvents;
-use crate::level::Level;
 use crate::network::{Channel, ClusterId, Inbound, Network, NetworkEvent, RefusalReason, Reply};
 use crate::schema::codec;
 use crate::tasks::time::{self, Instant};
@@ -86,12 +85,12 @@ pub(super) struct ExchangeParts {
     pub(super) event_bus: Arc<dyn SyncEvents>,
 }
 
-/// The request of a peer for its first page. One with protocol level 1 has no checkpoints.
+/// The request of a peer for its first page.
 struct Fetch {
     peer: PeerId,
     id: u64,
     vectors: FetchVectors,
-    checkpoints: Option<Vec<Checkpoint>>,
+    checkpoints: Vec<Checkpoint>,
 }
 
 /// The running thread of the exchange. It ends when it is closed or dropped.
@@ -218,51 +217,42 @@ impl ExchangeParts {
             };
             self.peers.note_request(from);
             self.peers.full_copy.iter().for_each(|copy| copy.wake());
-            let request = pushed.restore(request, &self.records.view());
             match request {
-                Request::PushPatches { .. } | Request::News => {
-                    let _ = behind.try_send(from);
-                    send(reply, &Answer::Received);
-                }
-                Request::Push { rows }
-                    if !self.pushers.admit(from, connection, reply.level(), &rows)
-                        || rows.iter().any(|row| self.version_to_ask_for(row).is_some()) =>
-                {
+                Request::News => {
                     let _ = behind.try_send(from);
                     send(reply, &Answer::Received);
                 }
                 Request::Forms(rows) => send(reply, &self.answer_forms(&rows)),
                 Request::Schema => send(reply, &Answer::Schema(self.records.catalog().summary())),
-                Request::Push { rows } => {
+                Request::Push { rows, patches } => {
+                    let rows = pushed.restore(rows, &patches, &self.records.view());
+                    let Some(rows) = rows.filter(|rows| self.may_store_push(from, connection, rows)) else {
+                        let _ = behind.try_send(from);
+                        send(reply, &Answer::Received);
+                        continue;
+                    };
+
                     self.pushing.note(&rows, Instant::now());
                     self.peers.full_copy.iter().for_each(|copy| copy.on_push(&rows));
                     // Queue the pushes in the order in which they arrived.
                     let Ok(stored) = self.records.push(rows).await else { return };
                     pushes.push(async move { (from, stored.await.unwrap_or(Err(Error::ShutDown)), reply) });
                 }
-                Request::Compare { vector } => self.answer_comparison(from, vector, &Vector::default(), reply),
-                Request::CompareWithout { vector, pushing } => self.answer_comparison(from, vector, &pushing, reply),
-                Request::Fetch { .. }
-                | Request::Resume { .. }
-                | Request::ResumeSketched { .. }
-                | Request::Continue { .. }
+                Request::Compare { vector, pushing } => self.answer_comparison(from, vector, &pushing, reply),
+                Request::Fetch { .. } | Request::FetchSketched { .. } | Request::Continue { .. }
                     if self.records.is_damaged() =>
                 {
                     reply.refuse("the `eventual.redb` of this node is damaged, so it serves no records");
                 }
-                Request::Fetch { id, above, dropped } => {
-                    let fetch = Fetch { peer: from, id, vectors: FetchVectors { above, dropped }, checkpoints: None };
-                    self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
-                }
-                Request::Resume { id, above, dropped, checkpoints } => {
+                Request::Fetch { id, above, dropped, checkpoints } => {
                     let vectors = FetchVectors { above, dropped };
-                    let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
+                    let fetch = Fetch { peer: from, id, vectors, checkpoints };
                     self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
                 }
-                Request::ResumeSketched { id, vectors, checkpoints } => {
+                Request::FetchSketched { id, vectors, checkpoints } => {
                     match vectors.read(&self.records.durable_view()) {
                         Ok(Some(vectors)) => {
-                            let fetch = Fetch { peer: from, id, vectors, checkpoints: Some(checkpoints) };
+                            let fetch = Fetch { peer: from, id, vectors, checkpoints };
                             self.start_session(&mut sessions, &fetch, reply, behind, |answer| {
                                 fetch.vectors.shorten(answer)
                             });
@@ -284,6 +274,11 @@ impl ExchangeParts {
                 Request::Audit(request) => drop(audited.try_send((from, request, reply))),
             }
         }
+    }
+
+    /// A fetch brings the rows of any other push.
+    fn may_store_push(&self, peer: PeerId, connection: u64, rows: &[Row]) -> bool {
+        self.pushers.admit(peer, connection) && rows.iter().all(|row| self.version_to_ask_for(row).is_none())
     }
 
     fn refuse_unreadable(&self, reply: Reply, error: &Error) {
@@ -335,9 +330,7 @@ impl ExchangeParts {
             if start.is_none() || self.peers.is_client(peer) && !own_vector.covers_all(above) {
                 let _ = behind.try_send(peer);
             }
-            start.map_or(Ok((Answer::Behind, None)), |start| {
-                Session::start((id, reply.level()), view, start, above, checkpoints.as_deref())
-            })
+            start.map_or(Ok((Answer::Behind, None)), |start| Session::start(id, view, start, above, checkpoints))
         };
         match start() {
             Ok((answer, session)) => {
@@ -352,12 +345,7 @@ impl ExchangeParts {
         let is_awaited = self.peers.full_copy.as_ref().is_some_and(|copy| copy.is_awaited());
         let pushing = if is_awaited { Vector::default() } else { self.pushing.part_of(own_vector, Instant::now()) };
         let compared = own_vector.without(&pushing);
-        let request = if pushing != Vector::default() && self.network.level_with(peer) >= Some(Level::SECOND) {
-            Request::CompareWithout { vector: compared.hash(), pushing }
-        } else {
-            Request::Compare { vector: own_vector.hash() }
-        };
-        match self.compare(peer, request).await? {
+        match self.compare(peer, Request::Compare { vector: compared.hash(), pushing }).await? {
             Answer::Compared { are_same } => {
                 self.peers.full_copy.iter().filter(|_| are_same).for_each(|copy| copy.on_vector(&compared));
                 Ok(are_same)

@@ -14,7 +14,6 @@ use super::checkpoint::{Checkpoints, Reached, skipped};
 use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::fetch_error::FetchError;
 use super::fetch_vectors::FetchVectors;
-use super::future_rows;
 use super::local_copy::load_vector;
 use super::message::{Answer, Checkpoint, Page, Request, Then};
 use super::progress::SyncProgress;
@@ -22,7 +21,6 @@ use super::row::{Vector, WriterId};
 use crate::collections::HashMap;
 use crate::entropy;
 use crate::eventual::SyncEvent;
-use crate::level::Level;
 use crate::network::RequestError;
 use crate::tasks::time::{self, Instant};
 
@@ -62,15 +60,9 @@ impl ExchangeParts {
         }
     }
 
-    /// A member of an earlier release does not tell a copy about the writes of others.
     fn rests(&self, connected: &[PeerId]) -> bool {
-        let tell_news = connected.iter().any(|peer| self.network.level_with(*peer) >= Some(Level::FOURTH));
-        tell_news
-            && self
-                .peers
-                .full_copy
-                .as_ref()
-                .is_some_and(|copy| copy.rests(self.records.view().applied(), connected.len()))
+        let Some(copy) = &self.peers.full_copy else { return false };
+        !connected.is_empty() && copy.rests(self.records.view().applied(), connected.len())
     }
 
     /// Fetches missing writes: from the peers in `gaps`, and regularly from all peers in turn.
@@ -216,7 +208,6 @@ impl ExchangeParts {
         let id = u64::from_be_bytes(entropy::bytes());
         let mut stored = Checkpoints::load(&self.records.view(), &vectors.above)?;
         let checkpoints = stored.for_peer(peer);
-        let is_first_level = self.network.level_with(peer) < Some(Level::SECOND);
         let first = self.request_first_page(peer, id, &vectors, &checkpoints).await?;
         let above = vectors.above;
         let mut position = (WriterId(0), 0);
@@ -232,7 +223,7 @@ impl ExchangeParts {
         let (mut turn_began, mut flushed_at) = (None, Instant::now());
         let resumes_at = checkpoints.iter().map(|checkpoint| checkpoint.next).max();
         loop {
-            let mut page = match answer {
+            let page = match answer {
                 Answer::Page(page) => page,
                 Answer::LastPage(page) => {
                     let vector = reached.as_ref().ok_or(FetchError::Invalid)?.checkpoint.vector.clone();
@@ -245,9 +236,6 @@ impl ExchangeParts {
             has_rows |= !page.rows.is_empty();
             let bytes = page.rows.iter().map(|row| row.bytes() as u64).sum();
             let is_empty = page.rows.is_empty() && page.known_ranges.is_empty();
-            if is_first_level {
-                refused = refused.or(future_rows::remove(&mut page.rows));
-            }
             let forms = self.ask_for_forms(peer, &page.rows).await?;
             position = match &page.then {
                 // Otherwise a peer could occupy the only fetch of this node forever.
@@ -256,10 +244,6 @@ impl ExchangeParts {
                 Then::Adopt(vector) => {
                     let vector = vector.clone();
                     self.peers.full_copy.iter().for_each(|copy| copy.on_vector(&vector));
-                    if refused.is_some() {
-                        // The vector would cover the refused row.
-                        page.then = Then::Continue(position);
-                    }
                     let received = self.records.receive(page, forms, None, false).await?;
                     if let Some(refused) = refused.or(received.refused) {
                         return Err(FetchError::Refused(refused));
@@ -324,23 +308,16 @@ impl ExchangeParts {
         vectors: &FetchVectors,
         checkpoints: &[Checkpoint],
     ) -> Result<Answer, FetchError> {
-        let level = self.network.level_with(peer);
-        if level >= Some(Level::THIRD) {
-            for sketched in vectors.sketches() {
-                let request = Request::ResumeSketched { id, vectors: sketched, checkpoints: checkpoints.to_vec() };
-                match self.request_page(peer, request).await? {
-                    Answer::SketchTooSmall => {}
-                    answer => return Ok(vectors.restore(answer)),
-                }
+        for sketched in vectors.sketches() {
+            let request = Request::FetchSketched { id, vectors: sketched, checkpoints: checkpoints.to_vec() };
+            match self.request_page(peer, request).await? {
+                Answer::SketchTooSmall => {}
+                answer => return Ok(vectors.restore(answer)),
             }
         }
 
         let FetchVectors { above, dropped } = vectors.clone();
-        let request = match level >= Some(Level::SECOND) {
-            true => Request::Resume { id, above, dropped, checkpoints: checkpoints.to_vec() },
-            false => Request::Fetch { id, above, dropped },
-        };
-        self.request_page(peer, request).await
+        self.request_page(peer, Request::Fetch { id, above, dropped, checkpoints: checkpoints.to_vec() }).await
     }
 
     /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.

@@ -12,7 +12,7 @@ use crate::collections::SortedMap;
 pub(super) struct FieldId([u8; 4]);
 
 impl FieldId {
-    /// Has a record version in the place of its time. That is earlier than any write, so protocol level 4 only passes it on.
+    /// Has a record version in the place of its time. That is earlier than any write.
     const PROGRAM: FieldId = FieldId([0; 4]);
 
     pub(super) fn named(name: &str) -> Self {

@@ -5,19 +5,15 @@
 
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use libp2p::PeerId;
 
 use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::fetch_error::FetchError;
-use super::layout::META_EDITS_COMPLETED;
 use super::local_copy::rows_without_form;
 use super::message::{Answer, Request};
 use super::row::Row;
 use super::scopes::{EarlierForms, earlier_forms, mark_whole_forms};
-use crate::level::Level;
 use crate::schema::ValueVersion;
-use crate::storage::{Rows, layout as store_layout};
 
 impl ExchangeParts {
     /// Returns the version of this program, if the row has a later one and this copy shows earlier forms.
@@ -40,16 +36,10 @@ impl ExchangeParts {
         );
         let positions = Vec::from_iter(wanted.iter().map(|(row, _)| row.position()));
         let mut forms = EarlierForms::new();
-        if !wanted.is_empty() && self.network.level_with(peer) >= Some(Level::FOURTH) {
+        if !wanted.is_empty() {
             let answer = self.request(peer, &self.encode(Request::Forms(wanted))?, SILENCE_MAX).await?;
             let Answer::Forms(answered) = answer else { return Err(FetchError::Invalid) };
             forms = answered;
-        }
-
-        // An earlier release would store an edit without the newer fields.
-        let completes_edits = !forms.is_empty() && self.network.level_with(peer) >= Some(Level::FIFTH);
-        if completes_edits && self.records.view().get(&store_layout::meta_key(META_EDITS_COMPLETED))?.is_none() {
-            self.records.put_meta(META_EDITS_COMPLETED, Bytes::from_static(&[1])).await?;
         }
 
         self.may_lack_forms.fetch_or(positions.iter().any(|position| !forms.contains_key(position)), Ordering::Relaxed);

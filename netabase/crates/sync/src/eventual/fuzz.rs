@@ -199,18 +199,11 @@ impl CheckedCopy {
     pub fn request(&mut self, bytes: &[u8]) {
         let Ok(Message { request, .. }) = codec::decode(bytes) else { return };
         match request {
-            Request::Push { rows } if is_modelled(&rows) => self.push(&rows),
+            Request::Push { rows, patches } if patches.is_empty() && is_modelled(&rows) => self.push(&rows),
             Request::Fetch { above, dropped, .. } => drop(self.start_session(above, &dropped)),
             Request::Continue { from, .. } => drop(self.pages(&self.above, from)),
-            Request::Push { .. }
-            | Request::PushPatches { .. }
-            | Request::Compare { .. }
-            | Request::CompareWithout { .. } => {}
-            Request::Schema
-            | Request::News
-            | Request::Forms(_)
-            | Request::Resume { .. }
-            | Request::ResumeSketched { .. } => {}
+            Request::Push { .. } | Request::Compare { .. } => {}
+            Request::Schema | Request::News | Request::Forms(_) | Request::FetchSketched { .. } => {}
             Request::Audit(request) => self.audit(&request),
         }
     }

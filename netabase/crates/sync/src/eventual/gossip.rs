@@ -34,7 +34,6 @@ use super::fetcher::{FETCH_INTERVAL, FORMS_INTERVAL, Fetched};
 use super::full_copy::rest_after;
 use super::store::ExchangedRecords;
 use crate::entropy;
-use crate::level::Level;
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
@@ -92,16 +91,10 @@ impl ExchangeParts {
         let mut compared_at = Instant::now();
         loop {
             time::sleep(FETCH_INTERVAL).await;
-            let mut peers = self.peers.connected(&self.network);
+            let peers = self.peers.connected(&self.network);
             // A node answers as many comparisons as it sends. With twice the rest, it has the traffic of a device.
             let rest = 2 * rest_after(compared_at.saturating_duration_since(changed_at.get()));
-            if compared_at.elapsed() < rest {
-                // An earlier release announces nothing.
-                peers.retain(|peer| self.network.level_with(*peer) < Some(Level::FIFTH));
-                if let Some(peer) = peers.get((entropy::fraction() * peers.len() as f64) as usize) {
-                    gossip.plan(*peer, Need::Compare);
-                }
-            } else if !peers.is_empty() {
+            if compared_at.elapsed() >= rest && !peers.is_empty() {
                 turn = (turn + 1) % peers.len();
                 compared_at = Instant::now();
                 gossip.plan(peers[turn], Need::Compare);

@@ -81,9 +81,6 @@ const SPACE_REMAINS: u8 = 0x25;
 const SPACE_SEEN_TEXT: u8 = 0x26;
 const SPACE_EDITED: u8 = 0x27;
 
-/// The meta row that an old full copy stores once it has met a peer that completes its edits.
-pub(super) const META_EDITS_COMPLETED: &str = "edits completed";
-
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]
 }

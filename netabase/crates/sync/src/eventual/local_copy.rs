@@ -61,9 +61,9 @@ pub(super) use self::device::subscription::{Subscription, subscriptions};
 use self::draft::{CopyDraft, Rounds};
 #[cfg(any(test, feature = "testing"))]
 pub use self::lost::lose_records;
+pub use self::merged::MERGED_BYTES_MAX;
 pub(super) use self::merged::returned_records;
 use self::merged::{ChangedRecords, Merges};
-pub use self::merged::{MERGED_BYTES_MAX, has_removed_fields};
 use self::own_writers::OwnWriters;
 use self::parts::Parts;
 use self::program::Program;
@@ -252,8 +252,8 @@ impl LocalCopy {
     }
 
     /// Lets this copy drop deleted text for all others. A client may have no right to such writes.
-    pub(super) fn drop_deleted_text(&mut self, may_drop: merged::MayDropText) {
-        self.writes.track_changed_records(ChangedRecords::new(may_drop));
+    pub(super) fn drop_deleted_text(&mut self) {
+        self.writes.track_changed_records(ChangedRecords::default());
     }
 
     /// Returns whether deleted text waits for the next pass of [`Batch::drop_old`].

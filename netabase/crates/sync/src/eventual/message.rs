@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::fetch_vectors::{SketchedVectors, VectorChanges};
-use super::patches::RowPatch;
+use super::patches::RowPatches;
 pub(super) use super::row::WritePosition;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
 use super::scopes::EarlierForms;
@@ -23,32 +23,26 @@ pub(super) struct Message {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// New writes of the sender, in the order of their sequences.
-    Push { rows: Vec<Row> },
-    /// Asks for the first page of the rows that the vector `above` does not cover. The requester chooses a random id, and
-    /// has dropped the tombstones in `dropped`.
-    Fetch { id: u64, above: Vector, dropped: Vector },
-    /// Asks whether the receiver has the same writes as the sender.
-    Compare { vector: VectorHash },
+    /// New writes of the sender, in the order of their sequences. A contribution with a patch has no changes: the patch makes them
+    /// from those of an earlier one (`patches.rs`).
+    Push { rows: Vec<Row>, patches: RowPatches },
+    /// Asks for the first page of the rows that the vector `above` does not cover, and that earlier fetches have not brought. The
+    /// requester chooses a random id, and has dropped the tombstones in `dropped`.
+    Fetch { id: u64, above: Vector, dropped: Vector, checkpoints: Vec<Checkpoint> },
+    /// Like `Fetch`, with a sketch instead of the vectors (`fetch_vectors.rs`).
+    FetchSketched { id: u64, vectors: SketchedVectors, checkpoints: Vec<Checkpoint> },
+    /// Asks whether the receiver has the same writes as the sender. The hash leaves out the writers in `pushing`, which has their
+    /// sequences (`pushing.rs`).
+    Compare { vector: VectorHash, pushing: Vector },
     /// Asks for the next page of the fetch with this id. It starts at this write.
     Continue { id: u64, from: WritePosition },
     /// A step of an audit (`audit.rs`).
     Audit(AuditRequest),
-    /// Asks for the record types of the receiver (`schemas.rs`). From protocol level 2 on.
+    /// Asks for the record types of the receiver (`schemas.rs`).
     Schema,
-    /// Like `Push`. A contribution with a patch has no changes: the patch makes them from those of an earlier one
-    /// (`patches.rs`). From protocol level 2 on. That level cannot restore a relayed contribution, and fetches it.
-    PushPatches { rows: Vec<(Row, Option<RowPatch>)> },
-    /// Like `Fetch`, without the rows that earlier fetches have brought. From protocol level 2 on.
-    Resume { id: u64, above: Vector, dropped: Vector, checkpoints: Vec<Checkpoint> },
-    /// Like `Compare`, but the hash leaves out the writers in `pushing`, which has their sequences (`pushing.rs`).
-    /// From protocol level 2 on.
-    CompareWithout { vector: VectorHash, pushing: Vector },
-    /// Like `Resume`, with a sketch instead of the vectors (`fetch_vectors.rs`). From protocol level 3 on.
-    ResumeSketched { id: u64, vectors: SketchedVectors, checkpoints: Vec<Checkpoint> },
-    /// Asks for each row in the version next to it (`forms.rs`). From protocol level 4 on.
+    /// Asks for each row in the version next to it (`forms.rs`).
     Forms(Vec<(Row, u8)>),
-    /// Tells the copy of a client that the sender has got writes of others. From protocol level 4 on.
+    /// Tells the copy of a client that the sender has got writes of others.
     News,
 }
 
@@ -75,13 +69,13 @@ pub(super) enum Answer {
     Audit(AuditAnswer),
     /// The eventually consistent record types of the sender.
     Schema(Summary),
-    /// The answer to `Resume` if more pages follow: with the vector of the view, and whether it has rows that are not covered.
+    /// The answer to `Fetch` if more pages follow: with the vector of the view, and whether it has rows that are not covered.
     FirstPage {
         page: Page,
         vector: Vector,
         has_rest: bool,
     },
-    /// The first page for `ResumeSketched`. It has no vectors: `changes` makes them from those of the requester.
+    /// The first page for `FetchSketched`. It has no vectors: `changes` makes them from those of the requester.
     ShortPage {
         page: Page,
         changes: VectorChanges,
@@ -89,7 +83,7 @@ pub(super) enum Answer {
     },
     /// The sender cannot read the sketch: send a larger one, or the whole vectors.
     SketchTooSmall,
-    /// The last of several pages, without its vector, which is that of the first one. From protocol level 3 on.
+    /// The last of several pages, without its vector, which is that of the first one.
     LastPage(Page),
     Forms(EarlierForms),
 }

@@ -42,7 +42,6 @@ mod fetcher;
 mod field_times;
 mod forms;
 mod full_copy;
-mod future_rows;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod gossip;
@@ -78,8 +77,8 @@ pub use self::committer::{Author, EventualRecords};
 pub use self::copy_status::CopyStatus;
 pub use self::events::{SyncEvent, SyncEvents};
 pub use self::local_copy::{
-    MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, has_removed_fields,
-    reset_pending_versions, stuck_reasons, stuck_records,
+    MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, reset_pending_versions,
+    stuck_reasons, stuck_records,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::{keep_tombstones, lose_records};
@@ -95,5 +94,7 @@ pub use self::write_refusal::WriteRefusal;
 /// The messages between a device and a member, for tests that play a device against a real cluster.
 pub mod device_protocol {
     pub use super::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, Vector, WriterId};
-    pub use super::scopes::{Answer, Decision, Known, Request, Slot, Standing, Upload, WriterSecret};
+    pub use super::scopes::{
+        Answer, Answered, Decision, Known, ListChanges, Request, Slot, Standing, Upload, Wanted, WriterSecret,
+    };
 }

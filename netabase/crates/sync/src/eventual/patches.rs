@@ -25,7 +25,7 @@ pub(super) const RESTORED_BYTES_MAX: usize = 5 << 20;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RowPatch {
     /// A hash of the result, since two contributions can have one sequence: a node drops deleted text from one, and a device may
-    /// give two members different ones. For a row that is not relayed, 0.1.5 and earlier have the sequence of the base here.
+    /// give two members different ones.
     check: u64,
     patch: Patch,
 }

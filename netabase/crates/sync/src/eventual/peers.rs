@@ -14,7 +14,6 @@ use super::full_copy::FullCopy;
 use super::gossip::Gossip;
 use super::row::Vector;
 use crate::collections::SortedMap;
-use crate::level::Level;
 use crate::network::Network;
 use crate::sync::lock;
 use crate::tasks::time::Instant;
@@ -22,8 +21,6 @@ use crate::tasks::time::Instant;
 /// The maximum number of peers that are remembered: a private network may have had many.
 const PEERS_MAX: usize = 1_024;
 const ALONE_INTERVAL: Duration = Duration::from_secs(8);
-/// The running nodes of a private network have found a new one after this time.
-const CONNECT_TIME: Duration = Duration::from_secs(30);
 
 /// The members of a cluster that have a copy of all records.
 pub trait ClusterNodes: Debug + Send + Sync {
@@ -45,8 +42,6 @@ pub struct Peers {
     received: Mutex<BTreeMap<PeerId, u64>>,
     /// For each node, a time up to which this one has all its writes.
     fetched: Mutex<BTreeMap<PeerId, Instant>>,
-    /// For each node that `all_check_patches` has found connected, whether it does.
-    checks_patches: Mutex<BTreeMap<PeerId, bool>>,
     pub(super) full_copy: Option<FullCopy>,
     /// Only in a private network.
     pub(super) gossip: Option<Gossip>,
@@ -68,7 +63,6 @@ impl Peers {
             clients: Mutex::default(),
             received: Mutex::default(),
             fetched: Mutex::default(),
-            checks_patches: Mutex::default(),
             full_copy: None,
             gossip: None,
             started: Instant::now(),
@@ -101,21 +95,6 @@ impl Peers {
         self.cluster.as_ref().is_some_and(is_only_node)
             && network.connected_peers().is_empty()
             && lock(&self.clients).is_empty()
-    }
-
-    /// Whether all other nodes compare the result of each patch with its hash. A private network has no list of its nodes, so there
-    /// it is about those that have connected since the start.
-    pub(super) fn all_check_patches(&self, network: &Network) -> bool {
-        let mut known = lock(&self.checks_patches);
-        for peer in self.connected(network) {
-            known.extend(network.level_with(peer).map(|level| (peer, level >= Level::SIXTH)));
-        }
-
-        let Some(cluster) = &self.cluster else {
-            known.retain(|_, checks| !*checks);
-            return known.is_empty() && self.started.elapsed() >= CONNECT_TIME;
-        };
-        cluster.list().iter().all(|node| *node == network.peer_id() || known.get(node) == Some(&true))
     }
 
     /// Whether this peer may exchange records with this node.

@@ -1,7 +1,7 @@
 //! Turns pushes into pushes with patches, and back. A receiver that lacks an earlier contribution drops the push, and fetches.
 
 use super::message::Request;
-use super::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatch};
+use super::patches::{RESTORED_BYTES_MAX, RecentContributions, RowPatches};
 use super::row::Row;
 use crate::memory::Memory;
 use crate::storage::Rows;
@@ -16,41 +16,23 @@ impl Pushed {
         Pushed(RecentContributions::new(1, memory))
     }
 
-    /// Returns the push of these rows with patches. `None` if no patch makes it shorter.
-    pub(super) fn shorten(&mut self, rows: &[Row]) -> Option<Request> {
-        let shorten = |row: &Row| {
-            let mut row = row.clone();
-            let patch = self.0.shorten(&mut row, |_| true);
-            (row, patch)
-        };
-        let rows: Vec<_> = rows.iter().map(shorten).collect();
-        rows.iter().any(|(_, patch)| patch.is_some()).then_some(Request::PushPatches { rows })
+    /// Returns the push of these rows, with a patch for each contribution that gets much shorter.
+    pub(super) fn shorten(&mut self, mut rows: Vec<Row>) -> Request {
+        let patches = self.0.shorten_all(&mut rows, |_| true);
+        Request::Push { rows, patches }
     }
 
-    /// Turns a push with patches into one with whole rows. Returns it unchanged if that fails, and so every other request.
-    pub(super) fn restore(&mut self, request: Request, stored: &dyn Rows) -> Request {
-        match &request {
-            Request::Push { rows } => rows.iter().for_each(|row| self.0.keep(row)),
-            Request::PushPatches { rows } => {
-                return self.restore_rows(rows, stored).map_or(request, |rows| Request::Push { rows });
-            }
-            _ => {}
-        }
-        request
-    }
-
-    fn restore_rows(&mut self, rows: &[(Row, Option<RowPatch>)], stored: &dyn Rows) -> Option<Vec<Row>> {
-        let mut restored = Vec::new();
+    /// Returns the whole rows of a push. `None` if a patch does not fit.
+    pub(super) fn restore(&mut self, mut rows: Vec<Row>, patches: &RowPatches, stored: &dyn Rows) -> Option<Vec<Row>> {
+        let mut patches = patches.iter().peekable();
         let mut bytes_left = RESTORED_BYTES_MAX;
-        for (row, patch) in rows {
-            let mut row = row.clone();
-            if let Some(patch) = patch {
+        for (position, row) in (0..).zip(&mut rows) {
+            if let Some((_, patch)) = patches.next_if(|(patched, _)| *patched == position) {
                 // After a read error, the fetch fails and reports it.
-                bytes_left -= self.0.restore(&mut row, patch, stored, bytes_left)?;
+                bytes_left -= self.0.restore(row, patch, stored, bytes_left)?;
             }
-            self.0.keep(&row);
-            restored.push(row);
+            self.0.keep(row);
         }
-        Some(restored)
+        if patches.next().is_some() { None } else { Some(rows) }
     }
 }

@@ -5,7 +5,6 @@
 
 mod gathering;
 
-use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -21,7 +20,6 @@ use super::message::Request;
 use super::pushed::Pushed;
 use super::row::Row;
 use crate::collections::HashMap;
-use crate::level::Level;
 use crate::network::Channel;
 use crate::tasks::time::{self, Instant};
 
@@ -57,19 +55,14 @@ impl ExchangeParts {
                 rows = own_rows.next() => {
                     let Some(rows) = rows else { return };
                     self.pushing.note(&rows, Instant::now());
-                    let messages = messages(rows);
-                    let (current, first_level) = (self.encode_pushes(&messages, &mut pushed), OnceCell::new());
+                    let requests = messages(rows).into_iter().map(|rows| pushed.shorten(rows));
+                    let payloads = Vec::from_iter(requests.filter_map(|request| self.encode(request).ok()));
                     let (receivers, now) = (self.peers.receivers(&self.network), Instant::now());
                     if receivers.is_empty() && self.peers.full_copy.is_some() {
                         self.network.dial_soon();
                     }
                     for peer in &receivers {
-                        let payloads = if self.network.level_with(*peer) >= Some(Level::SECOND) {
-                            &current
-                        } else {
-                            first_level.get_or_init(|| self.encode_first_level_pushes(&messages))
-                        };
-                        windows.entry(*peer).or_insert_with(new_window).queue(payloads, now);
+                        windows.entry(*peer).or_insert_with(new_window).queue(&payloads, now);
                     }
                     receivers
                 }
@@ -93,10 +86,7 @@ impl ExchangeParts {
         while has_news.changed().await.is_ok() {
             let source = *has_news.borrow_and_update();
             for peer in self.peers.receivers(&self.network) {
-                if Some(peer) != source
-                    && self.peers.is_client(peer)
-                    && self.network.level_with(peer) >= Some(Level::FOURTH)
-                {
+                if Some(peer) != source && self.peers.is_client(peer) {
                     let answer =
                         self.network.request_until_silent(peer, Channel::Records, payload.clone(), SILENCE_MAX);
                     crate::tasks::spawn_local(async move { drop(answer.await) });
@@ -104,21 +94,6 @@ impl ExchangeParts {
             }
             time::sleep(NEWS_PAUSE).await;
         }
-    }
-
-    fn encode_pushes(&self, messages: &[Vec<Row>], pushed: &mut Pushed) -> Vec<Bytes> {
-        let requests =
-            messages.iter().map(|rows| pushed.shorten(rows).unwrap_or_else(|| Request::Push { rows: rows.clone() }));
-        requests.filter_map(|request| self.encode(request).ok()).collect()
-    }
-
-    /// Protocol level 1 has no patches, field times or authors. Rows with them are left for a fetch, and not sent without
-    /// them: on a new connection, the peer may turn out to have a higher level.
-    fn encode_first_level_pushes(&self, messages: &[Vec<Row>]) -> Vec<Bytes> {
-        let is_plain = |row: &&Row| row.field_times.is_none() && row.author.is_none();
-        let plain = |rows: &Vec<Row>| rows.iter().filter(is_plain).cloned().collect();
-        let messages = messages.iter().map(plain).filter(|rows: &Vec<Row>| !rows.is_empty());
-        messages.filter_map(|rows| self.encode(Request::Push { rows }).ok()).collect()
     }
 }
 

@@ -88,7 +88,7 @@ pub struct Row {
     /// The number of the write among those of its writer, from 1.
     pub sequence: u64,
     pub content: Content,
-    /// Only with `merge_fields`, or for an undo, a move or the edit of an old copy. Audits and peers with protocol level 1 do not get them.
+    /// Only with `merge_fields`, or for an undo, a move or the edit of an old copy. Audits do not get them.
     pub field_times: Option<FieldTimes>,
     /// Only for a contribution that a node has *relayed* as a write of its own: the write that made it. Its writer is
     /// that of a device, or a further author of this node (`local_copy/merged/authors.rs`).
@@ -163,12 +163,6 @@ impl Row {
         Row { timestamp: Timestamp { writer, ..self.timestamp }, sequence, author, ..self.clone() }
     }
 
-    /// Removes what a peer with protocol level 1 cannot read. It stores a relayed contribution as the write of its author.
-    pub(super) fn lower_to_first_level(&mut self) {
-        (self.timestamp.writer, self.sequence) = self.author();
-        (self.field_times, self.author) = (None, None);
-    }
-
     /// The approximate size in a message.
     pub(super) fn bytes(&self) -> usize {
         const HEAD_BYTES: usize = 40;
@@ -181,7 +175,7 @@ impl Row {
     }
 }
 
-/// A row in a message. Without field times and an author, it has the bytes of protocol level 1.
+/// A row in a message. Field times and an author cost bytes only if it has them.
 #[derive(Serialize, Deserialize)]
 struct SentRow(RecordId, Bytes, Timestamp, u64, SentContent);
 

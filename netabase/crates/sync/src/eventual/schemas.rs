@@ -5,7 +5,6 @@
 //! - Every fetch and every audit begins with a comparison. So the exchange continues by itself once the program is corrected.
 //! - A push is stored only if a comparison has begun after a push on the same connection, and has succeeded. A connection ends
 //!   with its program. Other pushes are dropped, and cause a fetch.
-//! - A peer with protocol level 1 cannot be asked, and its records are taken.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,12 +12,9 @@ use libp2p::PeerId;
 
 use super::exchange::ExchangeParts;
 use super::fetch_error::FetchError;
-use super::future_rows;
 use super::message::{Answer, Request};
-use super::row::{Row, Vector};
 use crate::collections::HashMap;
 use crate::command::truncate_reason;
-use crate::level::Level;
 
 /// The connection of the last push, for each connected peer.
 #[derive(Debug, Default)]
@@ -31,12 +27,8 @@ struct Pusher {
 }
 
 impl Pushers {
-    /// Returns whether these rows may be stored. If not, the next comparison with the peer counts for their connection.
-    pub(super) fn admit(&self, peer: PeerId, connection: u64, level: Level, rows: &[Row]) -> bool {
-        if level < Level::SECOND {
-            return !future_rows::are_among(rows);
-        }
-
+    /// Returns whether a push may be stored. If not, the next comparison with the peer counts for its connection.
+    pub(super) fn admit(&self, peer: PeerId, connection: u64) -> bool {
         let new = Pusher { connection, has_same_schema: false };
         let mut pushers = self.lock();
         let pusher = pushers.entry(peer).or_insert(new);
@@ -54,14 +46,6 @@ impl Pushers {
 impl ExchangeParts {
     /// Returns an error if the peer has another struct for a version of a record type.
     pub(super) async fn compare_schemas(&self, peer: PeerId) -> Result<(), FetchError> {
-        let can_be_asked = || self.network.level_with(peer) >= Some(Level::SECOND);
-        if !can_be_asked() {
-            // The level of a new connection is known only after its first message.
-            self.are_same(peer, &Vector::default()).await?;
-            if !can_be_asked() {
-                return Ok(());
-            }
-        }
         let connection = self.pushers.lock().get(&peer).map(|pusher| pusher.connection);
         let Answer::Schema(theirs) = self.compare(peer, Request::Schema).await? else {
             return Err(FetchError::Invalid);

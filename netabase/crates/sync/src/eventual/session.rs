@@ -10,7 +10,6 @@ use super::local_copy::{load_vector_and_rest, page};
 use super::message::{Answer, Checkpoint, Page, SessionStart, Then, WritePosition};
 use super::row::{Row, Vector, WriterId};
 use crate::error::Result;
-use crate::level::Level;
 use crate::storage::View;
 use crate::tasks::time::Instant;
 
@@ -29,9 +28,6 @@ pub(super) struct Session {
     /// The writes that the receiver does not need.
     skipped: Vector,
     is_complete: bool,
-    level: Level,
-    /// Whether the first page had the vector of the view.
-    has_sent_vector: bool,
     pub(super) pace: Pace,
 }
 
@@ -59,23 +55,21 @@ impl Pace {
 }
 
 impl Session {
-    /// Returns the answer to a fetch, and the session if more pages follow. A peer with protocol level 1 has no checkpoints.
+    /// Returns the answer to a fetch, and the session if more pages follow.
     pub(super) fn start(
-        (id, level): (u64, Level),
+        id: u64,
         view: View,
         start: SessionStart,
         above: &Vector,
-        checkpoints: Option<&[Checkpoint]>,
+        checkpoints: &[Checkpoint],
     ) -> Result<(Answer, Option<Session>)> {
         let (vector, has_rest) = load_vector_and_rest(&view)?;
-        let (skipped, is_complete) = (skipped(above, checkpoints.unwrap_or_default(), &vector), start.is_complete);
-        let has_sent_vector = checkpoints.is_some();
-        let mut session = Session { id, view, skipped, is_complete, level, has_sent_vector, pace: Pace::new() };
+        let (skipped, is_complete) = (skipped(above, checkpoints, &vector), start.is_complete);
+        let mut session = Session { id, view, skipped, is_complete, pace: Pace::new() };
         let page = Page { start: Some(start), ..session.page((WriterId(0), 0))? };
-        Ok(match (&page.then, checkpoints) {
-            (Then::Adopt(_), _) => (Answer::Page(page), None),
-            (Then::Continue(_), None) => (Answer::Page(page), Some(session)),
-            (Then::Continue(_), Some(_)) => (Answer::FirstPage { page, vector, has_rest }, Some(session)),
+        Ok(match page.then {
+            Then::Adopt(_) => (Answer::Page(page), None),
+            Then::Continue(_) => (Answer::FirstPage { page, vector, has_rest }, Some(session)),
         })
     }
 
@@ -83,19 +77,14 @@ impl Session {
     pub(super) fn next_page(&mut self, from: WritePosition) -> Result<Answer> {
         let page = self.page(from)?;
         Ok(match page.then {
-            Then::Adopt(_) if self.has_sent_vector && self.level >= Level::THIRD => {
-                Answer::LastPage(Page { then: Then::default(), ..page })
-            }
-            _ => Answer::Page(page),
+            Then::Adopt(_) => Answer::LastPage(Page { then: Then::default(), ..page }),
+            Then::Continue(_) => Answer::Page(page),
         })
     }
 
     fn page(&mut self, from: WritePosition) -> Result<Page> {
         let bytes_max = self.pace.next_bytes();
-        let mut page = page(&self.view, &self.skipped, self.is_complete, from, bytes_max)?;
-        if self.level < Level::SECOND {
-            page.rows.iter_mut().for_each(Row::lower_to_first_level);
-        }
+        let page = page(&self.view, &self.skipped, self.is_complete, from, bytes_max)?;
         self.pace.on_page(page.rows.iter().map(Row::bytes).sum::<usize>().max(bytes_max));
         Ok(page)
     }

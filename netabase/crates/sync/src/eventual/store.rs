@@ -233,9 +233,7 @@ impl EventualStore {
 
         let peers = Arc::new(peers);
         if peers.is_cluster() || peers.gossip.is_some() {
-            let peers = Arc::clone(&peers);
-            let network = parts.network.clone();
-            copy.drop_deleted_text(Box::new(move || peers.all_check_patches(&network)));
+            copy.drop_deleted_text();
         }
         let (unsent, own_rows) = {
             let peers = Arc::clone(&peers);

@@ -1,4 +1,4 @@
-//! The two requests of an editor. A client without a copy sends them to its member, from protocol level 6 on.
+//! The two requests of an editor. A client without a copy sends them to its member.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

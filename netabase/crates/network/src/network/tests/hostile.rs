@@ -138,8 +138,7 @@ async fn unrequested_and_repeated_answers_are_ignored() {
     let mut stream = raw.accepted().await;
     let mut request = vec![0; frame(KIND_REQUEST, 1, b"one").len()];
     within(stream.read_exact(&mut request)).await.unwrap();
-    let level = u64::from(crate::level::Level::of_program().number() - 1) << 56;
-    assert_eq!(request, frame(KIND_REQUEST, level | 1, b"one"));
+    assert_eq!(request, frame(KIND_REQUEST, 1, b"one"));
     for (kind, id) in [(KIND_RESPONSE, 99), (KIND_REFUSED, u64::MAX), (KIND_RESPONSE, 2)] {
         stream.write_all(&frame(kind, id, b"unasked")).await.unwrap();
     }

@@ -57,12 +57,17 @@ impl AnyMessage {
     }
 
     pub fn push(self) -> Vec<u8> {
-        encode_request(Request::Push { rows: self.rows })
+        encode_request(Request::Push { rows: self.rows, patches: Vec::new() })
     }
 
     /// Returns a fetch of everything that the vector does not cover.
     pub fn fetch(self) -> Vec<u8> {
-        encode_request(Request::Fetch { id: 1, above: self.vector, dropped: self.dropped.writes })
+        encode_request(Request::Fetch {
+            id: 1,
+            above: self.vector,
+            dropped: self.dropped.writes,
+            checkpoints: Vec::new(),
+        })
     }
 
     /// Returns a page of rows. It is the last one if there is no position of a next one.

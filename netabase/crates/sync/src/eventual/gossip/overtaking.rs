@@ -11,7 +11,6 @@ use crate::eventual::fetch_vectors::FetchVectors;
 use crate::eventual::local_copy::{load_dropped, load_vector};
 use crate::eventual::message::{Answer, Request, Then};
 use crate::eventual::row::{Row, Vector};
-use crate::level::Level;
 use crate::tasks::time::{self, Instant};
 
 /// Beyond these, the fetch waits for the session. That may be bringing the same rows, and has checkpoints.
@@ -27,11 +26,6 @@ struct Difference {
 impl ExchangeParts {
     /// Returns whether this node has stored all writes of the peer. If not, the fetch needs the session.
     pub(super) async fn overtake(&self, peer: PeerId) -> Result<bool, FetchError> {
-        // Only a session checks the times of these rows (`future_rows.rs`).
-        if self.network.level_with(peer) < Some(Level::SECOND) {
-            return Ok(false);
-        }
-
         let difference = tokio::select! {
             biased;
             difference = self.fetch_difference(peer) => difference?,

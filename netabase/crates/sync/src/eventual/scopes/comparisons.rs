@@ -64,10 +64,7 @@ impl<'c> Comparisons<'c> {
         };
         let wait_ms = wait.as_millis() as u32;
 
-        let request = match member.takes_differences() {
-            true => Request::CompareAgain { changes: ListChanges::between(self.sent.as_ref(), &list), wait_ms },
-            false => Request::Compare { scopes: list.values().cloned().collect(), wait_ms },
-        };
+        let request = Request::Compare { changes: ListChanges::between(self.sent.as_ref(), &list), wait_ms };
         self.waiting = Some(member.ask(&request, wait));
         self.sent = Some(list);
         self.began = Some(Instant::now());

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::contact::{Contacts, Turn};
 use super::earlier_forms::lacks_form;
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Answered, EarlierForms, Request, ScopePage, Wanted};
+use super::message::{Answer, Answered, EarlierForms, REQUEST_SCOPES_MAX, Request, ScopePage, Wanted};
 use super::progress::LongDownloads;
 use super::{ScopeId, States};
 use crate::error::{Error, Result};
@@ -61,7 +61,7 @@ impl<'d> Downloads<'d> {
     ) -> Result<Turn> {
         let wanted = contacts.after(self.last).filter(|(_, contact)| contact.must_fetch());
         let (ids, scopes): (Vec<ScopeId>, Vec<Wanted>) = wanted
-            .take((2 * self.answered).max(WANTED_MIN).min(member.scopes_max()))
+            .take((2 * self.answered).max(WANTED_MIN).min(REQUEST_SCOPES_MAX))
             .map(|(id, contact)| (*id, contact.wanted()))
             .unzip();
         if ids.is_empty() {
@@ -69,7 +69,7 @@ impl<'d> Downloads<'d> {
         }
 
         let takes_patches = std::mem::replace(&mut self.takes_patches, true);
-        let request = Request::FetchMany { scopes: scopes.clone(), bytes_max: self.next_bytes(), takes_patches };
+        let request = Request::Fetch { scopes: scopes.clone(), bytes_max: self.next_bytes(), takes_patches };
         let asked_at = Instant::now();
         let answers = member.ask_many(request).await?;
         self.answered = answers.len();
@@ -80,8 +80,7 @@ impl<'d> Downloads<'d> {
             ids.into_iter().zip(scopes).zip(answers)
         {
             let page = match answer {
-                Answer::Page(page) => Some(page),
-                Answer::PatchedPage(page, patches) => restore(page, &patches, &self.records.view()),
+                Answer::Page(page, patches) => restore(page, &patches, &self.records.view()),
                 other => {
                     turn = contacts.on_other_answer(scope, &other)?;
                     continue;

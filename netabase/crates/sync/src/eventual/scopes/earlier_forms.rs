@@ -11,7 +11,7 @@ const FORM_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn rows_in(answer: &Answer) -> Vec<&Row> {
     match answer {
-        Answer::Page(page) | Answer::PatchedPage(page, _) => page.rows.iter().collect(),
+        Answer::Page(page, _) => page.rows.iter().collect(),
         Answer::Decided(decided) => {
             let slots = decided.decisions.iter().flatten().flat_map(|decision| &decision.slots);
             slots.filter_map(|slot| if let Slot::Other(row) = slot { Some(row) } else { None }).collect()
@@ -70,12 +70,12 @@ pub(in crate::eventual) fn is_whole(forms: &EarlierForms, row: &Row) -> bool {
     forms.contains_key(&mark_position(row))
 }
 
-/// No writer reaches this sequence, so earlier releases never look at this entry.
+/// No writer reaches this sequence, so no row has this position.
 fn mark_position(row: &Row) -> WritePosition {
     (row.timestamp.writer, !row.sequence)
 }
 
-/// No write has the number 0, so earlier releases never look at this entry.
+/// No write has the number 0, so no row has this position.
 fn gap_position(record: RecordId) -> WritePosition {
     (WriterId(record.0.into()), 0)
 }

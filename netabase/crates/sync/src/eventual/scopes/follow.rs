@@ -59,12 +59,8 @@ async fn sync_with<L: MemberLink>(
     let cluster = member.cluster();
     records.change(move |batch| batch.note_cluster(cluster)).await?;
     // An earlier member may have had the old program.
-    if member.takes_differences() {
-        records.change(|batch| batch.fetch_unknown_forms()).await?;
-    }
-    if member.converts_stored_rows() {
-        records.check_forms(|rows| member.ask(&Request::Forms(rows), Duration::ZERO)).await?;
-    }
+    records.change(|batch| batch.fetch_unknown_forms()).await?;
+    records.check_forms(|rows| member.ask(&Request::Forms(rows), Duration::ZERO)).await?;
 
     let mut contacts = Contacts::default();
     let mut comparisons = Comparisons::new(records);

@@ -34,8 +34,15 @@ impl ListChanges {
         }
     }
 
+    /// Returns the changes that make this list from none.
+    #[cfg(feature = "testing")]
+    pub fn whole(scopes: impl IntoIterator<Item = Known>) -> Self {
+        ListChanges::between(None, &scopes.into_iter().map(|known| (ScopeId::of(&known.scope), known)).collect())
+    }
+
     pub(super) fn is_bounded(&self) -> bool {
-        is_bounded(&self.changed) && self.removed.len() <= SCOPES_MAX
+        let are_short = self.changed.iter().all(|known| known.scope.len() <= SCOPE_BYTES_MAX);
+        are_short && self.changed.len() <= SCOPES_MAX && self.removed.len() <= SCOPES_MAX
     }
 
     /// Returns `None` if these are the changes to another list.
@@ -47,10 +54,6 @@ impl ListChanges {
         list.extend(self.changed.into_iter().map(|known| (ScopeId::of(&known.scope), known)));
         (list.len() <= SCOPES_MAX && hash(&list) == self.hash).then_some(list)
     }
-}
-
-pub(super) fn is_bounded(scopes: &[Known]) -> bool {
-    scopes.len() <= SCOPES_MAX && scopes.iter().all(|known| known.scope.len() <= SCOPE_BYTES_MAX)
 }
 
 fn hash(list: &List) -> [u8; 8] {

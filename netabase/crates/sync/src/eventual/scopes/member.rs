@@ -9,8 +9,7 @@ use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-use super::message::{AHEAD_MS_MAX, Answer, Answered, REQUEST_SCOPES_MAX, Request};
-use super::second_level;
+use super::message::{AHEAD_MS_MAX, Answered, Request};
 use super::short_vectors::{SentVectors, convert_answers};
 use crate::error::{Error, Result};
 use crate::eventual::row::{HybridTime, Vector};
@@ -72,20 +71,6 @@ impl<'l, L: MemberLink> Member<'l, L> {
         self.link.peer_id(self.member)
     }
 
-    /// Returns whether the member takes the changes to a list, and patches.
-    pub(super) fn takes_differences(&self) -> bool {
-        self.link.level(self.member) >= Level::THIRD
-    }
-
-    pub(super) fn converts_stored_rows(&self) -> bool {
-        self.link.level(self.member) >= Level::FOURTH
-    }
-
-    /// Returns how many scopes a request may have.
-    pub(super) fn scopes_max(&self) -> usize {
-        if self.takes_differences() { REQUEST_SCOPES_MAX } else { 1 }
-    }
-
     pub(super) fn accepted_version(&self, record: RecordId) -> Option<u8> {
         self.link.accepted_version(record)
     }
@@ -114,8 +99,7 @@ impl<'l, L: MemberLink> Member<'l, L> {
 
     /// Sends a request with many scopes, and returns the answers for the first ones.
     pub(super) async fn ask_many(&self, mut request: Request) -> Result<Vec<Answered>> {
-        let takes_short = self.link.level(self.member) >= Level::FOURTH;
-        let shortened = takes_short.then(|| self.sent.borrow_mut().shorten(&mut request)).flatten();
+        let shortened = self.sent.borrow_mut().shorten(&mut request);
         if let Some((bases, whole)) = shortened {
             let short = Request::Short { bases, request: codec::encode(&request).map_err(|_| invalid())?.into() };
             let mut answers: Vec<Answered> = self.ask(&short, Duration::ZERO).await?;
@@ -126,11 +110,7 @@ impl<'l, L: MemberLink> Member<'l, L> {
             return Ok(answers);
         }
 
-        if self.takes_differences() {
-            return self.ask(&request, Duration::ZERO).await;
-        }
-        let answer: Answer = self.ask(&second_level::lower(request).ok_or_else(invalid)?, Duration::ZERO).await?;
-        Ok(vec![answer.into()])
+        self.ask(&request, Duration::ZERO).await
     }
 }
 

@@ -23,24 +23,18 @@ pub(super) const REQUEST_SCOPES_MAX: usize = 1_024;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// Asks which scopes have another standing. Waits this long for one at most.
-    Compare { scopes: Vec<Known>, wait_ms: u32 },
-    /// `FetchMany` for one scope, at protocol level 2.
-    Fetch { scope: Bytes, above: Vector, bytes_max: u32 },
     /// Asks for the numbers of the rows of a scope, from this one on.
     Names { scope: Bytes, from: WritePosition, bytes_max: u32 },
-    /// `UploadMany` for one scope, at protocol level 2.
-    Upload(Upload),
-    /// Like `Compare`, with the changes to the scopes of the last such request. From protocol level 3 on, as are the next ones.
-    CompareAgain { changes: ListChanges, wait_ms: u32 },
+    /// Asks which scopes have another standing, with the changes to the scopes of the last such request. Waits this long for one at most.
+    Compare { changes: ListChanges, wait_ms: u32 },
     /// Asks for a page of each scope. The answer is a list of `Answered`, which ends when the pages have reached `bytes_max` together.
-    FetchMany { scopes: Vec<Wanted>, bytes_max: u32, takes_patches: bool },
-    /// The answer is such a list, too. The positions of the patches count through the rows of all records in their upload.
-    UploadMany(Vec<(Upload, RowPatches)>),
-    /// An encoded `FetchMany` or `UploadMany` with the changes to its vectors (`short_vectors.rs`). The list in the answer is empty if
-    /// the member lacks a base. From protocol level 4 on.
+    Fetch { scopes: Vec<Wanted>, bytes_max: u32, takes_patches: bool },
+    /// Sends unsent writes. The answer is such a list, too. The positions of the patches count through the rows of all records in their upload.
+    Upload(Vec<(Upload, RowPatches)>),
+    /// An encoded `Fetch` or `Upload` with the changes to its vectors (`short_vectors.rs`). The list in the answer is empty if
+    /// the member lacks a base.
     Short { bases: Vec<Base>, request: Bytes },
-    /// Asks for the `EarlierForms` of rows that the device has. From protocol level 4 on.
+    /// Asks for the `EarlierForms` of rows that the device has.
     Forms(Vec<Row>),
 }
 
@@ -69,7 +63,7 @@ pub enum Answer {
         changed: Vec<(u32, Standing)>,
         now_ms: u64,
     },
-    Page(ScopePage),
+    Page(ScopePage, RowPatches),
     Names(ScopeNames),
     Decided(Decided),
     /// Nothing of the upload was stored: repeat it after this time.
@@ -79,15 +73,14 @@ pub enum Answer {
     },
     /// The user may not read the scope now: compare it again.
     Unavailable,
-    PatchedPage(ScopePage, RowPatches),
     /// The member lacks the list or the contribution from which the request has the difference: send it whole.
     UnknownBase,
 }
 
 /// The answer for one scope of a request with many.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Answered {
-    pub(super) answer: Answer,
+pub struct Answered {
+    pub answer: Answer,
     pub(super) forms: EarlierForms,
     /// The vector of the scope, if this is a page and further ones follow.
     pub(super) goal: Vector,

@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use libp2p::PeerId;
 
+use super::ScopeId;
 use super::earlier_forms::{earlier_forms, rows_in};
-use super::lists::{self, KeptLists};
+use super::lists::KeptLists;
 use super::message::{
     Answer, Answered, EarlierForms, FORM_ROWS_MAX, Known, REQUEST_SCOPES_MAX, Request, Standing, UPLOAD_ROWS_MAX,
     Upload, Wanted,
 };
 use super::short_vectors::{KeptVectors, convert_answers};
-use super::{ScopeId, second_level};
 use crate::clock;
 use crate::error::{Error, Result};
 use crate::eventual::EventualRecords;
@@ -110,21 +110,18 @@ pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, req
         Ok(other) => (other, Vec::new()),
         Err(_) => return Ok(None),
     };
-    let expects_list = matches!(decoded, Request::FetchMany { .. } | Request::UploadMany(_));
+    let expects_list = matches!(decoded, Request::Fetch { .. } | Request::Upload(_));
     let limited = |bytes_max: u32| (bytes_max as usize).clamp(1, PAGE_BYTES_MAX);
 
-    let mut answers: Vec<Answered> = match second_level::raise(decoded) {
-        Request::Compare { scopes, wait_ms } if lists::is_bounded(&scopes) => {
-            vec![compare(records, user, &scopes, wait_ms).await?.into()]
-        }
-        Request::CompareAgain { changes, wait_ms } if changes.is_bounded() => {
+    let mut answers: Vec<Answered> = match decoded {
+        Request::Compare { changes, wait_ms } if changes.is_bounded() => {
             let scopes = lock(&records.served.lists).change(Instant::now(), user.device(), changes);
             match scopes {
                 Some(scopes) => vec![compare(records, user, &scopes, wait_ms).await?.into()],
                 None => vec![Answer::UnknownBase.into()],
             }
         }
-        Request::FetchMany { scopes, bytes_max, takes_patches } if scopes.len() <= REQUEST_SCOPES_MAX => {
+        Request::Fetch { scopes, bytes_max, takes_patches } if scopes.len() <= REQUEST_SCOPES_MAX => {
             pages(records, user, &scopes, limited(bytes_max), takes_patches).await?
         }
         Request::Names { scope, from, bytes_max } => {
@@ -136,7 +133,7 @@ pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, req
                 vec![Answer::Unavailable.into()]
             }
         }
-        Request::UploadMany(uploads) if are_bounded(&uploads) => {
+        Request::Upload(uploads) if are_bounded(&uploads) => {
             decide(records, user, uploads, request.len()).await?.into_iter().map(Answered::from).collect()
         }
         Request::Forms(rows) if rows.len() <= FORM_ROWS_MAX => {
@@ -211,8 +208,7 @@ async fn pages(
         let has = |(writer, sequence)| takes_patches && above.covers(writer, sequence);
         let patches = lock(&records.served.sent).shorten_all(&mut page.rows, has);
         let goal = if page.is_last { Vector::default() } else { scope_vector(&view, ScopeId::of(scope))? };
-        let answer = if patches.is_empty() { Answer::Page(page) } else { Answer::PatchedPage(page, patches) };
-        answers.push(Answered { goal, ..answer.into() });
+        answers.push(Answered { goal, ..Answer::Page(page, patches).into() });
     }
     Ok(answers)
 }

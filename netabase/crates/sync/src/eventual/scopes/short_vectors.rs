@@ -31,12 +31,8 @@ fn base_of(vector: &Vector) -> Base {
 
 fn vectors_of(request: &mut Request) -> Vec<(ScopeId, &mut Vector)> {
     match request {
-        Request::FetchMany { scopes, .. } => {
-            scopes.iter_mut().map(|it| (ScopeId::of(&it.scope), &mut it.above)).collect()
-        }
-        Request::UploadMany(uploads) => {
-            uploads.iter_mut().map(|(it, _)| (ScopeId::of(&it.scope), &mut it.above)).collect()
-        }
+        Request::Fetch { scopes, .. } => scopes.iter_mut().map(|it| (ScopeId::of(&it.scope), &mut it.above)).collect(),
+        Request::Upload(uploads) => uploads.iter_mut().map(|(it, _)| (ScopeId::of(&it.scope), &mut it.above)).collect(),
         _ => Vec::new(),
     }
 }
@@ -45,7 +41,7 @@ fn vectors_of(request: &mut Request) -> Vec<(ScopeId, &mut Vector)> {
 pub(super) fn convert_answers(answers: &mut [Answered], asked: &[Vector], convert: fn(&Vector, &Vector) -> Vector) {
     for (Answered { answer, .. }, asked) in answers.iter_mut().zip(asked) {
         let vector = match answer {
-            Answer::Page(page) | Answer::PatchedPage(page, _) => &mut page.covered,
+            Answer::Page(page, _) => &mut page.covered,
             Answer::Decided(decided) => &mut decided.vector,
             _ => continue,
         };

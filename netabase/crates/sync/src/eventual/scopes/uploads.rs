@@ -9,7 +9,7 @@ use super::ScopeId;
 use super::contact::{Contact, Contacts, STAYS_UNDECIDED, Turn, Undecided, WAITS_FOR_UPGRADE};
 use super::goal::Goals;
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Answered, Decided, Decision, Request, Slot, Standing, Upload};
+use super::message::{Answer, Answered, Decided, Decision, REQUEST_SCOPES_MAX, Request, Slot, Standing, Upload};
 use crate::error::Result;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, Subscription};
@@ -91,8 +91,8 @@ impl<'u> Uploads<'u> {
         }
 
         self.pace.on_page(uploads.iter().map(bytes_of).sum());
-        let shortened = uploads.iter().map(|upload| self.shorten(upload, member.takes_differences())).collect();
-        let answers = member.ask_many(Request::UploadMany(shortened)).await?;
+        let shortened = uploads.iter().map(|upload| self.shorten(upload)).collect();
+        let answers = member.ask_many(Request::Upload(shortened)).await?;
 
         let now = Instant::now();
         let mut turn = Turn::Asked;
@@ -143,7 +143,7 @@ impl<'u> Uploads<'u> {
         let mut prepared = Prepared { round: view.applied(), ..Prepared::default() };
         let mut bytes_left = self.pace.next_bytes();
         for scope in ready {
-            if bytes_left == 0 || prepared.uploads.len() == member.scopes_max() {
+            if bytes_left == 0 || prepared.uploads.len() == REQUEST_SCOPES_MAX {
                 break;
             }
 
@@ -174,9 +174,9 @@ impl<'u> Uploads<'u> {
         Ok(prepared)
     }
 
-    fn shorten(&mut self, upload: &Upload, takes_patches: bool) -> (Upload, RowPatches) {
+    fn shorten(&mut self, upload: &Upload) -> (Upload, RowPatches) {
         let mut upload = upload.clone();
-        let patches = self.sent.shorten_all(upload.records.iter_mut().flatten(), |_| takes_patches);
+        let patches = self.sent.shorten_all(upload.records.iter_mut().flatten(), |_| true);
         (upload, patches)
     }
 }

@@ -206,7 +206,7 @@ fn a_write_of_a_program_without_the_attribute_sets_all_fields() -> Result<()> {
 }
 
 #[test]
-fn a_row_without_field_times_has_the_bytes_of_the_first_level() -> Result<()> {
+fn a_row_without_field_times_needs_no_bytes_for_them() -> Result<()> {
     let [mut node] = with_task()?;
     let row = node.change(|task: &mut Task| task.done = true)?.remove(0);
     let bytes = codec::encode(&row).expect("it can be encoded");

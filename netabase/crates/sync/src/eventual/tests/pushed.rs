@@ -49,6 +49,11 @@ fn edit(copy: &mut LocalCopy, change: impl FnOnce(&mut Text)) -> Result<Vec<Row>
 }
 
 /// Regression: each keystroke sent all the text that its writer had inserted.
+fn restore(received: &mut Pushed, request: Request, stored: &crate::storage::View) -> Option<Vec<Row>> {
+    let Request::Push { rows, patches } = request else { panic!("{request:?} is no push") };
+    received.restore(rows, &patches, stored)
+}
+
 #[test]
 fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
     let mut random = Random::new(1);
@@ -57,8 +62,7 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
         let (mut copy, mut sent, mut received) =
             (open()?, Pushed::new(&Memory::default()), Pushed::new(&Memory::default()));
         let (rows, nothing) = (edit(&mut copy, |body| body.push_str(&text))?, open()?.views().view());
-        assert!(sent.shorten(&rows).is_none());
-        received.restore(Request::Push { rows }, &nothing);
+        assert_eq!(restore(&mut received, sent.shorten(rows.clone()), &nothing), Some(rows));
         for key in 0..60 {
             let at = random.index(text.len() - 100);
             let rows = edit(&mut copy, |body| match key % 3 {
@@ -66,10 +70,10 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
                 1 => body.insert(at, "x"),
                 _ => body.remove(at..at + 1),
             })?;
-            let request = sent.shorten(&rows).expect("the previous contribution was pushed");
+            let request = sent.shorten(rows.clone());
             let bytes = codec::encode(&request).expect("it can be encoded").len();
             assert!(bytes <= 200, "keystroke {key}: {bytes} bytes");
-            assert!(matches!(received.restore(request, &nothing), Request::Push { rows: found } if found == rows));
+            assert_eq!(restore(&mut received, request, &nothing), Some(rows));
         }
     }
     Ok(())
@@ -86,12 +90,12 @@ fn a_patch_needs_the_previous_contribution() -> Result<()> {
     ] {
         let before = copy.views().view();
         let rows = edit(&mut copy, |body| body.push_str(&text))?;
-        pushes.push((before, codec::encode(&sent.shorten(&rows)).expect("it can be encoded"), rows));
+        pushes.push((before, codec::encode(&sent.shorten(rows.clone())).expect("it can be encoded"), rows));
     }
     let (_, request, rows) = &pushes[2];
     let restored = pushes.iter().map(|(stored, ..)| {
-        let request = codec::decode::<Option<Request>>(request).ok().flatten().expect("it has a patch");
-        matches!(Pushed::new(&Memory::default()).restore(request, stored), Request::Push { rows: found } if found == *rows)
+        let request = codec::decode(request).expect("it was encoded");
+        restore(&mut Pushed::new(&Memory::default()), request, stored).as_ref() == Some(rows)
     });
     assert!(restored.eq([false, false, true]), "with no contribution, with an older one, and with the previous one");
     Ok(())

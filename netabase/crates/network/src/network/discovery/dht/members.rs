@@ -3,7 +3,7 @@
 //! ```text
 //! provider ─▶ fetch its stored contact ─▶ there is none ─▶ dial it, and exchange contacts
 //! ```
-//! The last step is for nodes of 0.1.2 and earlier, which store no contact, and which send their own in that way.
+//! The last step finds a member whose contact has not reached the DHT yet, or is stored only on nodes that are gone.
 
 use std::{
     collections::{HashMap, VecDeque},

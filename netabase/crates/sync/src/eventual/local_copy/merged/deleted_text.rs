@@ -27,14 +27,11 @@ const RECORDS_MAX: usize = 1_024;
 /// Further records need an extra pass. A busy node has too many all the time, so those passes keep this distance.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Returns whether no other node runs 0.1.5 or earlier. Such a node would apply the next patch of an author to the shorter contribution.
-pub(crate) type MayDropText = Box<dyn Fn() -> bool + Send>;
-
+#[derive(Default)]
 pub(crate) struct ChangedRecords {
     /// The records that have got a contribution lately, each with whether that was since the last check.
     recent: BTreeMap<(RecordId, Bytes), bool>,
-    may_drop: MayDropText,
-    /// Whether a record was left out, since there were too many or `may_drop` has held it back.
+    /// Whether a record was left out, since there were too many.
     needs_pass: bool,
     last_pass: Option<Instant>,
 }
@@ -43,10 +40,6 @@ impl ChangedRecords {
     /// The time between two checks. A record that has rested from one to the next has no typist who would resend its text.
     pub(crate) const REST: Duration = Duration::from_secs(45);
 
-    pub(crate) fn new(may_drop: MayDropText) -> Self {
-        ChangedRecords { recent: BTreeMap::new(), may_drop, needs_pass: false, last_pass: None }
-    }
-
     pub(crate) fn has_work(&self) -> bool {
         self.needs_pass || !self.recent.is_empty()
     }
@@ -54,18 +47,12 @@ impl ChangedRecords {
     /// Returns whether a pass over all records must find those that were left out.
     pub(crate) fn take_due_pass(&mut self) -> bool {
         let has_paused = self.last_pass.is_none_or(|last| last.elapsed() >= PASS_INTERVAL);
-        let is_due = self.needs_pass && has_paused && (self.may_drop)();
+        let is_due = self.needs_pass && has_paused;
         if is_due {
             self.needs_pass = false;
             self.last_pass = Some(Instant::now());
         }
         is_due
-    }
-
-    fn holds_back(&mut self) -> bool {
-        let holds_back = !(self.may_drop)();
-        self.needs_pass |= holds_back;
-        holds_back
     }
 
     pub(crate) fn add(&mut self, record: RecordId, key: &Bytes) {
@@ -130,9 +117,6 @@ pub(crate) fn drop_deleted_text(
         let row = contribution_by(draft.rows(), record, key, author)?;
         let Some(row) = row.filter(|row| row.author() == (author, sequence)) else { continue };
 
-        if writes.changed_records().is_some_and(ChangedRecords::holds_back) {
-            break;
-        }
         if own.outrank(draft, writes, &row)? {
             merges.forget(record, key);
             let content = Content::Contribution(Contribution { generation: stored.generation, changes });

@@ -46,18 +46,6 @@ pub(crate) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result
     Ok(next)
 }
 
-/// Returns whether these eventually consistent records include merged fields that an erasure would replace.
-pub fn has_removed_fields(rows: &dyn Rows) -> Result<bool> {
-    let mut after = None;
-    loop {
-        let (blanks, next) = next_blanks(rows, after.as_ref())?;
-        if !blanks.is_empty() || next.is_none() {
-            return Ok(!blanks.is_empty());
-        }
-        after = next;
-    }
-}
-
 fn next_blanks(rows: &dyn Rows, after: Option<&Bytes>) -> Result<(Vec<Row>, Option<Bytes>)> {
     let (contributions, next) = next_rows(rows, &layout::contributions_prefix(), after)?;
     let keys = contributions.iter().map(|(row_key, _)| layout::split_contribution_key(row_key).ok_or_else(damaged));

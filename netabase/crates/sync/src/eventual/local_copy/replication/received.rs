@@ -19,8 +19,6 @@ use crate::eventual::row::{Content, CurrentWrite, Row, Vector};
 /// Why a row of another node was refused. Nothing of it was stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::eventual) enum RefusedRow {
-    #[error("an earlier release wrote it more than a minute in the future: compare the clocks, or upgrade that node")]
-    FromFuture,
     #[error("it takes {bytes} bytes, and {bytes_max} are allowed: raise `Limits::record_bytes_max` on every node")]
     TooLarge { bytes: usize, bytes_max: usize },
     #[error("it is invalid: {0}")]

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::field_times::FieldTimes;
-use crate::eventual::layout::META_EDITS_COMPLETED;
 use crate::eventual::local_copy::device::later_writes::LaterWrite;
 use crate::eventual::local_copy::device::subscription::is_unsent;
 use crate::eventual::local_copy::draft::CopyDraft;
@@ -26,7 +25,7 @@ use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
 use crate::schema::evolution::{self, Writer};
 use crate::schema::{RecordId, ValueVersion};
-use crate::storage::{layout as store_layout, version_gap};
+use crate::storage::version_gap;
 
 const LOG_TARGET: &str = "netabase::eventual::local_copy::old_edits";
 
@@ -37,10 +36,7 @@ pub(crate) fn may_edit_forms(draft: &CopyDraft<'_>, role: CopyRole, record: Reco
         CopyRole::Device => true,
         CopyRole::Member => false,
         // An edit can conflict with a hand-written `into`, and only a device can hand a write back to its app.
-        CopyRole::Peer => {
-            draft.rows().get(&store_layout::meta_key(META_EDITS_COMPLETED))?.is_some()
-                && !version_gap(draft.rows(), record, vtable)?.has_own_from
-        }
+        CopyRole::Peer => !version_gap(draft.rows(), record, vtable)?.has_own_from,
     })
 }
 
