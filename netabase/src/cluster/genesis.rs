@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::id::{Incarnation, Round};
 use crate::collections::SortedMap;
-use crate::level::Level;
-use crate::machine::founding_versions;
+use crate::machine::with_level;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
 
@@ -29,14 +28,9 @@ pub(crate) struct Founder {
 }
 
 impl Genesis {
-    /// Creates the configuration of a new cluster whose founders all run this program.
+    /// Creates the configuration of a new cluster.
     pub(crate) fn new(founders: Vec<Founder>, schema: &Catalog) -> Self {
-        Genesis::at_level(founders, schema, Level::of_program())
-    }
-
-    /// Creates the configuration of a new cluster whose founders all support this protocol level.
-    pub(crate) fn at_level(founders: Vec<Founder>, schema: &Catalog, level: Level) -> Self {
-        Genesis { cluster: ClusterId::random(), founders, records: founding_versions(schema, level) }
+        Genesis { cluster: ClusterId::random(), founders, records: with_level(schema.founding_versions()) }
     }
 
     /// Returns `false` for a cluster that was founded with metadata format 5 (see `node::format_5`).

@@ -83,7 +83,7 @@ pub(crate) enum HeartbeatMessage<T> {
     /// From a member, to a node that does not answer as a member.
     Recall(Box<Recall>),
     Recalled,
-    /// From a node after the greetings, and the answer. From protocol level 2 on.
+    /// From a node after the greetings, and the answer.
     Consistencies(Box<ProgramConsistencies>),
 }
 

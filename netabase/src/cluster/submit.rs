@@ -9,8 +9,8 @@
 mod admission;
 mod session;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -42,8 +42,7 @@ pub(crate) const OUTSTANDING_MAX: usize = 1_024;
 /// A command takes at most this many of those places, so small ones also find room next to two large ones.
 const PLACES_MAX: usize = OUTSTANDING_MAX / 8 * 3;
 
-/// The pause before a client sends a locked command again, since a member below protocol level 5 does not wait for the lock. It
-/// doubles up to the maximum.
+/// The pause before a client sends a locked command again. It doubles up to the maximum.
 const LOCKED_PAUSE: Duration = Duration::from_millis(10);
 const LOCKED_PAUSE_MAX: Duration = Duration::from_millis(320);
 /// A hold ends after a number of rounds, and in an idle cluster only these retries make rounds. So this pause does not grow.
@@ -64,10 +63,6 @@ pub(crate) struct Submitter {
     pub(crate) turns: Turns,
     pub(crate) locks: LockWatch,
     pub(crate) next_numbers: NextNumbers,
-    /// When a call first waited for a new cluster to activate its protocol level.
-    pub(crate) level_awaited_at: OnceLock<Instant>,
-    /// Whether a call has seen that the cluster is beyond the first level.
-    pub(crate) has_later_level: AtomicBool,
     /// The durations of the commands of this node and of its clients.
     pub(crate) writes: Histogram,
     /// The commands among them that were refused or got no outcome.
@@ -133,8 +128,6 @@ impl Submitter {
             turns: Turns::default(),
             locks: LockWatch::default(),
             next_numbers: NextNumbers::default(),
-            level_awaited_at: OnceLock::new(),
-            has_later_level: AtomicBool::new(false),
             writes: Histogram::default(),
             failed_writes: AtomicU64::new(0),
         }

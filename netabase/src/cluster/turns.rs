@@ -200,7 +200,7 @@ impl Losers {
         let held_since = loser.hold.as_ref().map_or(now, |hold| hold.since);
         let time = match transaction.turn {
             Some(turn) => Duration::from_millis(turn.hold_ms.into()),
-            // Below protocol level 5, it cannot ask. A hold may be of no use to it, so it gets few.
+            // It has not asked for a turn. A hold may be of no use to it, so it gets few.
             None if loser.conflicts > 2 && loser.conflicts.is_power_of_two() => TURN_TIME + 2 * (now - loser.lost_at),
             None => Duration::ZERO,
         };

@@ -1,7 +1,7 @@
 //! Detects that the leader has dropped a command which it had taken. It is pure: the time is an argument.
 //!
-//! A follower sends its commands again when the ballot changes. But a leader that steps down may win again under the same ballot,
-//! and one of 0.1.4 also drops commands after a failed round. Both are rare, so the wait is long enough to spare a slow cluster.
+//! A follower sends its commands again when the ballot changes. But a leader that steps down may win again under the same ballot.
+//! That is rare, so the wait is long enough to spare a slow cluster.
 
 use std::time::Duration;
 

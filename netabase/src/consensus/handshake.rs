@@ -172,7 +172,7 @@ pub(crate) fn greeting(context: &EpochContext, schema: &Summary, peer: &PeerId) 
 }
 
 /// Nodes may disagree about a version that was never active, because its activation names its fingerprint. Eventually consistent
-/// records can have such a version, though.
+/// records can have such a version, though. Below level 4, an old log may still have an activation without a fingerprint.
 fn with_pending_versions(context: &EpochContext, mut schema: Summary) -> Summary {
     let machine = context.replica.machine();
     let versions = machine.versions();

@@ -17,7 +17,6 @@ pub(crate) use crate::cluster::message::{
 };
 use crate::cluster::{Stall, StallCause};
 use crate::command::{Entry, EntryId};
-use crate::level::Level;
 use crate::machine::SnapshotId;
 use crate::schema::codec::{self, CodecError};
 
@@ -124,7 +123,7 @@ pub(crate) enum HeartbeatRequest {
     /// The leader of this ballot asks the receiver to campaign immediately. Rounds up to `decided` are
     /// decided.
     TransferLeadership { ballot: Ballot, decided: Round },
-    /// Measures the link, and exchanges the conditions of both nodes. From protocol level 5 on.
+    /// Measures the link, and exchanges the conditions of both nodes.
     Probe(Condition),
 }
 
@@ -144,12 +143,6 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// Returns the part that a node with this protocol level can decode.
-    pub(crate) fn known_at(&self, level: Level) -> Condition {
-        let stalls = self.stalls.iter().filter(|stall| stall.is_known_at(level)).copied().collect();
-        Condition { stalls, ..*self }
-    }
-
     pub(crate) fn has_slow_store(&self) -> bool {
         self.stalls.iter().any(|stall| stall.cause == StallCause::SlowStore)
     }
@@ -171,14 +164,26 @@ pub(crate) enum Activity {
 pub(crate) enum HeartbeatAnswer {
     /// The answer to a heartbeat: the greatest promised ballot (if it is greater than the leader's, the sender does not
     /// follow that leader), the progress of the sender, its checkpoints, and its clock in milliseconds since 1970.
-    Heartbeat { promised: Ballot, applied: Round, durable: Round, checkpoints: Vec<Checkpoint>, clock_ms: u64 },
+    Heartbeat {
+        promised: Ballot,
+        applied: Round,
+        durable: Round,
+        checkpoints: Vec<Checkpoint>,
+        clock_ms: u64,
+    },
     /// The answer to a pre-vote: whether the sender has no leader either, and does not campaign.
-    PreVote { agrees: bool, decided: Round },
+    PreVote {
+        agrees: bool,
+        decided: Round,
+    },
     /// The greatest ballot that this voter promised, accepted or campaigned with.
-    Confirm { promised: Ballot },
+    Confirm {
+        promised: Ballot,
+    },
     /// Whether this node campaigns as the successor of the leader.
-    TransferLeadership { agrees: bool },
-    /// From protocol level 5 on.
+    TransferLeadership {
+        agrees: bool,
+    },
     Probe(Condition),
 }
 
@@ -191,7 +196,7 @@ pub(crate) enum ForwardRequest {
     Read,
     /// Asks whether the cluster would keep working without this member.
     CheckLeave { leaving: Vec<u8> },
-    /// Asks the leader to hand over to this voter. From protocol level 5 on.
+    /// Asks the leader to hand over to this voter.
     MoveLeader { to: PeerId },
 }
 
@@ -248,7 +253,7 @@ pub(crate) enum SyncAnswer {
     Chunk { bytes: Bytes, hash: [u8; 32] },
     /// There is no snapshot, or the requested one is gone.
     NoSnapshot,
-    /// The proposal and the commit of the requested round are on their way from this leader. From protocol level 5 on.
+    /// The proposal and the commit of the requested round are on their way from this leader.
     UnderWay,
 }
 

@@ -54,7 +54,7 @@ pub fn peer_bytes(data: &[u8]) {
 /// The body of a log entry. It must have only one encoding, and applying it must succeed, whatever it contains.
 fn body(bytes: Bytes) {
     if let Ok(batch) = Batch::decode(&bytes) {
-        let mut again = BatchBuilder::new();
+        let mut again = if batch.level.is_some() { BatchBuilder::new() } else { BatchBuilder::without_level() };
         assert!(batch.commands.iter().all(|command| again.push(&command.encode())));
         assert_eq!(again.finish(), bytes);
     }

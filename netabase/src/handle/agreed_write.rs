@@ -10,7 +10,6 @@ use super::request::Request;
 use super::transaction::{Run, TransactOptions, transact};
 use crate::command::{Action, CallKind, Transaction, Write};
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::schema::RecordVtable;
 
 /// Submits a write, and waits until it is applied here. With a request id, a repetition counts once.
@@ -33,7 +32,7 @@ pub(super) async fn submit(
         Write::Remove { record, key } => {
             let cluster = origin.in_cluster("write")?;
             let mark = |roots| cluster.mark_removal(roots);
-            Box::pin(with_cascade(origin, (*record, key.clone()), &mark, true, submit)).await
+            Box::pin(with_cascade(origin, (*record, key.clone()), &mark, submit)).await
         }
         other => {
             if vtable.generated && matches!(other, Write::Put { .. }) {
@@ -46,9 +45,6 @@ pub(super) async fn submit(
 
 /// Submits several puts or inserts of one type in one command. Returns `None` if none of them has happened, and each must be sent alone.
 pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writes: &[Write]) -> Option<Outcomes> {
-    if origin.level().ok()? < Level::SIXTH {
-        return None;
-    }
     let catalog = origin.catalog().ok()?;
     writes.iter().try_for_each(|write| write.check(catalog)).ok()?;
     if vtable.generated
@@ -104,7 +100,7 @@ async fn submit_named(origin: &Origin, request: &Request, vtable: &RecordVtable,
         }
     }
 
-    let name = request.name(origin, CallKind::of(&write)).await?;
+    let name = request.name(origin, CallKind::of(&write))?;
     let transaction = Transaction { name: Some(name), writes: vec![write.clone()], ..Transaction::default() };
     match origin.submit(Action::Transact(Arc::new(transaction))).await {
         // The rules for clients have allowed it for a record that has changed meanwhile.
@@ -124,7 +120,7 @@ fn may_meet_expired(origin: &Origin, vtable: &RecordVtable, write: &Write) -> Re
 /// Writes in a transaction, which runs again after a conflict, and for a limited time while an expired record prevents the
 /// write.
 pub(super) async fn write_in_transaction(origin: &Origin, request: Option<&Request>, write: Write) -> Result<Receipt> {
-    let can_mark = write.value().is_none() && origin.level()? >= Level::THIRD;
+    let can_mark = write.value().is_none();
     let runs_max = can_mark.then_some(CONFLICTS_MAX);
     // The caller of a put has read nothing, so other writers must not make it fail.
     let updated = match &write {

@@ -66,7 +66,7 @@ impl<S: Schema> Netabase<S> {
                 }
                 Ok(Write::Insert { record: stored.id, value })
             };
-            let receipt = create(&origin, stored, R::__NAME, Generator::of(&R::Key::form()), &mut insert).await?;
+            let receipt = create(&origin, stored, Generator::of(&R::Key::form()), &mut insert).await?;
             if const { R::__VTABLE.merged.is_some() } {
                 merge::mark_stored(&mut record);
             }
@@ -78,13 +78,7 @@ impl<S: Schema> Netabase<S> {
 /// Returns the write that stores the record under an encoded key.
 type Insert<'i> = dyn FnMut(&[u8]) -> Result<Write> + Send + 'i;
 
-async fn create(
-    origin: &Origin,
-    stored: StoredType,
-    name: &str,
-    generator: Generator,
-    insert: &mut Insert<'_>,
-) -> Result<Receipt> {
+async fn create(origin: &Origin, stored: StoredType, generator: Generator, insert: &mut Insert<'_>) -> Result<Receipt> {
     let mut taken: Option<u64> = match generator {
         #[cfg(feature = "client")]
         Generator::Number => match numbers::insert_predicted(origin, stored, insert).await? {
@@ -97,7 +91,7 @@ async fn create(
     loop {
         let key = match taken.take() {
             Some(number) => number.to_bytes(),
-            None => new_key(origin, (stored.id, name), generator).await?,
+            None => new_key(origin, stored.id, generator).await?,
         };
         match submit(origin.clone(), stored.vtable, None, insert(&key)?).await {
             // Another caller has chosen this key itself.
@@ -109,10 +103,10 @@ async fn create(
 
 /// Returns an encoded key that no other call gets.
 #[cfg_attr(not(feature = "client"), expect(unused_variables, reason = "only numbers need a cluster"))]
-pub(super) async fn new_key(origin: &Origin, record: (RecordId, &str), generator: Generator) -> Result<Vec<u8>> {
+pub(super) async fn new_key(origin: &Origin, record: RecordId, generator: Generator) -> Result<Vec<u8>> {
     match generator {
         #[cfg(feature = "client")]
-        Generator::Number => Ok(numbers::take_number(origin, record.0, record.1).await?.to_bytes()),
+        Generator::Number => Ok(numbers::take_number(origin, record).await?.to_bytes()),
         _ => Ok(new_uuid()),
     }
 }

@@ -54,8 +54,7 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if `field` returns no field of its argument. [`Error::UpgradePending`] on a client without a copy whose
-    /// member runs 0.1.5 or earlier. Otherwise as for [`get_record`](Self::get_record).
+    /// [`Error::InvalidCall`] if `field` returns no field of its argument. Otherwise as for [`get_record`](Self::get_record).
     pub fn open_text<R: RecordOf<S>>(
         &self,
         key: impl IntoKey<R::Key>,

@@ -34,8 +34,7 @@ impl<S: Schema> Netabase<S> {
     /// [`fingerprint`](Idempotent::fingerprint) for that. [`Receipt::is_repetition`] says whether an earlier call has made the write.
     ///
     /// A [transaction](Idempotent::transaction) also stores the value of its closure, up to 4 KiB. All transactions are
-    /// one kind of call, whatever they write, so only a fingerprint tells them apart. Calls are compared once all nodes
-    /// run Netabase 0.1.5 or later.
+    /// one kind of call, whatever they write, so only a fingerprint tells them apart.
     ///
     /// The cluster keeps the outcomes of the last 65,536 such writes. At 1,000 of them per second, that is about a
     /// minute. After that, a repetition counts as a new write. To detect later repetitions, let your transaction insert

@@ -4,8 +4,6 @@
 mod agreed;
 mod eventual;
 #[cfg(feature = "client")]
-mod in_steps;
-#[cfg(feature = "client")]
 mod targets;
 
 use super::origin::Origin;

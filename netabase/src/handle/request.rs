@@ -12,7 +12,6 @@ use super::stored_result::{decode_result, encode_result};
 use super::transaction::{Run, TransactOptions, transact};
 use crate::command::{Call, CallKind, Fingerprint, IdempotentRequest, Login, RecordKey, RequestId, RequestOwner};
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::machine::Recorded;
 
 /// What a caller says about its request.
@@ -29,19 +28,20 @@ impl Request {
         Request { id, fingerprint: None, login: None }
     }
 
-    /// Returns as much of it as the protocol level of the cluster stores. A member names the owner for a client.
-    pub(super) async fn name(&self, origin: &Origin, kind: CallKind) -> Result<IdempotentRequest> {
+    /// Returns it as the log stores it. A member names the owner for a client.
+    pub(super) fn name(&self, origin: &Origin, kind: CallKind) -> Result<IdempotentRequest> {
         let is_member = origin.in_cluster("request_id")?.is_member();
-        let level = origin.settled_level().await?;
-        let owner =
-            if is_member && level >= Level::FOURTH { RequestOwner::of(self.login) } else { RequestOwner::Unknown };
-        let call = (level >= Level::FIFTH).then_some(Call { kind, fingerprint: self.fingerprint });
-        Ok(IdempotentRequest { id: self.id, owner, value: Bytes::new(), call })
+        let owner = if is_member { RequestOwner::of(self.login) } else { RequestOwner::Unknown };
+        Ok(IdempotentRequest { id: self.id, owner, value: Bytes::new(), call: Some(self.call(kind)) })
+    }
+
+    fn call(&self, kind: CallKind) -> Call {
+        Call { kind, fingerprint: self.fingerprint }
     }
 
     /// Returns the outcome of the first call under this id. `None` if there is none here.
-    async fn recorded(&self, origin: &Origin, call: Option<Call>) -> Result<Option<Recorded>> {
-        origin.in_cluster("request_id")?.recorded(self.id, RequestOwner::of(self.login), call).await
+    async fn recorded(&self, origin: &Origin, call: Call) -> Result<Option<Recorded>> {
+        origin.in_cluster("request_id")?.recorded(self.id, RequestOwner::of(self.login), Some(call)).await
     }
 }
 
@@ -58,7 +58,7 @@ where
     Fut: Future<Output = Result<T>> + Send,
     T: Serialize + DeserializeOwned + Send,
 {
-    let call = request.name(origin, kind).await?.call;
+    let call = request.call(kind);
     if let Some(recorded) = request.recorded(origin, call).await? {
         return result_of(origin, recorded);
     }
@@ -78,7 +78,7 @@ where
     };
     let options = TransactOptions { request: Some((&request, kind)), updated, is_confirmed: true, runs_max: None };
     match transact(origin, options, storing).await {
-        Ok((receipt, value)) if call.is_some() && !receipt.is_repetition() => Ok((receipt, value)),
+        Ok((receipt, value)) if !receipt.is_repetition() => Ok((receipt, value)),
         Err(error) if error.may_have_happened() || matches!(error, Error::NoQuorum) => Err(error),
         // Another call under this id may have been faster. Then this closure has read its writes, or its return value
         // was not stored. In both cases the stored outcome is the right one.

@@ -101,10 +101,10 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// How often the list of voters has changed.
     pub epoch: u64,
-    /// The protocol level that the cluster uses. It rises when all voters and learners run a release of Netabase with a
-    /// higher one. From then on, nodes with a lower one are refused. In a private network, it is the level of this program.
+    /// The protocol level of the cluster: the rules under which its log is applied. A directory of an earlier release gets the level of
+    /// this one as soon as the cluster has a leader. In a private network, it is the level of this program.
     ///
-    /// The guide [Upgrades](crate::docs::rollouts) has the procedure, and the changelog says what differs at a lower level.
+    /// The guide [Upgrades](crate::docs::rollouts) has the procedure.
     pub protocol_level: u8,
     /// The addresses on which this node listens: public ones first, bridges of containers last. Empty on a client.
     pub listen_addresses: Vec<Multiaddr>,
@@ -306,8 +306,6 @@ pub struct MemberStatus {
     /// The last round that the member reported to have applied. Members report to the leader only, so it is `None` on
     /// other nodes, except for the node itself.
     pub applied_round: Option<u64>,
-    /// The highest protocol level that the member has announced: see [`Status::protocol_level`]. `None` on a client.
-    pub protocol_level: Option<u8>,
 }
 
 /// A node with which this one exchanges eventually consistent records.
@@ -323,8 +321,6 @@ pub struct PeerStatus {
     /// The number of writes that this node has and the other one lacked when it last asked for them. A connected node
     /// asks within seconds of a write. `None` if it has not asked since this node started.
     pub missing_writes: Option<u64>,
-    /// The highest protocol level that both nodes support. `None` while they are not connected.
-    pub protocol_level: Option<u8>,
 }
 
 /// Returns the voters, and then the other nodes as learners.

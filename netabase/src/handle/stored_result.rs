@@ -3,7 +3,7 @@
 //! ```text
 //! [codec(the value)][codec(the record types in it, with their versions), if there are any]
 //! ```
-//! Below protocol level 3, the second part is left out.
+//! The results that Netabase 0.1.2 and earlier have stored lack the second part.
 
 use std::any::type_name;
 
@@ -14,7 +14,6 @@ use serde::de::DeserializeOwned;
 use super::origin::Origin;
 use crate::command::VALUE_BYTES_MAX;
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::schema::{Catalog, codec};
 
 pub(super) fn encode_result<T: Serialize>(origin: &Origin, value: &T) -> Result<Bytes> {
@@ -30,7 +29,7 @@ pub(super) fn encode_result<T: Serialize>(origin: &Origin, value: &T) -> Result<
     }
 
     let versions = versions_in(origin.catalog()?, value);
-    if origin.level()? >= Level::THIRD && stored.len() + versions.len() <= VALUE_BYTES_MAX {
+    if stored.len() + versions.len() <= VALUE_BYTES_MAX {
         stored.extend(versions);
     }
     Ok(stored.into())

@@ -265,7 +265,7 @@ impl<S: Schema> Tx<S> {
             loop {
                 record = with_key(
                     record,
-                    &tx.run.new_key(RecordId::of_member::<S, R>(), R::__NAME, Generator::of(&R::Key::form())).await?,
+                    &tx.run.new_key(RecordId::of_member::<S, R>(), Generator::of(&R::Key::form())).await?,
                 )?;
                 match tx.insert_record(record.__clone()) {
                     // Another caller has chosen this key itself.
@@ -284,7 +284,7 @@ impl<S: Schema> Tx<S> {
         let run = Arc::clone(&self.run);
         let record = RecordId::of_member::<S, R>();
         let found = run.query(query.for_removal().plan::<S>(), &R::__VTABLE);
-        Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?).await })
+        Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?) })
     }
 
     /// Removes the record with this key, if there is one, and the records that refer to it with `cascade`. Those with `clear`

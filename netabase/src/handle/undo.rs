@@ -78,7 +78,6 @@ impl<S: Schema> Netabase<S> {
     ///
     /// - After 30 days, or after `forget_history`, the nodes have dropped the merged fields. The call then stores a copy of those in
     ///   the token, and its plain fields.
-    /// - At a node of 0.1.4 or earlier, the fields of a newer program can get their defaults.
     ///
     /// # Errors
     /// [`Error::AlreadyExists`] if the key has a record again: nothing was written, and you can put the record under a new key.

@@ -32,7 +32,6 @@ use crate::cluster::{
 use crate::collections::{HashSet, SortedMap};
 use crate::consensus::{HeartbeatAnswer, HeartbeatRequest, limits_that_differ};
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::network::{Access, Channel, IdentityInternal as _, Inbound, Network, NetworkEvent, RestrictedPeers};
 use crate::schema::{Catalog, codec};
 
@@ -298,9 +297,7 @@ impl ClusterSearch<'_> {
         let is_complete = founders.len() == self.inquiry.founders.len();
         if is_complete && elapsed >= self.bootstrap_options.recall_wait {
             if self.inquiry.founders.first() == Some(&self.me) {
-                // Other founders may run an earlier release. The level then rises through the log.
-                let level = if founders.len() == 1 { Level::of_program() } else { Level::FIRST };
-                let genesis = Genesis::at_level(founders, self.catalog, level);
+                let genesis = Genesis::new(founders, self.catalog);
                 tracing::info!(cluster = %genesis.cluster, founders = genesis.founders.len(), "founded a cluster");
                 return Ok(Some(Admission { genesis, peers: self.bootstrap_options.known_peers.clone(), applied: 0 }));
             }

@@ -101,9 +101,8 @@ impl NodeParts {
     }
 
     fn find_empty_types(&self, store: &Store, tail: &Tail) -> Result<Option<EmptyTypes>> {
-        // A store in memory needs its whole log. Below level 3, the leader could activate what the old program has announced.
-        let levels = Level::THIRD..=Level::of_program();
-        if !self.is_durable(self.store) || !levels.contains(&Versions::load(&store.view())?.level()) {
+        // A store in memory needs its whole log.
+        if !self.is_durable(self.store) || Versions::load(&store.view())?.level() > Level::NEWEST {
             return Ok(None);
         }
 

@@ -15,13 +15,12 @@ use crate::cluster::{Round, Submitter};
 use crate::command::{Action, ErasureStep, MemberId};
 use crate::consensus::{Replica, member_id};
 use crate::error::{Error, Result};
-use crate::eventual::{ClusterNodes as _, ExchangedRecords, has_removed_fields};
-use crate::level::Level;
+use crate::eventual::{ClusterNodes as _, ExchangedRecords};
 use crate::machine::Erasure;
 use crate::network::Network;
 use crate::storage::{StoreKind, Urgency};
 use crate::sync::lock;
-use crate::tasks::{self, time};
+use crate::tasks::time;
 
 /// In this time, running watches read the changes that are about to be dropped.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -31,8 +30,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// A single attempt may fail because a reader or a snapshot is using a file.
 const FAILURES_MAX: u32 = 3;
 
-const UPDATE_ADVICE: &str =
-    "Merged fields, and engines other than redb, need this release of Netabase on every node: update them";
 const ENGINE_ADVICE: &str = "Only redb can erase them, but new backups do not have them. Restart a node that has \
     `StoreKind::Memory` with `StoreKind::Redb`. Replace a node on fjall or sled by a new one on redb, and then delete its \
     directory. Then repeat the call";
@@ -55,12 +52,11 @@ pub(super) struct Eraser {
 impl Eraser {
     pub(super) async fn run(self) -> Option<()> {
         let mut applied = self.replica.upgrade()?.follow();
-        let mut postponed = None;
         let mut failures = 0;
         loop {
             time::sleep(PAUSE).await;
             applied.mark_unchanged();
-            if let Err(error) = self.erase_if_pending(&*self.replica.upgrade()?, &mut postponed).await {
+            if let Err(error) = self.erase_if_pending(&*self.replica.upgrade()?).await {
                 tracing::warn!(%error, "cannot forget the history yet, trying again");
                 failures += u32::from(matches!(error, Error::Storage { .. }));
                 *lock(&self.failure) = (failures >= FAILURES_MAX).then(|| error.to_string());
@@ -72,11 +68,9 @@ impl Eraser {
         }
     }
 
-    /// `postponed` is the round of an erasure whose rest waits until all nodes have this release.
-    async fn erase_if_pending(&self, replica: &Replica, postponed: &mut Option<Round>) -> Result<()> {
+    async fn erase_if_pending(&self, replica: &Replica) -> Result<()> {
         let Erasure { round, pending, .. } = last_erasure(replica)?;
-        let has_old_nodes = replica.versions().level() < Level::FIFTH;
-        if !pending.contains(&self.me) || (has_old_nodes && *postponed == Some(round)) {
+        if !pending.contains(&self.me) {
             return Ok(());
         }
 
@@ -86,8 +80,7 @@ impl Eraser {
             time::sleep(POLL_INTERVAL).await;
         }
 
-        // A node of 0.1.4 would lose the merged fields of a record that it has stored again meanwhile.
-        if !has_old_nodes && let Some(eventual) = &self.eventual {
+        if let Some(eventual) = &self.eventual {
             eventual.records.erase_removed_fields().await?;
         }
 
@@ -100,11 +93,6 @@ impl Eraser {
             compact(&records.scrubbed, Urgency::Erase).await?;
         }
 
-        if has_old_nodes && (self.engine_keeps_values() || self.has_removed_fields().await?) {
-            tracing::warn!(round, "removed values remain in the files of this node. {UPDATE_ADVICE}");
-            *postponed = Some(round);
-            return Ok(());
-        }
         let report = self.report(round);
         Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(report))).await.map(drop)
     }
@@ -112,12 +100,6 @@ impl Eraser {
     /// Eventually consistent records are in redb, whatever the engine of the others is.
     fn engine_keeps_values(&self) -> bool {
         self.store != StoreKind::Redb && self.has_agreed_types
-    }
-
-    async fn has_removed_fields(&self) -> Result<bool> {
-        let Some(eventual) = &self.eventual else { return Ok(false) };
-        let view = eventual.records.view();
-        tasks::spawn_blocking(move || has_removed_fields(&view)).await?
     }
 
     fn report(&self, round: Round) -> ErasureStep {
@@ -162,9 +144,6 @@ fn last_erasure(replica: &Replica) -> Result<Erasure> {
 impl Node {
     pub(crate) async fn forget_history(&self) -> Result<()> {
         let invalid = |reason| Err(Error::InvalidCall { call: "forget_history", reason });
-        if self.replica()?.versions().level() < Level::FOURTH {
-            return invalid("it needs this release of Netabase on every node: update them first".into());
-        }
         Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(ErasureStep::Begin))).await?;
 
         *lock(&self.erasure_failure) = None;
@@ -180,8 +159,7 @@ impl Node {
             let is_running = |node: &_| *node == self.peer_id || self.network.is_connected(*node);
             if time::now() >= deadline || !pending.iter().any(is_running) {
                 let Some(reason) = remains(&pending, &self.nodes_among(&erasure.incomplete)?) else { return Ok(()) };
-                let has_old_nodes = self.replica()?.versions().level() < Level::FIFTH;
-                return invalid(if has_old_nodes { format!("{reason}. {UPDATE_ADVICE}") } else { reason });
+                return invalid(reason);
             }
         }
     }

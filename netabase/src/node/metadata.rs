@@ -26,10 +26,11 @@ use crate::schema::codec;
 
 const MAGIC: &[u8; 8] = b"netabase";
 const HASH_BYTES: usize = 32;
-/// Must be raised with every change of [`StoredMetadata`], and of the log: an older program takes a newer log for a lost one.
-const FORMAT: u32 = 8;
-/// These lack the last three fields of [`NodeMetadata`], and differ only in the log next to them.
-const SHORTER_FORMATS: [u8; 2] = [6, 7];
+/// Must be raised with every change of [`StoredMetadata`], and of the log: an older program takes a newer log for a lost one,
+/// and skips the entries that it cannot decode.
+const FORMAT: u32 = 9;
+/// These differ only in the log next to them, except that 6 and 7 lack the last three fields of [`NodeMetadata`].
+const EARLIER_FORMATS: [u8; 3] = [6, 7, 8];
 /// How many starts are remembered. A peer that last saw an older start takes the directory for an old copy, and the
 /// node loses its vote for one epoch.
 const STARTS_MAX: usize = 1_024;
@@ -109,7 +110,7 @@ impl StoredMetadata {
         };
         let decode = |body: &[u8]| codec::decode::<(u32, StoredMetadata)>(body).ok();
         // bincode encodes the format as one byte, and each 0 and `false` of the missing fields.
-        let stored = if body.first().is_some_and(|format| SHORTER_FORMATS.contains(format)) {
+        let stored = if body.first().is_some_and(|format| EARLIER_FORMATS.contains(format)) {
             decode(body).or_else(|| decode(&[body, &[0; 3]].concat()))
         } else {
             decode(body).filter(|(format, _)| *format == FORMAT)

@@ -13,8 +13,7 @@ use crate::cluster::{Role, StallCause};
 use crate::command::{Action, Conversion};
 use crate::consensus::{LocalStatus, has_room_for_unreachable_voter, member_id};
 use crate::error::{Error, Result};
-use crate::machine::{DueUpgrade, Versions, for_second_level};
-use crate::schema::RecordId;
+use crate::machine::{DueUpgrade, Versions};
 use crate::tasks::time;
 
 /// How long the only voter may take to become leader; it needs one commit of its log.
@@ -45,15 +44,8 @@ impl Node {
         let replica = self.replica()?;
         let mut applied = replica.follow();
         let (me, newest) = (member_id(&self.peer_id), replica.machine().announcement());
-        let is_upgraded = || {
-            let (roster, versions) = (replica.roster(), replica.versions());
-            // A learner may be down, and a program with 1,024 record types then announces no level.
-            let is_alone = roster.members().filter(|(_, member)| member.role.is_node()).count() == 1;
-            let is_newest = |reads: &_| *reads == newest || (!is_alone && *reads == for_second_level(newest.clone()));
-            let is_announced = roster.member(&me).is_none_or(|known| is_newest(&known.reads));
-            is_announced && roster.readable(RecordId::LEVEL) <= versions.active(RecordId::LEVEL)
-        };
-        let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_upgraded()).map_ok(drop)).await;
+        let is_announced = || replica.roster().member(&me).is_none_or(|known| known.reads == newest);
+        let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_announced()).map_ok(drop)).await;
         match waited {
             Ok(Ok(())) if self.is_trial => Ok(()),
             Ok(Ok(())) => match self.wait_for_upgrade(true).await {
@@ -69,7 +61,7 @@ impl Node {
     /// fail with the result of the previous program, and a program that then exits would never get to the next attempt.
     pub(super) async fn restart_stuck_conversions(&self) -> Result<()> {
         let versions = self.replica()?.versions();
-        for (record, _) in self.catalog.records().filter(|_| !versions.converts_locally()) {
+        for (record, _) in self.catalog.records() {
             let Some(stored) = versions.get(record).filter(|stored| stored.stuck().is_some()) else { continue };
             let restart = Conversion { record, version: stored.active, now_ms: 0, values: Vec::new() };
             if let Err(error) = Arc::clone(&self.submitter).submit(Action::Convert(Arc::new(restart))).await {

@@ -7,7 +7,7 @@
 //!
 //! A node refuses strangers. Once it has lost its disk, the members of its own cluster are strangers, too. So they
 //! connect with a key that is derived from the node's incarnation, which strangers do not have. A stranger that sees that key
-//! can guess its 40 secret bits offline. So from protocol level 4 on, each node announces a secret of 256 bits, which replaces it.
+//! can guess its 40 secret bits offline. So each node announces a secret of 256 bits, which replaces it.
 //!
 //! Invariants:
 //! - A node that was removed is not recalled.
@@ -31,7 +31,6 @@ use crate::collections::HashMap;
 use crate::command::MembershipChange;
 use crate::consensus::{Addresses, HeartbeatAnswer, HeartbeatRequest, LocalStatus, Replica, member_id};
 use crate::error::Result;
-use crate::level::Level;
 use crate::network::{Channel, Identity, IdentityInternal as _, Network, NetworkEvent};
 use crate::schema::codec;
 use crate::tasks;
@@ -164,7 +163,7 @@ pub(super) async fn announce_secret(identity: Identity, replica: Arc<Replica>, s
     while replica.roster().recall_secret(&member).is_none() {
         let roster = replica.roster();
         let has_peers = roster.member(&member).is_some() && roster.nodes().any(|(id, _)| *id != member);
-        if has_peers && replica.versions().level() >= Level::FOURTH {
+        if has_peers {
             let announcement =
                 MembershipChange::RecallSecret { member: member.clone(), secret: identity.recall_secret() };
             if let Err(error) = Arc::clone(&submitter).submit(announcement).await {

@@ -56,11 +56,14 @@ impl Upgrader {
     fn has_work(&self) -> bool {
         let Some(replica) = self.replica.upgrade().filter(|_| self.local_status.borrow().leads) else { return false };
         let versions = replica.versions();
-        let needed_level = if self.steps.is_empty() { Level::THIRD } else { Level::FIFTH };
+        // The next step depends on the rules under which it will be applied. The first entry of this leader activates them.
+        if versions.level() < Level::NEWEST {
+            return false;
+        }
+
         versions.preparation().is_some()
             || versions.migration().is_some()
-            || (versions.level() >= needed_level
-                && upgrade_plan(&self.catalog, &*replica.roster(), &versions).is_some())
+            || upgrade_plan(&self.catalog, &*replica.roster(), &versions).is_some()
     }
 
     /// Returns when there is no upgrade, or this node no longer leads.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Counter, Error, Result, Schema, Text};
+use netabase::{Counter, Result, Schema, Text};
 use netabase_tests::{deploy, scoped};
 use serde_json::{Value, json};
 use tokio::time::sleep;

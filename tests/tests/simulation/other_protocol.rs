@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device, set_protocol_number};
-use netabase::{DialFailure, Netabase, Result, Schema};
+use netabase::{DialFailure, Netabase, Record as _, Result, Schema};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::{record, test_in_simulation};
 use tokio::time::sleep;

@@ -220,7 +220,7 @@ impl ConsensusTask {
                 if self.takes_part_in_log(&from) {
                     self.probes.on_condition(now, from, condition);
                 }
-                HeartbeatAnswer::Probe(self.probes.own().known_at(reply.level()))
+                HeartbeatAnswer::Probe(self.probes.own().clone())
             }
             HeartbeatRequest::Confirm { ballot } => match self.answer_confirm(&from, ballot, envelope.incarnation) {
                 Some(answer) => answer,

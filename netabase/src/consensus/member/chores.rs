@@ -7,10 +7,9 @@
 //! - A node that lost its log or its directory always announces its new vote log, because it votes only in an epoch
 //!   whose seal names that (D9).
 //!
-//! **Schema upgrades**: the leader activates a new version of a record type once every member reads it, and then has old
-//! rows converted.
+//! **Schema upgrades**: once a new version of a record type is active, the leader has the old rows converted.
 //! - Repeating an upgrade has no further effect, whichever node sends it.
-//! - From protocol level 2 on, the leader converts the values on another thread, and the command carries them.
+//! - The leader converts the values on another thread, and the command carries them.
 //! - Rows that could not be converted are tried again after a pause, because a write may have fixed the reason.
 //!
 //! **Expiry**: the leader removes records once the clocks of a majority of the voters have passed their expiry time.
@@ -28,12 +27,12 @@ use super::peers::{NodeProgress, Peers};
 use super::report::{Report, Reporter};
 use crate::collections::SortedMap;
 use crate::command::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, Action, MembershipChange, VoteLogId};
-use crate::consensus::addresses::{Addresses, member_id, peer_of};
+use crate::consensus::addresses::{Addresses, member_id};
 use crate::consensus::context::EpochContext;
 use crate::consensus::submit::Submitter;
 use crate::error::Result;
 use crate::level::Level;
-use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade, Locks, for_second_level};
+use crate::machine::{CLOCK_AHEAD_MS, DueUpgrade, Locks};
 use crate::schema::RecordId;
 use crate::storage::RemovalPhase;
 use crate::tasks::time::Instant;
@@ -44,7 +43,7 @@ const REMOVAL_STEPS_MAX: u64 = 8;
 /// Pause after an announcement, after a failed step, and after a step that removed no expired record.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Pause between activating a version and converting the rows. Nodes that have not applied the activation yet still
-/// write the old version, which is accepted only until the conversion begins (at protocol level 1: until it ends).
+/// write the old version, which is accepted only until the conversion begins.
 const ACTIVATED_PAUSE: Duration = Duration::from_secs(5);
 /// Pause before the conversion of failed rows is tried again.
 const STUCK_PAUSE: Duration = Duration::from_secs(30);
@@ -130,7 +129,6 @@ impl Chores {
         let addresses = addresses_to_announce(context, addresses);
         let moved = !addresses.is_empty() && known.addresses != addresses;
         let reads = context.replica.machine().announcement();
-        let reads = if all_have_third_level(context) { reads } else { for_second_level(reads) };
         let is_same = known.vote_log == Some(vote_log) && known.reads == reads;
         if is_same && (!moved || roster.is_as_founded()) {
             return;
@@ -158,28 +156,29 @@ impl Chores {
             return;
         }
         let machine = context.replica.machine();
+        // The next step depends on the rules under which it will be applied. The first entry of this leader activates them.
+        if machine.versions().level() < Level::NEWEST {
+            return;
+        }
+
         let may = |record: RecordId, due: DueUpgrade| {
             let (pauses, pause) = match due {
                 DueUpgrade::Rows if machine.roster().nodes().count() == 1 => {
                     return true;
                 }
                 DueUpgrade::Stuck => (&mut self.retry_after, STUCK_PAUSE),
-                DueUpgrade::Activate | DueUpgrade::Rows => (&mut self.convert_after, ACTIVATED_PAUSE),
+                DueUpgrade::Rows => (&mut self.convert_after, ACTIVATED_PAUSE),
             };
             *pauses.get_or_insert_with(record, || now + pause) <= now
         };
         let Some((record, due)) = machine.due_upgrade(may) else { return };
-        let Some(action) = action_of(record, due, machine.expires(record), agreed_ms) else { return };
+        let Some(action) = action_of(record, machine.expires(record), agreed_ms) else { return };
         let now_ms = if let Action::UpgradeAt { now_ms, .. } = action { now_ms } else { 0 };
-        let conversion = machine
-            .next_conversion(record, now_ms, context.config.record_bytes_max)
-            .filter(|_| due != DueUpgrade::Activate);
+        let conversion = machine.next_conversion(record, now_ms, context.config.record_bytes_max);
         drop(machine);
-        match due {
-            DueUpgrade::Activate => drop(self.convert_after.remove(&record)),
-            DueUpgrade::Rows => {}
+        if due == DueUpgrade::Stuck {
             // The next pause begins when this pass over the rows ends.
-            DueUpgrade::Stuck => drop(self.retry_after.remove(&record)),
+            self.retry_after.remove(&record);
         }
         self.upgrade = Chore::InFlight;
         let submitter = Arc::clone(&self.submitter);
@@ -306,12 +305,13 @@ fn addresses_to_announce(context: &EpochContext, addresses: &Addresses) -> Vec<S
 
 /// Returns the command for this step. Converting records that can expire needs the time of a majority, which is known
 /// after the first answers to heartbeats: `None` until then.
-fn action_of(record: RecordId, due: DueUpgrade, expires: bool, agreed_ms: Option<u64>) -> Option<Action> {
-    match due {
+fn action_of(record: RecordId, expires: bool, agreed_ms: Option<u64>) -> Option<Action> {
+    if expires {
         // With the time, `apply` removes expired records. Otherwise they would reappear if the new version does not
         // expire them.
-        DueUpgrade::Rows | DueUpgrade::Stuck if expires => agreed_ms.map(|now_ms| Action::UpgradeAt { record, now_ms }),
-        DueUpgrade::Activate | DueUpgrade::Rows | DueUpgrade::Stuck => Some(Action::Upgrade(record)),
+        agreed_ms.map(|now_ms| Action::UpgradeAt { record, now_ms })
+    } else {
+        Some(Action::Upgrade(record))
     }
 }
 
@@ -344,14 +344,6 @@ fn reached_by_majority(mut clocks_ms: Vec<u64>, clocks: usize) -> Option<u64> {
     clocks_ms.get(clocks / 2).copied()
 }
 
-/// Returns whether each node supports the third protocol level, even if that is not active yet.
-fn all_have_third_level(context: &EpochContext) -> bool {
-    let has_it = |peer| peer == context.config.me || context.network.level_with(peer) >= Some(Level::THIRD);
-    let roster = context.replica.roster();
-    let mut nodes = roster.nodes();
-    context.replica.versions().level() >= Level::THIRD || nodes.all(|(id, _)| peer_of(id).is_some_and(has_it))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -359,12 +351,9 @@ mod tests {
     #[test]
     fn expiring_rows_are_not_converted_without_a_majority_time() {
         let record = RecordId(7);
-        for due in [DueUpgrade::Rows, DueUpgrade::Stuck] {
-            assert_eq!(action_of(record, due, true, Some(9)), Some(Action::UpgradeAt { record, now_ms: 9 }));
-            assert_eq!(action_of(record, due, true, None), None, "the time of a majority is unknown");
-            assert_eq!(action_of(record, due, false, None), Some(Action::Upgrade(record)));
-        }
-        assert_eq!(action_of(record, DueUpgrade::Activate, true, None), Some(Action::Upgrade(record)));
+        assert_eq!(action_of(record, true, Some(9)), Some(Action::UpgradeAt { record, now_ms: 9 }));
+        assert_eq!(action_of(record, true, None), None, "the time of a majority is unknown");
+        assert_eq!(action_of(record, false, None), Some(Action::Upgrade(record)));
     }
 
     /// A voter that had been down for weeks, and whose clock was ahead, caused records to be removed early.

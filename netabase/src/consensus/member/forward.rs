@@ -14,7 +14,6 @@ use crate::consensus::context::EpochContext;
 use crate::consensus::message::{ForwardAnswer, ForwardRequest};
 use crate::consensus::submit::{OutgoingCommand, Submitter};
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::network::RequestError;
 use crate::tasks;
 use crate::tasks::time::Instant;
@@ -152,15 +151,8 @@ impl Forwarder {
         request: LeaderRequest,
         answer: oneshot::Sender<Result<()>>,
     ) {
-        let leader_level = leader.and_then(|leader| context.network.level_with(leader));
         let message = match request {
             LeaderRequest::CheckLeave(leaving) => ForwardRequest::CheckLeave { leaving: leaving.to_bytes() },
-            LeaderRequest::MoveTo(_) if leader_level.is_some_and(|level| level < Level::FIFTH) => {
-                let reason =
-                    "the leader runs a release before 0.1.5: update it, which also moves the leadership".into();
-                let _ = answer.send(request.verdict(ForwardAnswer::Refused { reason }));
-                return;
-            }
             LeaderRequest::MoveTo(to) => ForwardRequest::MoveLeader { to },
         };
         let (Some(leader), Ok(payload)) = (leader, context.envelope(message).encode()) else {

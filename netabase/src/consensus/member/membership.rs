@@ -34,7 +34,6 @@ use crate::consensus::id::Round;
 use crate::consensus::message::{HeartbeatMessage, InquiryAnswer, JoinAnswer, JoinRequest, Recall};
 use crate::consensus::submit::Submitter;
 use crate::error::{Error, Result};
-use crate::level::Level;
 use crate::machine::Roster;
 use crate::network::Reply;
 use crate::schema::Summary;
@@ -170,17 +169,10 @@ impl Membership {
         let (theirs, stored) = (&join_request.schema, versions.stored());
         let difference = match role.is_node() {
             true => schema.difference(theirs).or_else(|| schema.first_unsupported(theirs, &stored)),
-            false => context.replica.machine().catalog().unreadable_for(theirs, &stored, reply.level() >= Level::THIRD),
+            false => context.replica.machine().catalog().unreadable_for(theirs, &stored, true),
         };
         if let Some((ours, theirs)) = difference {
             return answer(reply, JoinAnswer::SchemaMismatch { ours, theirs: truncated(theirs) });
-        }
-        let (theirs, active) = (reply.level(), versions.level());
-        if role.is_node() && theirs < active {
-            let reason = format!(
-                "the cluster uses {active}, and the joining program has {theirs}: build it with a later Netabase"
-            );
-            return answer(reply, JoinAnswer::Invalid(reason));
         }
         // A member may use its invite again after it lost its disk, even while there is no quorum.
         let has_used = roster.has_used(&invite, &member);

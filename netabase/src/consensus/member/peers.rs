@@ -4,7 +4,7 @@
 //! write records that the other one never shows.
 //!
 //! Invariants:
-//! - Only a node with eventually consistent record types asks, and only a peer with protocol level 2. Both compare.
+//! - Only a node with eventually consistent record types asks. Both compare.
 //! - After a difference, the greetings of that process are refused.
 
 use std::sync::{Arc, Weak};
@@ -26,7 +26,6 @@ use crate::consensus::leadership::Timing;
 use crate::consensus::message::{Condition, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest};
 use crate::consensus::submit::{ErrorFactory, Submitter};
 use crate::error::Result;
-use crate::level::Level;
 use crate::machine::{consistencies, other_consistency, with_other_consistency};
 use crate::network::{Channel, Reply};
 use crate::schema::{Summary, codec};
@@ -159,8 +158,7 @@ impl Peers {
 
     pub(super) fn send_probes(&self, context: &Arc<EpochContext>, own: &Condition) {
         for peer in context.other_voters().filter(|peer| self.has_greeted(peer)) {
-            let Some(level) = context.network.level_with(peer).filter(|level| *level >= Level::FIFTH) else { continue };
-            let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Probe(own.known_at(level))) else { return };
+            let Some(payload) = encode_heartbeat(context, HeartbeatRequest::Probe(own.clone())) else { return };
             let answer = self.ask(context, peer, payload);
             self.reporter.spawn(async move {
                 let HeartbeatAnswer::Probe(condition) = answer.await? else { return None };
@@ -320,7 +318,7 @@ impl Peers {
     pub(super) fn compare_consistencies(&self, context: &EpochContext, peer: PeerId) {
         let ours = local_consistencies(context);
         let is_needed = ours.is_eventual.values().any(|is_eventual| *is_eventual);
-        if !is_needed || context.network.level_with(peer) < Some(Level::SECOND) {
+        if !is_needed {
             return;
         }
         let Ok(payload) = codec::encode(&HeartbeatMessage::<()>::Consistencies(Box::new(ours))) else { return };

@@ -92,7 +92,7 @@ impl Probes {
         self.reports.insert(peer, Reported { condition, at: now });
     }
 
-    /// `None` if the node does not answer, or runs an earlier release.
+    /// `None` if the node does not answer.
     pub(super) fn condition(&self, peer: PeerId) -> Option<&Condition> {
         self.reports.get(&peer).map(|reported| &reported.condition)
     }

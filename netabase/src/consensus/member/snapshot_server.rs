@@ -26,7 +26,6 @@ use crate::consensus::log::Mirror;
 use crate::consensus::message::{SyncAnswer, SyncRequest};
 use crate::consensus::snapshot_files::{CHUNK_BYTES, ExportedSnapshot, SnapshotFiles};
 use crate::error::Result;
-use crate::level::Level;
 use crate::machine::{Demand, PruningRule, SnapshotId};
 use crate::network::Reply;
 use crate::tasks;
@@ -131,9 +130,7 @@ impl SnapshotServer {
                 let under_way_from = context.deliveries().under_way_from(now, &peer, crossing);
                 match under_way_from {
                     Some(end) if from < end => serve_rows(Arc::clone(context), from..end, bytes_max, reply),
-                    Some(_) if from <= context.decided() + 1 && reply.level() >= Level::FIFTH => {
-                        answer_with(context, reply, SyncAnswer::UnderWay)
-                    }
+                    Some(_) if from <= context.decided() + 1 => answer_with(context, reply, SyncAnswer::UnderWay),
                     _ => serve_rows(Arc::clone(context), from..Round::MAX, bytes_max, reply),
                 }
             }

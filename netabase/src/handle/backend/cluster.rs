@@ -1,28 +1,20 @@
 //! The calls that need a cluster, on a member and on a client.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 
 use crate::client::EarlierRuns;
 use crate::cluster::{MarkedRemoval, Roots, Submitter};
-use crate::command::{Action, Applied, Call, RequestId, RequestOwner, Write};
+use crate::command::{Action, Applied, Call, RequestId, RequestOwner};
 use crate::error::{Error, Result};
 use crate::handle::Origin;
 use crate::handle::create::NumberPool;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::level::Level;
 use crate::machine::Recorded;
-use crate::schema::{Catalog, RecordId};
+use crate::schema::Catalog;
 use crate::storage::Ticket;
-use crate::tasks::time;
-
-/// A new cluster with several founders activates its protocol level just after its start, and a client learns that from its next
-/// greeting. A handle waits this long for it, once.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
-const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A backend that belongs to a cluster.
 pub(crate) trait InCluster: Send + Sync {
@@ -80,43 +72,11 @@ impl Origin {
 
     /// Submits a write or a transaction, and waits until it is applied.
     pub(crate) async fn submit(&self, action: Action) -> Result<Applied> {
-        if self.is_new_cluster()? && action.writes().iter().any(|write| self.has_embedded_json(write)) {
-            Box::pin(self.settled_level()).await?;
-        }
         Arc::clone(self.submitter()?).submit_writes(action, Some(self.record_bytes_max())).await
     }
 
-    /// Looks the level up only until it has risen.
-    fn is_new_cluster(&self) -> Result<bool> {
-        let has_later_level = &self.submitter()?.has_later_level;
-        if has_later_level.load(Ordering::Relaxed) {
-            return Ok(false);
-        }
-
-        let Ok(level) = self.level() else { return Ok(false) };
-        has_later_level.store(level > Level::FIRST, Ordering::Relaxed);
-        Ok(level == Level::FIRST)
-    }
-
-    fn has_embedded_json(&self, write: &Write) -> bool {
-        let vtable = self.catalog().ok().and_then(|catalog| catalog.record(write.record()));
-        vtable.zip(write.value()).is_some_and(|(vtable, value)| vtable.has_embedded_json(value))
-    }
-
-    /// Returns the protocol level of the cluster, as far as it is known here.
-    pub(in crate::handle) fn level(&self) -> Result<Level> {
-        Ok(self.active(RecordId::LEVEL)?.map_or(Level::FIRST, Level::new))
-    }
-
-    /// The same, but waits briefly if the cluster may be about to leave the first level.
     pub(in crate::handle) async fn settled_level(&self) -> Result<Level> {
-        let awaited_at = &self.submitter()?.level_awaited_at;
-        let patience = &self.submitter()?.patience;
-        let deadline = || *awaited_at.get_or_init(time::now) + LEVEL_TIMEOUT + patience.for_several_rounds();
-        while self.level()? == Level::FIRST && time::now() < deadline() {
-            time::sleep(LEVEL_POLL_INTERVAL).await;
-        }
-        self.level()
+        Ok(Level::NEWEST)
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<&Catalog> {

@@ -5,8 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::directory::Directory;
-use crate::level::Level;
-use crate::machine::{Machine, Roster, founding_versions};
+use crate::machine::{Machine, Roster, with_level};
 use crate::node::{StoredMetadata, Volume};
 use crate::sealing::Encryption;
 use crate::storage::archive::ArchiveReader;
@@ -39,7 +38,7 @@ fn hash_of(path: &Path) -> crate::machine::StateHash {
 
 fn machine(engine: Arc<dyn Engine>) -> Machine {
     let catalog = Catalog::of::<Item>().expect("a valid schema");
-    let founders = Roster::founded([], founding_versions(&catalog, Level::of_program()));
+    let founders = Roster::founded([], with_level(catalog.founding_versions()));
     Machine::open(Store::open(engine).expect("a valid store"), catalog, founders).expect("a valid machine")
 }
 

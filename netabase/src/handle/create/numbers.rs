@@ -2,33 +2,17 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::cluster::Submitter;
 use crate::command::{Action, Applied, NumbersCommand, NumbersStep, Read, Transaction, Write};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::handle::{Origin, Receipt};
-use crate::level::Level;
 use crate::read::StoredType;
 use crate::schema::RecordId;
-use crate::tasks::time;
 
-/// How long a call waits for the second protocol level. A new cluster activates it just after its start, and a client learns
-/// that from its next greeting.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
-const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Takes the next number of the record type with this id and name, in a round of its own.
-pub(super) async fn take_number(origin: &Origin, record: RecordId, name: &str) -> Result<u64> {
-    let deadline = time::now() + LEVEL_TIMEOUT;
-    while origin.level()? < Level::SECOND {
-        origin.confirm_reads().await?;
-        if time::now() >= deadline + origin.submitter()?.patience.for_several_rounds() {
-            return Err(Error::UpgradePending { record: name.to_owned(), active: None });
-        }
-        time::sleep(LEVEL_POLL_INTERVAL).await;
-    }
+/// Takes the next number of the record type with this id, in a round of its own.
+pub(super) async fn take_number(origin: &Origin, record: RecordId) -> Result<u64> {
     take(origin, record, Action::TakeNumber(record)).await
 }
 
@@ -62,8 +46,7 @@ pub(super) async fn insert_predicted(
     }
 
     let numbers = &origin.submitter()?.next_numbers;
-    let is_supported = origin.level()? >= Level::THIRD;
-    let Some(prediction) = numbers.predict(record).filter(|_| is_supported) else { return Ok(Predicted::Missed(None)) };
+    let Some(prediction) = numbers.predict(record) else { return Ok(Predicted::Missed(None)) };
     let number = prediction.number;
 
     let write = insert(&number.to_be_bytes())?;

@@ -99,7 +99,7 @@ impl JsonRecords {
         let field =
             field.ok_or_else(|| invalid(format!("the key of `{name}` is not generated: put it into the record")))?;
         let fields = record.as_object_mut().ok_or_else(|| invalid(format!("a new `{name}` must be an object")))?;
-        let key = new_key(&self.origin()?, (record_type.id, name), Generator::of(&newest.key)).await?;
+        let key = new_key(&self.origin()?, record_type.id, Generator::of(&newest.key)).await?;
         fields.insert(field.clone(), record_type.key_to_json(&key)?);
         Ok(record)
     }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::in_steps;
 use super::targets::Resolved;
 use crate::cluster::{MarkedRemoval, Roots};
 use crate::command::{RecordKey, Write};
@@ -17,7 +16,6 @@ use crate::error::{Error, Result};
 use crate::handle::backend::Reads as _;
 use crate::handle::origin::Origin;
 use crate::handle::transaction::{Run, TransactOptions, transact};
-use crate::level::Level;
 use crate::machine::CascadeBudget;
 use crate::read::execute::Values;
 use crate::schema::{Condition, Plan, RecordId, RecordVtable};
@@ -33,9 +31,6 @@ pub(in crate::handle) type MarkRemoval<'m> =
     &'m (dyn Fn(Roots) -> futures::future::BoxFuture<'m, Result<MarkedRemoval>> + Sync);
 
 pub(super) async fn remove_all(origin: &Origin, plan: Plan, vtable: &'static RecordVtable) -> Result<u64> {
-    if origin.settled_level().await? < Level::THIRD {
-        return in_steps::remove_all(origin, plan, vtable).await;
-    }
     // A tool lacks the Rust types, and so cannot tell the key of a value.
     if origin.catalog()?.has_types() && !are_large(origin, &plan, vtable).await {
         match remove_few(origin, &plan, vtable).await {
@@ -82,7 +77,7 @@ async fn remove_few(origin: &Origin, plan: &Plan, vtable: &'static RecordVtable)
         if values.len() > records_max {
             return Ok(None);
         }
-        remove_values(&run, plan.record, vtable, &values).await.map(Some)
+        remove_values(&run, plan.record, vtable, &values).map(Some)
     };
 
     let options = TransactOptions { runs_max: Some(CONFLICTS_MAX), ..TransactOptions::default() };
@@ -90,7 +85,7 @@ async fn remove_few(origin: &Origin, plan: &Plan, vtable: &'static RecordVtable)
 }
 
 /// Removes the records that a query of a transaction has returned, and returns their number.
-pub(in crate::handle) async fn remove_values(
+pub(in crate::handle) fn remove_values(
     run: &Run,
     record: RecordId,
     vtable: &RecordVtable,
@@ -101,7 +96,7 @@ pub(in crate::handle) async fn remove_values(
     let keys: Result<Vec<_>, String> = keys.collect();
     let keys = keys.map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;
 
-    if keys.len() > 1 && run.origin.settled_level().await? >= Level::THIRD {
+    if keys.len() > 1 {
         run.write(Write::remove_all(record, &keys))?;
     } else {
         keys.into_iter().try_for_each(|key| run.write(Write::Remove { record, key: key.into() }))?;
@@ -114,25 +109,17 @@ pub(in crate::handle) async fn with_cascade<T, Fut>(
     origin: &Origin,
     (record, key): RecordKey,
     mark: MarkRemoval<'_>,
-    may_use_steps: bool,
     submit: impl Fn(Write) -> Fut,
 ) -> Result<T>
 where
     Fut: Future<Output = Result<T>>,
 {
     let remove = || submit(Write::Remove { record, key: key.clone() });
-    let error = match remove().await {
-        Err(error) if needs_marks(&error) => error,
+    match remove().await {
+        Err(error) if needs_marks(&error) => {}
         done => return done,
-    };
-
-    if origin.settled_level().await? < Level::THIRD {
-        return if may_use_steps {
-            in_steps::with_cascade(origin, (record, key.clone()), remove).await
-        } else {
-            Err(error)
-        };
     }
+
     match remove_marked(origin, Roots::Key(record, key.clone()), ATTEMPTS_MAX, mark, |write, _| submit(write)).await? {
         Some(done) => Ok(done),
         // Another caller was faster. This one still needs its receipt.

@@ -43,8 +43,7 @@ impl<S: Schema> Netabase<S> {
     /// Returns how far this node, or the copy of this client, has got with its last long fetch of eventually consistent records.
     /// [`Event::SyncProgressed`](crate::Event::SyncProgressed) reports changes. This call needs no connection.
     ///
-    /// `None` if there was no such fetch since the start. A fetch of a few kilobytes is not reported, nor one from a node
-    /// with protocol level 1.
+    /// `None` if there was no such fetch since the start. A fetch of a few kilobytes is not reported.
     #[must_use]
     pub fn sync_progress(&self) -> Option<SyncProgress> {
         self.origin.exchanged("sync_progress").ok()?.progress()

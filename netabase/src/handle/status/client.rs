@@ -20,7 +20,6 @@ pub(in crate::handle) async fn status(client: &Shared) -> Result<Status> {
         connected: client.network().is_connected(peer_id),
         round_trip: client.network().round_trip(peer_id),
         applied_round: None,
-        protocol_level: None,
     };
     let role = match welcome.permission {
         Permission::Write => Role::Client,

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::private_network::of_node;
 use super::{MemberStatus, MigrationState, MigrationStatus, RecordStatus, Status, known, with_roles};
 use crate::cluster::Role;
-use crate::consensus::{Replica, member_id, peer_of};
+use crate::consensus::{Replica, peer_of};
 use crate::error::Result;
 use crate::eventual::ClusterNodes as _;
 use crate::machine::pending_steps;
@@ -23,7 +23,6 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     }
     let voters: Vec<PeerId> = local_status.voters.iter().copied().collect();
     let applied_round = local_status.applied.max(replica.applied());
-    let roster = replica.roster();
     let member = |(peer_id, role)| {
         let report = local_status.peers.get(&peer_id).copied();
         let is_me = peer_id == node.peer_id;
@@ -33,7 +32,6 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
             connected: is_me || report.is_some(),
             round_trip: report.and(node.network.round_trip(peer_id)),
             applied_round: if is_me { Some(applied_round) } else { report.flatten().filter(|_| local_status.leads) },
-            protocol_level: roster.member(&member_id(&peer_id)).map(|member| member.level().number()),
         }
     };
     // The disk of a stopped node may be unreadable.

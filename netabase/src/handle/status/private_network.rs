@@ -17,7 +17,6 @@ fn peers(exchanged: &ExchangedRecords, network: &Network) -> Result<Vec<PeerStat
         connected: network.is_connected(peer_id),
         round_trip: network.round_trip(peer_id),
         missing_writes,
-        protocol_level: network.level_with(peer_id).map(Level::number),
     };
     Ok(missing_writes.map(status).collect())
 }
@@ -42,7 +41,7 @@ pub(in crate::handle) fn status(node: &PrivateNode) -> Result<Status> {
         applied_round: view.applied(),
         durable_round: records.durable_view().applied(),
         records: known(&node.catalog).map(record_status).collect(),
-        ..of_node(&node.network, node.network_id, Role::Learner, Level::of_program(), Some(&exchanged), &node.memory)?
+        ..of_node(&node.network, node.network_id, Role::Learner, Level::NEWEST, Some(&exchanged), &node.memory)?
     })
 }
 

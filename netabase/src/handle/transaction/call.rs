@@ -30,7 +30,6 @@ use crate::error::{Error, Result};
 use crate::handle::backend::cluster::InCluster;
 use crate::handle::request::Request;
 use crate::handle::{Origin, Receipt};
-use crate::level::Level;
 use crate::schema::RecordId;
 use crate::sync::lock;
 use crate::tasks::time;
@@ -98,9 +97,7 @@ impl<'c> TransactionCall<'c> {
         closure: Closure<'c>,
     ) -> Result<Self> {
         let cluster = origin.in_cluster("transaction")?;
-        let grouping = if options.request.is_some() && origin.level()? < Level::FIFTH {
-            Grouping::Never
-        } else if cluster.is_member() || options.updated.is_some() {
+        let grouping = if cluster.is_member() || options.updated.is_some() {
             Grouping::Joins
         } else if cluster.catalog().records().next().is_some() && !cluster.may_have_rules() {
             Grouping::OnOneRecord
@@ -255,7 +252,7 @@ impl<'c> TransactionCall<'c> {
         renewable: RenewableReads,
         result: Result<()>,
     ) -> Result<RunEnd> {
-        let turn = self.turn_request(renewable.record())?;
+        let turn = self.turn_request(renewable.record());
         transaction.turn = turn;
         let commit = match route {
             Route::WritesNothing => return self.end_without_writes(run, result).await,
@@ -303,11 +300,11 @@ impl<'c> TransactionCall<'c> {
         }
     }
 
-    fn turn_request(&self, renewable: Option<RecordId>) -> Result<Option<TurnRequest>> {
-        let Some(turn) = self.contender.turn_request(renewable) else { return Ok(None) };
+    fn turn_request(&self, renewable: Option<RecordId>) -> Option<TurnRequest> {
+        let turn = self.contender.turn_request(renewable)?;
         // A caller with another way to its result may give up while others wait.
         let hold_ms = if self.options.runs_max.is_some() { 0 } else { turn.hold_ms };
-        Ok((self.origin.level()? >= Level::FIFTH).then_some(TurnRequest { hold_ms, ..turn }))
+        Some(TurnRequest { hold_ms, ..turn })
     }
 
     async fn commit(&mut self, commit: Commit) -> Result<RunEnd> {
@@ -382,7 +379,7 @@ async fn add_name(run: &Run, request: Option<(&Request, CallKind)>, transaction:
     let value = run.stored_result();
     check_size(&run.origin, transaction.bytes() + value.len())?;
     if let Some((request, kind)) = request {
-        transaction.name = Some(IdempotentRequest { value, ..request.name(&run.origin, kind).await? });
+        transaction.name = Some(IdempotentRequest { value, ..request.name(&run.origin, kind)? });
     }
     Ok(())
 }

@@ -13,7 +13,6 @@ use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::handle::Origin;
 use crate::handle::create::{NumberBlock, new_key};
-use crate::level::Level;
 use crate::schema::{Generator, Key, RecordId};
 use crate::sync::lock;
 
@@ -44,13 +43,7 @@ impl Keys {
 }
 
 impl GeneratedKeys {
-    pub(super) async fn take(
-        &self,
-        origin: &Origin,
-        record: RecordId,
-        name: &str,
-        generator: Generator,
-    ) -> Result<Vec<u8>> {
+    pub(super) async fn take(&self, origin: &Origin, record: RecordId, generator: Generator) -> Result<Vec<u8>> {
         let _turn = self.taking.lock().await;
         loop {
             if let Some(key) = self.with(record, Keys::take) {
@@ -58,7 +51,7 @@ impl GeneratedKeys {
             }
 
             let used = self.with(record, |keys| keys.used.len());
-            let has_blocks = generator == Generator::Number && origin.level()? >= Level::THIRD;
+            let has_blocks = generator == Generator::Number;
             let pool = origin.in_cluster("transaction")?.number_pool();
             let pooled =
                 if has_blocks && used == 0 { pool.take_in_series(origin, record).await? } else { pool.take(record) };
@@ -69,7 +62,7 @@ impl GeneratedKeys {
                 let block = NumberBlock::reserve(origin, record, more).await?;
                 self.with(record, |keys| keys.block = Some(block));
             } else {
-                let key = new_key(origin, (record, name), generator).await?;
+                let key = new_key(origin, record, generator).await?;
                 self.with(record, |keys| keys.unused.push_back(key));
             }
         }

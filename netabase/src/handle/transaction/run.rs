@@ -101,14 +101,9 @@ impl Run {
         })
     }
 
-    pub(in crate::handle) async fn new_key(
-        &self,
-        record: RecordId,
-        name: &str,
-        generator: Generator,
-    ) -> Result<Vec<u8>> {
+    pub(in crate::handle) async fn new_key(&self, record: RecordId, generator: Generator) -> Result<Vec<u8>> {
         loop {
-            let key = self.generated_keys.take(&self.origin, record, name, generator).await?;
+            let key = self.generated_keys.take(&self.origin, record, generator).await?;
             if !lock(&self.stored_keys).contains(&(record, key.clone())) {
                 return Ok(key);
             }

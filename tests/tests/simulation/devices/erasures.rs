@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Netabase, Result, Tuning, WriteRefusal};
+use netabase::{Netabase, Result, WriteRefusal};
 use netabase_tests::boards::{Boards, Card, content};
 use tokio::time::sleep;
 

@@ -10,8 +10,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::World;
-
 thread_local! {
     static CURRENT: RefCell<Host> = RefCell::default();
 }

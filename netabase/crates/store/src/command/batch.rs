@@ -1,10 +1,13 @@
 //! The body of an entry: a list of commands.
 //!
 //! ```text
-//! [version 1] ([length BE4][command])*
+//! [version] ([length BE4][command])*
 //! ```
 //! Commands are copied unchanged. If any part of a body is invalid, the whole body is void, and `apply` ignores it. A
 //! body without commands is a no-op.
+//!
+//! Version 2 first activates protocol level 7, unless that is active already. So every command of this program meets the newest rules,
+//! even as the first one in an old directory. Netabase 0.1 wrote version 1, whose commands meet the level that the log has reached.
 
 use std::sync::Arc;
 
@@ -14,8 +17,10 @@ use super::command::Command;
 use super::encoded::{COMMAND_OVERHEAD_BYTES, EncodedCommand};
 use super::membership::Seal;
 use super::wire::{SEAL, Undecodable, take};
+use crate::level::Level;
 
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
+const VERSION_WITHOUT_LEVEL: u8 = 1;
 
 /// The most bytes of a body with several commands. A larger command gets a body of its own.
 pub const BATCH_BYTES: usize = 1 << 20;
@@ -45,16 +50,19 @@ const FIRST_TAG: usize = 1 + 4;
 /// A decoded body. Its commands share the memory of the entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
+    /// The level that it activates before its commands.
+    pub level: Option<Level>,
     pub commands: Vec<Command>,
 }
 
 impl Batch {
     pub fn decode(body: &Bytes) -> Result<Batch, Undecodable> {
         let mut rest = body.clone();
-        let [version] = take(&mut rest)?;
-        if version != VERSION {
-            return Err(Undecodable("an unknown version"));
-        }
+        let level = match take(&mut rest)? {
+            [VERSION] => Some(Level::SEVENTH),
+            [VERSION_WITHOUT_LEVEL] => None,
+            _ => return Err(Undecodable("an unknown version")),
+        };
         let mut commands = Vec::with_capacity(count_commands(&rest));
         while !rest.is_empty() {
             if commands.len() == COMMANDS_MAX {
@@ -66,7 +74,7 @@ impl Batch {
             }
             commands.push(Command::decode(rest.split_to(length))?);
         }
-        Ok(Batch { commands })
+        Ok(Batch { level, commands })
     }
 
     /// Returns the body of an entry that ends an epoch.
@@ -122,6 +130,12 @@ impl BatchBuilder {
         BatchBuilder { body, commands: 0 }
     }
 
+    /// Begins a body as Netabase 0.1 wrote it, to test how old logs replay.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn without_level() -> Self {
+        BatchBuilder { body: BytesMut::from(&[VERSION_WITHOUT_LEVEL][..]), commands: 0 }
+    }
+
     /// Adds a command. Returns `false` if it must go into the next body. The first command always fits.
     #[must_use]
     pub fn push(&mut self, command: &EncodedCommand) -> bool {
@@ -173,8 +187,16 @@ mod tests {
         assert!(commands.iter().all(|command| builder.push(&command.encode())));
         assert_eq!(builder.commands(), 3);
         let body = builder.finish();
-        assert_eq!(Batch::decode(&body), Ok(Batch { commands }));
-        assert_eq!(Batch::decode(&BatchBuilder::new().finish()), Ok(Batch::default()));
+        assert_eq!(Batch::decode(&body), Ok(Batch { level: Some(Level::SEVENTH), commands }));
+        assert_eq!(Batch::decode(&BatchBuilder::without_level().finish()), Ok(Batch::default()));
+    }
+
+    #[test]
+    fn a_body_of_level_7_keeps_its_bytes() {
+        let mut builder = BatchBuilder::new();
+        let open = Command::Open { nonce: [1; 16] }.encode();
+        assert!(builder.push(&open));
+        assert_eq!(builder.finish(), [&[2, 0, 0, 0, 17][..], open.as_bytes()].concat());
     }
 
     #[test]
@@ -222,7 +244,7 @@ mod tests {
         assert!(with(&[0, 0, 0, 0]).is_err());
         assert!(with(&[0xff; 4]).is_err());
         assert!(with(&[0, 0, 0, 1, 77]).is_err());
-        assert!(Batch::decode(&Bytes::from_static(&[2])).is_err());
+        assert!(Batch::decode(&Bytes::from_static(&[3])).is_err());
         let too_many = body.slice(1..).repeat(COMMANDS_MAX + 1);
         assert!(Batch::decode(&Bytes::from([&[VERSION][..], &too_many].concat())).is_err());
     }

@@ -26,8 +26,6 @@ use crate::storage::{Draft, PendingRemoval};
 /// The parts of the machine that an action reads and changes, during one round.
 pub(super) struct MutableState<'m, 'd> {
     pub(super) catalog: &'m Catalog,
-    /// The highest protocol level of this program.
-    pub(super) level: Level,
     pub(super) write_rules: &'m WriteRules,
     pub(super) versions: &'m mut Versions,
     pub(super) requests: &'m mut Requests,
@@ -134,24 +132,13 @@ impl MutableState<'_, '_> {
 
     fn upgrade(&mut self, record: RecordId, now_ms: u64, round: u64) -> Result<(), Error> {
         if record == RecordId::LEVEL {
-            self.activate_level()
+            level::activate(level::announced(self.roster), self.roster, self.versions, self.draft)
         } else if self.roster.has_retired(record) {
             retire(self.write_rules, self.versions, self.draft, record, round)
         } else {
             let readable = self.roster.readable(record);
             upgrade((self.catalog, self.write_rules), self.versions, self.draft, record, (readable, now_ms))
         }
-    }
-
-    fn activate_level(&mut self) -> Result<(), Error> {
-        let before = self.versions.level();
-        level::activate(self.level, self.roster, self.versions, self.draft)?;
-        if before < Level::FOURTH && self.versions.level() >= Level::FOURTH {
-            let earlier = Arc::clone(self.roster);
-            Arc::make_mut(self.roster).keep_all_clients();
-            self.store_roster(&earlier)?;
-        }
-        Ok(())
     }
 
     fn write(
@@ -230,7 +217,7 @@ impl MutableState<'_, '_> {
         if self.has_repetition(&transaction.grouped)? {
             return Ok(Err(Refusal::OtherCall));
         }
-        // Its member had not applied the activation of the level yet. It names the owner in the next run.
+        // In an old log, its member had not applied the activation of the level yet.
         let lacks_owner = transaction.names().any(|name| name.owner == RequestOwner::Unknown);
         if lacks_owner && self.versions.level() >= Level::FOURTH {
             return Ok(Err(Refusal::Conflict));

@@ -44,7 +44,7 @@ pub fn adopt_standalone(
             rows.push((layout::version_key(record), None));
         }
     }
-    let (level_key, level) = StoredVersions::new(Level::of_program().number()).row(RecordId::LEVEL)?;
+    let (level_key, level) = StoredVersions::new(Level::NEWEST.number()).row(RecordId::LEVEL)?;
     rows.push((level_key, Some(level)));
     rows.push((layout::meta_key(layout::META_ROUND_SOURCE), Some(RoundSource::Node.name().into())));
     engine.write(&mut rows.into_iter(), true).map_err(StoreError::into_error)?;

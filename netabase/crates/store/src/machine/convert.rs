@@ -15,13 +15,12 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::level;
-use super::versions::{StoredVersions, Versions};
+use super::versions::StoredVersions;
 use super::write_rules::{Obstacle, TakenKeys, WriteRules};
 use crate::Error;
 use crate::batch_size::batch_size;
 use crate::command::truncate_reason;
-use crate::command::{Action, Conversion, ConvertedValue, Refusal};
+use crate::command::{Action, Conversion, ConvertedValue};
 use crate::schema::{RecordId, ValueVersion};
 use crate::storage::{ConversionPass, ProposedPass, Rows, Scan, StuckRow, WriteSet, as_slice, layout};
 
@@ -109,7 +108,6 @@ pub(super) fn prepare(
     (stored, now_ms): (&StoredVersions, u64),
     record_bytes_max: usize,
 ) -> Result<Conversion, Error> {
-    let versions = Versions::load(rows)?;
     let mut conversion = Conversion { record, version: stored.active, now_ms, values: Vec::new() };
     let value_bytes_max = Action::bytes_max(record_bytes_max) - conversion.bytes();
     let (mut read_bytes, mut new_bytes) = (0, 0);
@@ -124,14 +122,7 @@ pub(super) fn prepare(
             continue;
         }
 
-        let mut new = write_rules.convert(record, stored.active, &old).map_err(truncate_reason);
-        // A node of an earlier release would keep the old row, while the others replace it.
-        if let (Ok(value), Some(vtable)) = (&new, write_rules.vtable(record))
-            && let Some(Refusal::Undecodable { reason, .. }) = level::refusal_of_value(rows, &versions, vtable, value)?
-        {
-            new = Err(reason);
-        }
-
+        let new = write_rules.convert(record, stored.active, &old).map_err(truncate_reason);
         let mut value = ConvertedValue::new(&old, new);
         if value.bytes() > value_bytes_max {
             let bytes = value.new.map_or(0, |new| new.len());

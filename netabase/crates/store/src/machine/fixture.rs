@@ -136,8 +136,9 @@ pub(super) fn write(session: SessionId, number: u64, floor: u64, write: Write) -
     Command::Execute { session, number, floor, action: write.into() }
 }
 
+/// Returns an entry that leaves the protocol level as it is.
 pub(super) fn entry(commands: &[Command]) -> Entry {
-    let mut builder = BatchBuilder::new();
+    let mut builder = BatchBuilder::without_level();
     assert!(commands.iter().all(|command| builder.push(&command.encode())), "a test's entry is small");
     let body = builder.finish();
     Entry { id: EntryIds::new([0; 16]).next(&body), body }

@@ -64,8 +64,6 @@ pub struct Locks {
 /// The next step of an upgrade of a record type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DueUpgrade {
-    /// All members can read a later version, which can be activated.
-    Activate,
     /// Rows of an earlier version are still to be converted, or those of a retired record type to be removed.
     Rows,
     /// All rows were tried, and some could not be converted. They are tried again later.
@@ -76,8 +74,6 @@ pub enum DueUpgrade {
 pub struct Machine {
     store: Store,
     catalog: Catalog,
-    /// The highest protocol level of this program.
-    pub(super) level: Level,
     write_rules: Arc<WriteRules>,
     versions: Versions,
     sessions: Sessions,
@@ -113,8 +109,7 @@ impl Machine {
         limits: SessionLimits,
         versions: Versions,
     ) -> Result<Machine, Error> {
-        let level = Level::of_program();
-        level::check(level, versions.level())?;
+        level::check(versions.level())?;
         let roster = Arc::new(Roster::load(&store.view())?.unwrap_or(founders));
         let sessions = Sessions::load(&store.view(), limits)?;
         let requests = Requests::load(&store.view(), limits.requests_max)?;
@@ -122,7 +117,6 @@ impl Machine {
         Ok(Machine {
             store,
             catalog,
-            level,
             write_rules,
             versions,
             sessions,
@@ -162,29 +156,18 @@ impl Machine {
         &self.versions
     }
 
-    /// Returns the versions and the level that this program announces in the log.
+    /// Returns what this program announces in the log: the newest version of each record type, its migration steps, and its level.
     pub fn announcement(&self) -> SortedMap<RecordId, u8> {
-        level::announcement(&self.catalog, self.level)
+        level::with_level(self.catalog.newest_and_steps())
     }
 
-    /// Returns a record type to upgrade, or [`RecordId::LEVEL`], and the next step.
+    /// Returns a record type whose rows are to be converted or removed, and the next step.
     ///
-    /// Activating a version comes first, so that it does not wait for the rows of another record type. Converting comes
-    /// before retrying rows that could not be converted. `may` returns whether a record type with unconverted rows may
-    /// be upgraded now. It is called for each of them, so that the caller starts the pause of each when it first sees
-    /// it.
+    /// Converting comes before retrying rows that could not be converted. `may` returns whether a record type with unconverted rows may
+    /// be upgraded now. It is called for each of them, so that the caller starts the pause of each when it first sees it.
     pub fn due_upgrade(&self, mut may: impl FnMut(RecordId, DueUpgrade) -> bool) -> Option<(RecordId, DueUpgrade)> {
-        if level::due(&self.roster, &self.versions).is_some() {
-            return Some((RecordId::LEVEL, DueUpgrade::Activate));
-        }
         if self.versions.migration().is_some() {
             return None;
-        }
-        // From protocol level 3 on, only a checked switch activates a version or retires a type (`prepare`).
-        let is_unchecked = self.versions.level() < Level::THIRD;
-        let mut records = self.catalog.records().map(|(record, _)| record).filter(|_| is_unchecked);
-        if let Some(record) = records.find(|record| self.roster.readable(*record) > self.versions.active(*record)) {
-            return Some((record, DueUpgrade::Activate));
         }
         let waits = |(record, vtable): (RecordId, &RecordVtable)| {
             let is_retired = vtable.retired && self.is_retiring(record);
@@ -201,7 +184,7 @@ impl Machine {
     }
 
     fn is_retiring(&self, record: RecordId) -> bool {
-        self.roster.has_retired(record) && (self.versions.level() < Level::THIRD || self.versions.is_retiring(record))
+        self.roster.has_retired(record) && self.versions.is_retiring(record)
     }
 
     /// Returns the work that converts the next rows of a record type, to be run on another thread. `None` if
@@ -212,7 +195,7 @@ impl Machine {
         now_ms: u64,
         record_bytes_max: usize,
     ) -> Option<impl FnOnce() -> Result<Conversion, Error> + Send + use<>> {
-        let is_proposed = !self.versions.converts_locally() && !self.is_retiring(record);
+        let is_proposed = !self.is_retiring(record);
         let stored = self.versions.get(record).filter(|stored| is_proposed && stored.is_converting())?.clone();
         let (view, write_rules) = (self.store.view(), Arc::clone(&self.write_rules));
         Some(move || convert::prepare(&view, &write_rules, record, (&stored, now_ms), record_bytes_max))
@@ -318,11 +301,12 @@ impl Machine {
         let batch = Batch::decode(&entry.body).unwrap_or_default();
         let mut answers = Vec::with_capacity(batch.commands.len());
         self.attempts.clear();
-        self.store.keep_removed_numbers(self.versions.level() >= Level::THIRD);
+        let new_level = batch.level.filter(|level| *level > self.versions.level());
+        self.store.keep_removed_numbers(new_level.unwrap_or(self.versions.level()) >= Level::THIRD);
 
-        // Only the first command meets the rows on which its closure has run.
+        // Only the first command meets the rows on which its closure has run, and a new level may change them.
         let own = match batch.commands.first() {
-            Some(Command::Execute { session, number, action: Action::Transact(chosen), .. }) => {
+            Some(Command::Execute { session, number, action: Action::Transact(chosen), .. }) if new_level.is_none() => {
                 own_transaction(*session, *number)
                     .filter(|own| own.reads == chosen.reads && own.writes == chosen.writes)
             }
@@ -332,6 +316,11 @@ impl Machine {
 
         let mut draft = self.store.draft();
         draft.reserve(batch.commands.iter().map(|command| command.writes().len()).sum());
+        if let Some(level) = new_level {
+            level::activate(level, &mut self.roster, &mut self.versions, &mut draft)
+                .inspect_err(|_| self.failed = true)?;
+        }
+
         for (position, command) in (0_u32..).zip(batch.commands) {
             let log_position = LogPosition { round, position };
             match command {
@@ -351,7 +340,6 @@ impl Machine {
                         Admission::Execute => {
                             let mut state = MutableState {
                                 catalog: &self.catalog,
-                                level: self.level,
                                 write_rules: &self.write_rules,
                                 versions: &mut self.versions,
                                 requests: &mut self.requests,
@@ -406,18 +394,7 @@ impl Machine {
     /// Replaces this state with that of a machine opened at a later round. Existing readers continue there. Must not be
     /// called during a flush. Returns the old view: drop it on a thread that may block.
     pub fn replace_with(&mut self, next: Machine) -> View {
-        let Machine {
-            store,
-            catalog,
-            level: _,
-            write_rules,
-            versions,
-            sessions,
-            requests,
-            roster,
-            failed,
-            attempts: _,
-        } = next;
+        let Machine { store, catalog, write_rules, versions, sessions, requests, roster, failed, attempts: _ } = next;
         let before = self.store.replace_with(store);
         (self.catalog, self.write_rules, self.versions) = (catalog, write_rules, versions);
         (self.sessions, self.requests) = (sessions, requests);

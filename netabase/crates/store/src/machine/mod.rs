@@ -73,7 +73,7 @@ pub use write_rules::{Affected, Cascade, CascadeBudget, Effect, FoundRecords, Wr
 
 pub use self::{
     hash::StateHash,
-    level::{for_second_level, founding_versions},
+    level::with_level,
     machine::{Attempt, CommandAnswer, DueUpgrade, Flush, Locks, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     read_set::{Extent, are_unchanged, explain_changed_index},

@@ -44,7 +44,7 @@ impl Branch {
     /// Activates the protocol level of this program, as a single node does before its upgrade.
     pub fn raise_level(&mut self) -> Result<(), Error> {
         let mut versions = Versions::load(&self.store.view())?;
-        let level = StoredVersions::new(Level::of_program().number());
+        let level = StoredVersions::new(Level::NEWEST.number());
         let round = self.store.applied() + 1;
         let mut draft = self.store.draft();
         draft.write(versions.set(RecordId::LEVEL, level)?);

@@ -290,9 +290,7 @@ impl Caller {
         let submit = |write| async move {
             self.commit(&[Encoded { key: only.key.clone(), write: Some(write), ..*only }], idempotency_key, hash).await
         };
-        // Neither a condition nor a rule would hold for all steps.
-        let may_use_steps = self.access.is_unlimited() && only.operation.condition.is_empty();
-        with_cascade(origin, (*record, key.clone()), &mark, may_use_steps, submit).await
+        with_cascade(origin, (*record, key.clone()), &mark, submit).await
     }
 
     async fn commit(

@@ -10,8 +10,6 @@ use super::release::{ChangedReference, Presence, RuleOfStep, StepRelease, how_to
 use crate::collections::SortedMap;
 use crate::command::{NoteKind, Refusal, StepWrite, Write};
 use crate::error::{Error, Result};
-use crate::level::Level;
-use crate::machine::level::is_standalone;
 use crate::machine::numbers::last_number;
 use crate::machine::versions::Versions;
 use crate::machine::write_rules::WriteRules;
@@ -292,12 +290,9 @@ impl StepBatch {
                 Refusal::StillReferenced { record: reference.record, index: IndexId::named(reference.index.name) };
 
             let failure = match reference.rule {
-                RuleOfStep::Known(None) if self.versions.level() >= Level::SIXTH || is_standalone(&self.rows)? => {
+                RuleOfStep::Known(None) => {
                     leaves_orphans = true;
                     continue;
-                }
-                RuleOfStep::Known(None) => {
-                    format!("{what}. That needs protocol level 6: upgrade Netabase on all nodes")
                 }
                 RuleOfStep::Known(Some(OnRemoval::Restrict)) => return Err(self.error_of(restricted)),
                 RuleOfStep::Known(Some(rule)) => format!(

@@ -5,7 +5,6 @@ use super::fingerprint;
 use super::plan::{Programs, upgrade_plan};
 use crate::Error;
 use crate::command::{PrepareCommand, PrepareStep};
-use crate::level::Level;
 use crate::machine::claims::has_rows;
 use crate::machine::migration::{Stage, pending_steps};
 use crate::machine::versions::{StoredVersions, Versions};
@@ -128,17 +127,13 @@ impl Preparer {
         self.rehearsed = Rehearsed::Failed;
         self.has_waited = true;
 
-        // Tools, clients and nodes of earlier levels know only violations.
+        // Tools and clients read only the violations.
         let mut rising = preparation.plan.rising.iter().map(|rising| rising.record);
         let vtable = self.catalog.record(failure.record).or_else(|| self.catalog.record(rising.next()?));
         let name = vtable.map_or(&*failure.step, |vtable| vtable.name).to_owned();
         let violations =
             vec![Violations { name, records: 1, reason: failure.to_refusal().to_string(), causes: Vec::new() }];
-        Ok(if versions.level() >= Level::SIXTH {
-            apply(preparation, PrepareStep::ReportFailure { round, violations, failure })
-        } else {
-            apply(preparation, PrepareStep::Report { round, violations })
-        })
+        Ok(apply(preparation, PrepareStep::ReportFailure { round, violations, failure }))
     }
 
     fn begin(&mut self, plan: UpgradePlan) -> Next {
@@ -218,10 +213,8 @@ impl Preparer {
         if Stage::of(&self.catalog, versions) == Stage::BeforeSwitch {
             let steps = pending_steps(&self.catalog, versions).into_iter().cloned().collect();
             PrepareStep::SwitchWithSteps(fingerprint, steps)
-        } else if versions.level() >= Level::FOURTH {
-            PrepareStep::SwitchTo(fingerprint)
         } else {
-            PrepareStep::Switch
+            PrepareStep::SwitchTo(fingerprint)
         }
     }
 

@@ -183,7 +183,6 @@ fn a_pass_of_the_first_level_continues_at_the_second() {
     node.reads(2, 2);
     node.upgrade().unwrap().unwrap();
     node.upgrade().unwrap().unwrap();
-    assert!(node.machine.next_conversion(record(), 0, RECORD_BYTES_MAX).is_none());
     node.announce_second_level();
     assert!(matches!(node.put(&account(0, "behind the pass")), Err(Refusal::Outdated { .. })));
     assert_eq!(node.prepare().values.len(), 300 - 256);
