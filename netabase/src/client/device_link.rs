@@ -14,7 +14,6 @@ use crate::cluster::Invite;
 use crate::cluster::client_message::{Scopes, ServerError};
 use crate::error::{Error, Result};
 use crate::eventual::MemberLink;
-use crate::level::Level;
 use crate::network::{AddressError, ClusterId, DialFailure, PeerConnection, Reach};
 use crate::schema::RecordId;
 use crate::tasks::time;
@@ -55,10 +54,6 @@ impl MemberLink for DeviceLink {
 
     fn peer_id(&self, member: CurrentMember) -> PeerId {
         member.peer
-    }
-
-    fn level(&self, member: CurrentMember) -> Level {
-        self.0.network().level_with(member.peer).unwrap_or(Level::SECOND)
     }
 
     fn accepted_version(&self, record: RecordId) -> Option<u8> {

@@ -32,8 +32,7 @@ impl Authorizer<'_> {
             EncodedCommand::open(bytes).map_err(|error| ServerError::malformed(error.to_string()))?;
         let name = self.name(&command).ok_or_else(|| ServerError::malformed("clients may not send this command"))?;
         let bytes_max = entry_bytes_max(self.parts.record_bytes_max);
-        let has_notes =
-            matches!(&command, Command::Execute { action: Action::Transact(it), .. } if it.needs_fifth_level());
+        let has_notes = matches!(&command, Command::Execute { action: Action::Transact(it), .. } if it.has_notes());
         let notes_bytes = if has_notes { Transaction::NOTES_BYTES_MAX } else { 0 };
         let is_too_large = |command: &EncodedCommand, bytes_max: usize| {
             single_command_body_bytes(command.as_bytes().len()) > bytes_max + notes_bytes

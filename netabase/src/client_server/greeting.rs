@@ -116,7 +116,7 @@ impl Clients {
         }
         let catalog = &self.parts.catalog;
         let versions = self.parts.replica.versions();
-        if let Some((member, client)) = catalog.unreadable_for(&hello.schema, &versions.stored(), true) {
+        if let Some((member, client)) = catalog.unreadable_for(&hello.schema, &versions.stored()) {
             return Err(ServerError::SchemaMismatch { member, client });
         }
         if let Some(name) = hello.schema.first_missing_in(&catalog.summary()) {

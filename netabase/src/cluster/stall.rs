@@ -5,8 +5,6 @@ use std::fmt;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 
-use crate::level::Level;
-
 /// A node that runs, but has made no progress for some seconds. Listed in [`Status::stalls`](crate::Status::stalls).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -44,18 +42,11 @@ pub enum StallCause {
     /// It answers the leader, but its votes do not arrive, or it lags too far to vote.
     NoVotes,
     /// Its write buffer is full, and a flush of its store takes long. Writes that need this node wait for that flush, for up to ten
-    /// minutes. A leader hands over if the stores of a majority keep up. Programs up to 0.1.5 do not get this cause.
+    /// minutes. A leader hands over if the stores of a majority keep up.
     SlowStore,
     /// Another node in its list of founders runs as another cluster, and its own cluster lacks a majority of that list. So it refuses
-    /// agreed writes. Programs up to 0.1.5 do not get this cause.
+    /// agreed writes.
     OtherCluster,
-}
-
-impl Stall {
-    /// Returns whether a program with this protocol level can decode it.
-    pub(crate) fn is_known_at(&self, level: Level) -> bool {
-        !matches!(self.cause, StallCause::SlowStore | StallCause::OtherCluster) || level >= Level::SIXTH
-    }
 }
 
 impl StallCause {

@@ -36,10 +36,6 @@ impl Level {
         Level(number).max(Level::FIRST)
     }
 
-    pub fn of_program() -> Level {
-        Level::NEWEST
-    }
-
     pub fn number(self) -> u8 {
         self.0
     }

@@ -16,4 +16,4 @@ pub mod testing;
 use netabase_base::error::Error;
 #[cfg(any(test, feature = "testing"))]
 use netabase_base::simulated;
-use netabase_base::{clock, collections, entropy, error, level, sealing, sync, system, tasks};
+use netabase_base::{clock, collections, entropy, error, sealing, sync, system, tasks};

@@ -13,7 +13,7 @@ pub mod eventual;
 
 #[cfg(test)]
 use netabase_base::sealing;
-use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sync, tasks, timing};
+use netabase_base::{batch_size, clock, collections, entropy, error, memory, sync, tasks, timing};
 use netabase_network::network;
 use netabase_schema::schema;
 #[cfg(feature = "native")]

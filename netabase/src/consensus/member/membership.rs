@@ -169,7 +169,7 @@ impl Membership {
         let (theirs, stored) = (&join_request.schema, versions.stored());
         let difference = match role.is_node() {
             true => schema.difference(theirs).or_else(|| schema.first_unsupported(theirs, &stored)),
-            false => context.replica.machine().catalog().unreadable_for(theirs, &stored, true),
+            false => context.replica.machine().catalog().unreadable_for(theirs, &stored),
         };
         if let Some((ours, theirs)) = difference {
             return answer(reply, JoinAnswer::SchemaMismatch { ours, theirs: truncated(theirs) });

@@ -11,7 +11,6 @@ use crate::error::{Error, Result};
 use crate::handle::Origin;
 use crate::handle::create::NumberPool;
 use crate::handle::transaction::{Queues, Snapshot};
-use crate::level::Level;
 use crate::machine::Recorded;
 use crate::schema::Catalog;
 use crate::storage::Ticket;
@@ -73,10 +72,6 @@ impl Origin {
     /// Submits a write or a transaction, and waits until it is applied.
     pub(crate) async fn submit(&self, action: Action) -> Result<Applied> {
         Arc::clone(self.submitter()?).submit_writes(action, Some(self.record_bytes_max())).await
-    }
-
-    pub(in crate::handle) async fn settled_level(&self) -> Result<Level> {
-        Ok(Level::NEWEST)
     }
 
     pub(in crate::handle) fn catalog(&self) -> Result<&Catalog> {

@@ -25,7 +25,6 @@ use super::pending::PendingAnswer;
 use super::protocol::Channel;
 use super::reachability::PeerConnection;
 use super::refused::{RefusalCounters, RefusalReason};
-use crate::level::Level;
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
@@ -69,9 +68,6 @@ pub trait Transport: Send + Sync {
     fn listen_addresses(&self) -> Vec<Multiaddr>;
     /// A peer with another protocol number does not count as connected, from the first request in either direction on.
     fn is_connected(&self, peer: PeerId) -> bool;
-    fn level_with(&self, peer: PeerId) -> Option<Level> {
-        self.is_connected(peer).then(Level::of_program)
-    }
     fn connected_peers(&self) -> Vec<PeerId>;
     /// Returns the nodes that are connected or should be, sorted by their ids.
     fn connections(&self) -> Vec<PeerConnection>;

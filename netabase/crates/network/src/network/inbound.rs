@@ -11,7 +11,6 @@ use libp2p::PeerId;
 use tokio::sync::mpsc;
 
 use super::protocol::Channel;
-use crate::level::Level;
 
 /// All events go to the node through one bounded queue.
 ///
@@ -85,11 +84,6 @@ pub struct Reply {
 impl Reply {
     pub fn new(path: impl ReplyPath + 'static) -> Self {
         Reply { path: Some(Box::new(path)) }
-    }
-
-    /// Returns the highest protocol level that the requester and this program both support.
-    pub fn level(&self) -> Level {
-        Level::of_program()
     }
 
     /// Waits until the requester has read enough of its earlier answers.

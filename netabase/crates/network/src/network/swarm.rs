@@ -40,7 +40,7 @@ use crate::Error;
 /// NATs may drop a silent UDP flow after 30 s. A resting device sends a request every 25 s, and so needs no keep-alive.
 #[cfg(feature = "quic")]
 const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(28);
-/// The lower timeout of both sides applies. Releases up to 0.1.4 have libp2p's 10 s, and send a keep-alive every 5 s themselves.
+/// The lower timeout of both sides applies.
 #[cfg(feature = "quic")]
 const QUIC_IDLE_TIMEOUT_MS: u32 = 40_000;
 

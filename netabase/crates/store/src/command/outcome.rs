@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::Write;
-use crate::level::Level;
 use crate::schema::{IndexId, RecordId};
 use crate::{Error, schema::Catalog};
 
@@ -230,31 +229,6 @@ impl Refusal {
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
             },
-        }
-    }
-
-    /// Returns a refusal that a client of this level can decode. The first level has none for references.
-    pub fn for_level(self, level: Level, catalog: &Catalog) -> Refusal {
-        match self {
-            Refusal::MissingReference { record, .. }
-            | Refusal::StillReferenced { record, .. }
-            | Refusal::CascadeTooLarge { record, .. }
-                if level < Level::SECOND =>
-            {
-                Refusal::undecodable(record, self.into_error(catalog).to_string())
-            }
-            Refusal::TooLarge { record, .. } if level < Level::THIRD => {
-                Refusal::undecodable(record, self.into_error(catalog).to_string())
-            }
-            Refusal::OtherToken if level < Level::FOURTH => {
-                Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
-            }
-            Refusal::OtherCall | Refusal::MigrationFailed { .. } if level < Level::FIFTH => {
-                Refusal::undecodable(RecordId(0), self.into_error(catalog).to_string())
-            }
-            Refusal::CheckFailed { record, reason } if level < Level::SIXTH => Refusal::undecodable(record, reason),
-            Refusal::Locked | Refusal::Held if level < Level::THIRD => Refusal::Conflict,
-            _ => self,
         }
     }
 

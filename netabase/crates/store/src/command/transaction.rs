@@ -151,8 +151,8 @@ impl Transaction {
         self.name.iter_mut().chain(self.grouped.iter_mut().map(|grouped| &mut grouped.name))
     }
 
-    /// Whether a program below protocol level 5 cannot decode it.
-    pub fn needs_fifth_level(&self) -> bool {
+    /// Whether it has one of the notes that [`Transaction::NOTES_BYTES_MAX`] makes room for.
+    pub fn has_notes(&self) -> bool {
         self.turn.is_some() || !self.grouped.is_empty() || self.names().any(|name| name.call.is_some())
     }
 

@@ -14,13 +14,8 @@ impl RecordVtable {
 impl Catalog {
     /// Returns what a client cannot read: ours and theirs, for the error message. It may lack whole record types.
     ///
-    /// `stored` has the oldest and the active version of each type. Without `converts_agreed`, the client needs all of these.
-    pub fn unreadable_for(
-        &self,
-        client: &Summary,
-        stored: &SortedMap<RecordId, (u8, u8)>,
-        converts_agreed: bool,
-    ) -> Option<(String, String)> {
+    /// `stored` has the oldest and the active version of each type.
+    pub fn unreadable_for(&self, client: &Summary, stored: &SortedMap<RecordId, (u8, u8)>) -> Option<(String, String)> {
         let returned = |record, newest: &RecordVtable| {
             let older = newest.older_version_in(client);
             if newest.eventual {
@@ -28,7 +23,7 @@ impl Catalog {
                 return Some((version, version));
             }
             let (oldest, active) = *stored.get(&record)?;
-            let last = older.filter(|older| converts_agreed && newest.converts_for(*older, active)).unwrap_or(active);
+            let last = older.filter(|older| newest.converts_for(*older, active)).unwrap_or(active);
             Some((oldest.min(last), last))
         };
         let returned =

@@ -13,7 +13,6 @@ use super::message::{AHEAD_MS_MAX, Answered, Request};
 use super::short_vectors::{SentVectors, convert_answers};
 use crate::error::{Error, Result};
 use crate::eventual::row::{HybridTime, Vector};
-use crate::level::Level;
 use crate::network::ClusterId;
 use crate::schema::{RecordId, codec};
 use crate::tasks::time::Instant;
@@ -39,9 +38,6 @@ pub trait MemberLink {
     fn cluster(&self) -> ClusterId;
 
     fn peer_id(&self, member: Self::Member) -> PeerId;
-
-    /// Returns the protocol level that the device has in common with a member.
-    fn level(&self, member: Self::Member) -> Level;
 
     /// Returns the newest version in which the member takes records of this type.
     fn accepted_version(&self, record: RecordId) -> Option<u8>;
