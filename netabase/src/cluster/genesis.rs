@@ -16,7 +16,7 @@ pub(crate) struct Genesis {
     pub(crate) cluster: ClusterId,
     /// The voters of the first epoch.
     pub(crate) founders: Vec<Founder>,
-    /// The record types of the founders, each with its version, and the protocol level if it is above the first.
+    /// The record types of the founders, each with its version, and the protocol level. Some clusters of 0.1 lack that.
     pub(crate) records: SortedMap<RecordId, u8>,
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct Greeting {
     pub(crate) start: u64,
     /// A summary of the sender's record types.
     pub(crate) schema: Summary,
+    /// Which of them are eventually consistent. If that differed, each node would write records that the other one never shows.
+    pub(crate) is_eventual: Consistencies,
     /// The sender's size limit for records, which must be the same on all members.
     pub(crate) record_bytes_max: u64,
     /// The greatest ballot under which the sender counted a vote of the receiver (D14).
@@ -83,16 +85,6 @@ pub(crate) enum HeartbeatMessage<T> {
     /// From a member, to a node that does not answer as a member.
     Recall(Box<Recall>),
     Recalled,
-    /// From a node after the greetings, and the answer.
-    Consistencies(Box<ProgramConsistencies>),
-}
-
-/// The consistency of each record type in the program of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ProgramConsistencies {
-    /// The random number that identifies the sender's process.
-    pub(crate) start: u64,
-    pub(crate) is_eventual: Consistencies,
 }
 
 /// A node whose data directory belongs to no cluster asks whether it is a member of the receiver's cluster.

@@ -133,6 +133,7 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
         incarnation: Incarnation([2; 16]),
         start: 12,
         schema: schema.clone(),
+        is_eventual: [(crate::schema::RecordId(5), true)].into(),
         record_bytes_max: 1 << 20,
         counted: 5,
         remembered: life,

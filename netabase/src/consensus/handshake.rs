@@ -20,6 +20,7 @@ use super::submit::ErrorFactory;
 use crate::collections::{HashMap, HashSet};
 use crate::error::{Error, Result};
 use crate::level::Level;
+use crate::machine::{consistencies, other_consistency, with_other_consistency};
 use crate::schema::Summary;
 
 /// How many characters of a peer's text an error may contain.
@@ -41,8 +42,6 @@ pub(crate) enum HandshakeOutcome {
 #[derive(Default)]
 pub(crate) struct Handshakes {
     greeted: HashSet<PeerId>,
-    /// The peers that turned out to be incompatible after their greeting, each with the number of that start.
-    refused: HashMap<PeerId, (u64, ErrorFactory)>,
     /// The `record_bytes_max` of each connected peer of this cluster.
     limits: HashMap<PeerId, u64>,
     /// The peers whose last greeting has defined a pending version in another way than this program.
@@ -84,12 +83,6 @@ impl Handshakes {
         }
     }
 
-    /// Refuses this start of a peer from now on.
-    pub(crate) fn refuse(&mut self, peer: PeerId, start: u64, unavailable_error: ErrorFactory) {
-        self.greeted.remove(&peer);
-        self.refused.insert(peer, (start, unavailable_error));
-    }
-
     /// Handles a greeting of a peer, or its answer to the greeting of this node.
     pub(crate) fn on_greeting(
         &mut self,
@@ -101,9 +94,7 @@ impl Handshakes {
         if theirs.cluster == mine.cluster {
             self.limits.insert(from, theirs.record_bytes_max);
         }
-        let refused = self.refused.get(&from).filter(|(start, _)| *start == theirs.start);
-        if let Some(unavailable_error) = difference(from, mine, theirs).or(refused.map(|(_, error)| Arc::clone(error)))
-        {
+        if let Some(unavailable_error) = difference(context, from, mine, theirs) {
             self.greeted.remove(&from);
             return HandshakeOutcome::Incompatible(unavailable_error);
         }
@@ -157,12 +148,14 @@ impl Handshakes {
 
 /// Returns the greeting of this node for `peer`.
 pub(crate) fn greeting(context: &EpochContext, schema: &Summary, peer: &PeerId) -> Greeting {
+    let is_eventual = consistencies(context.replica.machine().catalog());
     Greeting {
         cluster: context.config.cluster,
         epoch: context.config.epoch,
         incarnation: context.config.incarnation,
         start: context.config.start,
         schema: with_pending_versions(context, schema.clone()),
+        is_eventual,
         record_bytes_max: context.config.record_bytes_max as u64,
         counted: context.counted(peer),
         remembered: context.incarnation_of(peer),
@@ -186,7 +179,7 @@ fn with_pending_versions(context: &EpochContext, mut schema: Summary) -> Summary
 }
 
 /// Returns the error for the user if the two nodes do not belong together.
-fn difference(from: PeerId, mine: &Greeting, theirs: &Greeting) -> Option<ErrorFactory> {
+fn difference(context: &EpochContext, from: PeerId, mine: &Greeting, theirs: &Greeting) -> Option<ErrorFactory> {
     if mine.cluster != theirs.cluster {
         let reason = format!(
             "the node {from} belongs to the cluster {}, this node to {}, and a node can only be in one cluster: start \
@@ -198,6 +191,9 @@ fn difference(from: PeerId, mine: &Greeting, theirs: &Greeting) -> Option<ErrorF
     if let Some((ours, theirs)) = mine.schema.difference_in_use(&theirs.schema) {
         let theirs = truncated(theirs);
         return Some(Arc::new(move || Error::SchemaMismatch { ours: ours.clone(), theirs: theirs.clone() }));
+    }
+    if let Some(vtable) = with_other_consistency(context.replica.machine().catalog(), &theirs.is_eventual) {
+        return Some(Arc::new(move || other_consistency(vtable)));
     }
     let reason = limits_that_differ(&format!("the node {from}"), mine.record_bytes_max, theirs.record_bytes_max)?;
     Some(Arc::new(move || Error::Configuration { option: "limits", reason: reason.clone() }))

@@ -60,7 +60,6 @@ impl ConsensusTask {
                 self.on_greeting(peer, &greeting)?;
                 self.identity.on_start_recorded(peer);
             }
-            Report::Consistencies { peer, theirs } => self.peers.on_consistencies(context, peer, &theirs),
             Report::Fetched(fetched) => match self.fetch.on_fetched(now, context, &self.peers, fetched)? {
                 AfterFetch::Ignore => {}
                 AfterFetch::FetchSnapshot(peer) => self.fetch_snapshot(peer),

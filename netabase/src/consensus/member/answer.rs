@@ -156,8 +156,6 @@ impl ConsensusTask {
                 self.on_pulse_in_epoch(from, envelope, reply)?;
             }
             HeartbeatMessage::InEpoch(envelope) => self.on_other_epoch(from, &envelope),
-            HeartbeatMessage::Consistencies(_) if !is_node() => {}
-            HeartbeatMessage::Consistencies(theirs) => self.peers.answer_consistencies(context, from, &theirs, reply),
             HeartbeatMessage::Inquiry(_) => self.membership.on_inquiry(context, from, self.identity.votes(), reply),
             HeartbeatMessage::Recall(recall) => {
                 let has_leader = self.paxos.leadership().leader(Instant::now()).is_some();
@@ -259,7 +257,6 @@ impl ConsensusTask {
             self.give_up_vote(&reason)?;
         }
         if self.peers.has_greeted(&peer) {
-            self.peers.compare_consistencies(&self.context, peer);
             if let Some(seen) = theirs.seen.filter(|_| !self.context.has_left(&peer))
                 && self.identity.is_old_copy(&self.context, peer, seen)?
             {

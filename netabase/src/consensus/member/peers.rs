@@ -1,11 +1,4 @@
 //! The other nodes: their connections, greetings, heartbeats and pre-votes, and the progress that they report.
-//!
-//! After their greetings, two nodes compare the consistency of their record types. If it differs, each of the two would
-//! write records that the other one never shows.
-//!
-//! Invariants:
-//! - Only a node with eventually consistent record types asks. Both compare.
-//! - After a difference, the greetings of that process are refused.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +9,6 @@ use libp2p::PeerId;
 use super::membership::heartbeat_receivers;
 use super::report::{Report, Reporter};
 use super::wire::{answer_heartbeat, decode_heartbeat, encode_heartbeat};
-use crate::cluster::message::ProgramConsistencies;
 use crate::collections::{HashMap, HashSet, SortedMap};
 use crate::consensus::addresses::peer_of;
 use crate::consensus::context::EpochContext;
@@ -26,7 +18,6 @@ use crate::consensus::leadership::Timing;
 use crate::consensus::message::{Condition, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest};
 use crate::consensus::submit::{ErrorFactory, Submitter};
 use crate::error::Result;
-use crate::machine::{consistencies, other_consistency, with_other_consistency};
 use crate::network::{Channel, Reply};
 use crate::schema::{Summary, codec};
 use crate::tasks;
@@ -314,44 +305,4 @@ impl Peers {
         }
         self.submitter.set_unavailable_error(Some(unavailable_error));
     }
-
-    pub(super) fn compare_consistencies(&self, context: &EpochContext, peer: PeerId) {
-        let ours = local_consistencies(context);
-        let is_needed = ours.is_eventual.values().any(|is_eventual| *is_eventual);
-        if !is_needed {
-            return;
-        }
-        let Ok(payload) = codec::encode(&HeartbeatMessage::<()>::Consistencies(Box::new(ours))) else { return };
-        let answer = context.network.request_until_silent(peer, Channel::Heartbeat, payload.into(), GREETING_TIMEOUT);
-        self.reporter.spawn(async move {
-            let HeartbeatMessage::<()>::Consistencies(theirs) = codec::decode(&answer.await.ok()?).ok()? else {
-                return None;
-            };
-            Some(Report::Consistencies { peer, theirs })
-        });
-    }
-
-    pub(super) fn answer_consistencies(
-        &mut self,
-        context: &EpochContext,
-        peer: PeerId,
-        theirs: &ProgramConsistencies,
-        reply: Reply,
-    ) {
-        answer_heartbeat(reply, &HeartbeatMessage::Consistencies(Box::new(local_consistencies(context))));
-        self.on_consistencies(context, peer, theirs);
-    }
-
-    pub(super) fn on_consistencies(&mut self, context: &EpochContext, peer: PeerId, theirs: &ProgramConsistencies) {
-        let vtable = with_other_consistency(context.replica.machine().catalog(), &theirs.is_eventual);
-        let Some(vtable) = vtable else { return };
-        let error: ErrorFactory = Arc::new(|| other_consistency(vtable));
-        self.handshakes.refuse(peer, theirs.start, Arc::clone(&error));
-        self.on_incompatible(peer, error);
-    }
-}
-
-fn local_consistencies(context: &EpochContext) -> ProgramConsistencies {
-    let is_eventual = consistencies(context.replica.machine().catalog());
-    ProgramConsistencies { start: context.config.start, is_eventual }
 }

@@ -4,7 +4,6 @@ use libp2p::PeerId;
 use tokio::sync::mpsc;
 
 use super::receive::{BuiltSnapshot, NoSnapshotAvailable};
-use crate::cluster::message::ProgramConsistencies;
 use crate::consensus::checkpoint::Checkpoint;
 use crate::consensus::election::Elected;
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
@@ -56,8 +55,6 @@ pub(crate) enum Report {
     Indexed { number: u64, answer: Result<ForwardAnswer, RequestError> },
     /// A peer answered a greeting or a heartbeat with its own greeting.
     Greeted { peer: PeerId, greeting: Box<Greeting> },
-    /// A peer answered with the consistency of its record types.
-    Consistencies { peer: PeerId, theirs: Box<ProgramConsistencies> },
     /// A peer answered a request for chosen rows, and these rows are applied.
     Fetched(FetchResult),
     /// The command that announces this node's address, vote log and schema has returned.

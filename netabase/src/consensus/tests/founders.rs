@@ -61,6 +61,7 @@ impl Founders {
             incarnation,
             start: 7,
             schema: self.catalog.summary(),
+            is_eventual: Default::default(),
             record_bytes_max: Limits::default().record_bytes() as u64,
             counted: 0,
             remembered: None,

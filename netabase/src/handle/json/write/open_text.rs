@@ -22,7 +22,7 @@ pub struct PageText {
     pub since: Option<(String, Vec<TextEdit>)>,
 }
 
-/// Only `netabase-javascript` calls these. They fail with `UpgradePending` at a member below protocol level 6.
+/// Only `netabase-javascript` calls these.
 #[doc(hidden)]
 impl JsonRecords {
     /// Returns `None` if there is no record.
