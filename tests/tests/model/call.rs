@@ -15,7 +15,7 @@ pub(crate) const BARRED: &str = "barred";
 /// The checks refuse an issue whose title has this word, and a task or a note with this priority.
 pub(crate) const INVALID_WORD: &str = "spam";
 pub(crate) const INVALID_PRIORITY: u64 = 9;
-/// Their message. A tool below protocol level 6 gets it as that of an undecodable record.
+/// Their message.
 pub(crate) const INVALID_REASON: &str = "the app refuses this";
 
 /// Returns a result of the library in the form of the model.

@@ -24,8 +24,6 @@ impl Level {
     pub const FOURTH: Level = Level(4);
     /// Values may have embedded JSON, and the roster has a row for each entry.
     pub const FIFTH: Level = Level(5);
-    /// Bulk writes share commands.
-    pub const SIXTH: Level = Level(6);
     /// An entry activates this level by itself, without announcements.
     pub const SEVENTH: Level = Level(7);
     /// The level of this program.

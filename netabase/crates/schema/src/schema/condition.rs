@@ -13,13 +13,13 @@ pub enum Condition {
     Not(Vec<Condition>),
     /// Always met. The bounds for this index or filter are keys with this [`layout`](super::KeyForm::layout).
     Layout(IndexId, u32),
-    /// Like `Has`, for any of several ranges. From protocol level 3 on, like the next ones.
+    /// Like `Has`, for any of several ranges.
     In(Option<IndexId>, Ranges),
     /// One of the records to which this index refers meets the conditions of the target.
     Refers(IndexId, Target),
     /// A text behind this index of words has these letters in a row.
     Phrase(IndexId, String),
-    /// A record that meets the conditions of the target refers to this one, in this index of its own. From protocol level 4 on.
+    /// A record that meets the conditions of the target refers to this one, in this index of its own.
     ReferredBy(IndexId, Target, #[serde(skip)] ReferrerType),
     /// Makes the query fail with this reason. The functions that build a query return no errors, so the call that runs it does.
     Refused(String),

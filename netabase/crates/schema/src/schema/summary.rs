@@ -11,9 +11,9 @@ use super::{Fingerprint, RecordVtable, codec};
 use crate::collections::SortedMap;
 
 /// In the place of this version, which no record type has, stand the exact hashes that differ from the others, such as
-/// `1:0123456789ab 2:…`. The releases up to ad177f5b send no such entry, and ignore it except while they found a cluster.
+/// `1:0123456789ab 2:…`.
 const EXACT: u8 = 0;
-/// From protocol level 4 on, a node's greeting has the pending versions of a record type under its name with this suffix, each with
+/// A node's greeting has the pending versions of a record type under its name with this suffix, each with
 /// a hash of its renames.
 const PENDING: &str = " (pending)";
 

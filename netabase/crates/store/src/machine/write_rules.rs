@@ -77,7 +77,7 @@ impl WriteRules {
             Write::Insert { value, .. } => {
                 record_type.put(rows, (versions, stored), value, round, false, &mut changes)?
             }
-            // A node of an earlier release cannot decode this value, and has this outcome.
+            // In an old log, the nodes could not decode this value, and had this outcome.
             Write::Clear { value, .. }
                 if level::refusal_of_value(rows, versions, record_type.vtable(), value)?.is_some() =>
             {

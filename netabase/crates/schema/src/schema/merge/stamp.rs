@@ -8,7 +8,6 @@
 //! ```
 //! Invariants:
 //! - A stamp is the last part in the list of the merged fields. Copies do not exchange it, and no content hash covers it.
-//! - No client or member below protocol level 5 gets one.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
