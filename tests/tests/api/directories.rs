@@ -29,11 +29,14 @@ mod single;
 #[path = "../../fixtures/bin/staff.rs"]
 mod staff;
 mod starts;
+#[path = "../../fixtures/bin/tasks.rs"]
+mod tasks;
 #[path = "../../fixtures/bin/tracker.rs"]
 mod tracker;
 #[path = "../../fixtures/bin/types.rs"]
 mod types;
 mod unrehearsed;
+mod unsent;
 mod upgrades;
 mod values;
 

@@ -90,7 +90,7 @@ async fn a_device_syncs_after_a_kill_and_is_erased() -> Result {
 
 #[tokio::test]
 async fn the_directory_of_each_release_opens() -> Result {
-    for release in ["12c9215", "ad177f5b", "5a97e1d2", "e781e464", "6990286f", "fef2f25f"] {
+    for release in ["12c9215", "ad177f5b", "5a97e1d2", "e781e464", "6990286f", "fef2f25f", "9cd425e6"] {
         let folder = tempdir()?;
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../fixtures/{release}/engines.tar.gz"));
         tar::Archive::new(flate2::read::GzDecoder::new(File::open(archive)?)).unpack(&folder)?;
