@@ -28,10 +28,8 @@ CRATES = [
     "serde",
     "serde_json",
     "tempfile",
+    "thiserror",
     "tokio",
-    "tracing",
-    "tracing_subscriber",
-    "uuid",
 ]
 
 
