@@ -137,6 +137,12 @@ impl Processes {
         &self.test_nodes[node].dir
     }
 
+    /// Returns the file with the standard error of a node, which has its log.
+    #[must_use]
+    pub fn log_file(&self, node: usize) -> PathBuf {
+        self.dir(node).join(STDERR_FILE)
+    }
+
     /// Sets the latest version of the notes that a node supports. Takes effect when the node starts again.
     pub fn set_version(&mut self, node: usize, version: u8) {
         self.test_nodes[node].version = version;
@@ -312,7 +318,7 @@ impl Processes {
     /// Returns what the threads of a node do now, and the end of its log.
     fn describe(&self, node: usize) -> String {
         let threads = self.threads(node).unwrap_or_else(|error| error.to_string());
-        let log = std::fs::read_to_string(self.test_nodes[node].dir.join(STDERR_FILE)).unwrap_or_default();
+        let log = std::fs::read_to_string(self.log_file(node)).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let end = &lines[lines.len().saturating_sub(LOG_LINES)..];
         format!("Its threads:\n{threads}\nThe end of its log:\n{}", end.join("\n"))

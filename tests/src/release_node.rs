@@ -1,33 +1,49 @@
-//! A member, a client with a copy, or a device of a private network, for the test `releases`.
+//! A member, a client, a device or a node of a private network, for the test `releases`.
 //!
-//! `.ci/released-node` also builds this file in checkouts of the releases. So it may only use what ad177f5b has, of
-//! Netabase and of the test harness. It supports a part of the lines in `words`, and `level`.
+//! `.ci/released-node` also builds this file in a checkout of 0.1.6. So it may only use what that release has, of Netabase and of
+//! the test harness. It supports a part of the lines in `words`, and these:
+//!
+//! | to the process | from the process |
+//! | --- | --- |
+//! | `write <first id>` | `ack <id>` after it has stored a mark and a line of the board, and with a connection also a note |
+//! | `check notes <file of ids>`, `check marks <file of ids>` | `missing <number of ids>` |
+//! | `content` | `content <number of notes> <hash of the eventually consistent records>` |
+//! | `unsent` | `unsent <number of unsent records of a device>` |
+//! | `synced` | `synced ok` or `synced <error>` |
+//! | `status` | `status <the status of a node>` |
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use netabase::{Counter, Invite, Netabase, NetabaseSchema, NetworkKey, Result, Role, Schema, Set, Text};
+use netabase::{Counter, Netabase, NetabaseSchema, NetworkKey, Record, RecordOf, Result, Role, Schema, Set, Text};
 use netabase_tests::{Note, apply_environment, words};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 /// The pause after each write, which bounds the load.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(50);
 /// How often a long `check` prints `progress`, which makes the test wait longer.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// The only scope.
+const TEAM: u64 = 7;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
 struct Mark {
+    #[netabase(key, scope)]
+    team: u64,
     #[netabase(key)]
     id: u64,
 }
 
-/// All devices add their ids to the same one.
+/// All processes add their ids to the same one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
 struct Board {
+    #[netabase(key, scope)]
+    team: u64,
     #[netabase(key)]
     id: u64,
     #[netabase(merge)]
@@ -39,55 +55,125 @@ struct Board {
 }
 
 #[derive(NetabaseSchema)]
-enum Device {
+enum Private {
     Mark(Mark),
     Board(Board),
 }
 
 #[derive(NetabaseSchema)]
-enum BothKinds {
+enum App {
     Note(Note),
     Mark(Mark),
+    Board(Board),
 }
 
-/// A schema that stores one record of each of its types per id.
-trait Records: Schema {
-    fn put(db: &Netabase<Self>, id: u64) -> impl Future<Output = Result<()>> + Send;
-    async fn has(db: &Netabase<Self>, id: u64) -> Result<bool>;
+/// The handle of this process.
+#[derive(Clone)]
+enum Handle {
+    /// A member or a client without a copy. It writes notes and marks.
+    Connected(Netabase<App>),
+    /// A device or a client with a copy. It writes only marks, which need no connection.
+    WithCopy(Netabase<App>),
+    Private(Netabase<Private>),
 }
 
-impl Records for Device {
-    async fn put(db: &Netabase<Self>, id: u64) -> Result<()> {
-        db.put_record(Mark { id }).await?;
-        db.put_record(Board::default()).await?;
-        let add = move |board: &mut Board| {
-            board.count.add(1);
-            board.ids.insert(id);
-            // An own line, with a typing error that is corrected by the next write of any device.
-            if let Some(at) = board.lines.find('?') {
-                board.lines.remove(at..at + 1);
+impl Handle {
+    /// `told` is a network key and peers, a kind of client and an invite, or the founders.
+    async fn start(dir: &Path, listen: &str, told: &[String]) -> Result<Handle> {
+        let first = told.first().map_or("", String::as_str);
+        if let Ok(key) = first.parse::<NetworkKey>() {
+            let start = Netabase::<Private>::start().data_dir(dir).listen(listen).private_network(key);
+            return Ok(Handle::Private(start.peers(&told[1..]).await?));
+        }
+
+        let connect = || told[1].parse().map(Netabase::<App>::connect);
+        match first {
+            "client" => Ok(Handle::Connected(connect()?.identity_file(dir.join("identity.key")).await?)),
+            "copy" => Ok(Handle::WithCopy(connect()?.data_dir(dir).await?)),
+            "device" => {
+                let device = connect()?.data_dir(dir).scoped().await?;
+                device.subscribe(TEAM).await?;
+                Ok(Handle::WithCopy(device))
             }
-            board.lines.push_str(&format!("[this is the line of the write with the id {id}]?"));
-        };
-        db.update_record::<Board>(0, add).await.map(drop)
+            _ => {
+                let start = apply_environment(Netabase::<App>::start()).data_dir(dir).listen(listen);
+                Ok(Handle::Connected(start.founders(told).without_waiting().await?))
+            }
+        }
     }
 
-    async fn has(db: &Netabase<Self>, id: u64) -> Result<bool> {
-        let Board { count, ids, lines, .. } = db.get_record::<Board>(0).await?.unwrap_or_default();
-        let is_merged = ids.contains(&id) && count.value() == ids.len() as i64;
-        Ok(is_merged && lines.matches(&format!(" id {id}]")).count() == 1 && db.get_record::<Mark>(id).await?.is_some())
+    fn in_cluster(&self) -> &Netabase<App> {
+        match self {
+            Handle::Connected(db) | Handle::WithCopy(db) => db,
+            Handle::Private(_) => panic!("the test has sent a line that needs a cluster"),
+        }
+    }
+
+    async fn put(&self, id: u64) -> Result<()> {
+        match self {
+            Handle::Connected(db) => {
+                db.put_record(Note::of(id)).await?;
+                put_mark(db, id).await
+            }
+            Handle::WithCopy(db) => put_mark(db, id).await,
+            Handle::Private(db) => put_mark(db, id).await,
+        }
+    }
+
+    async fn has(&self, records: &str, id: u64) -> Result<bool> {
+        if records == "notes" {
+            return Ok(self.in_cluster().get_record::<Note>(id).await? == Some(Note::of(id)));
+        }
+        match self {
+            Handle::Connected(db) | Handle::WithCopy(db) => has_mark(db, id).await,
+            Handle::Private(db) => has_mark(db, id).await,
+        }
+    }
+
+    async fn status(&self) -> Result<String> {
+        match self {
+            Handle::Connected(db) | Handle::WithCopy(db) => Ok(format!("{:?}", db.status().await?)),
+            Handle::Private(db) => Ok(format!("{:?}", db.status().await?)),
+        }
+    }
+
+    async fn shutdown(self) -> Result<()> {
+        match self {
+            Handle::Connected(db) | Handle::WithCopy(db) => db.shutdown().await,
+            Handle::Private(db) => db.shutdown().await,
+        }
     }
 }
 
-impl Records for BothKinds {
-    async fn put(db: &Netabase<Self>, id: u64) -> Result<()> {
-        db.put_record(Note::of(id)).await?;
-        db.put_record(Mark { id }).await.map(drop)
-    }
+async fn put_mark<S: Schema>(db: &Netabase<S>, id: u64) -> Result<()>
+where
+    Mark: RecordOf<S>,
+    Board: RecordOf<S>,
+{
+    db.put_record(Mark { team: TEAM, id }).await?;
+    db.put_record(Board { team: TEAM, ..Board::default() }).await?;
 
-    async fn has(db: &Netabase<Self>, id: u64) -> Result<bool> {
-        Ok(db.get_record::<Note>(id).await? == Some(Note::of(id)) && db.get_record::<Mark>(id).await?.is_some())
-    }
+    let add = move |board: &mut Board| {
+        board.count.add(1);
+        board.ids.insert(id);
+        // An own line, with a typing error that is corrected by the next write of any process.
+        if let Some(at) = board.lines.find('?') {
+            board.lines.remove(at..at + 1);
+        }
+        board.lines.push_str(&format!("[this is the line of the write with the id {id}]?"));
+    };
+    db.update_record::<Board>((TEAM, 0), add).await.map(drop)
+}
+
+async fn has_mark<S: Schema>(db: &Netabase<S>, id: u64) -> Result<bool>
+where
+    Mark: RecordOf<S>,
+    Board: RecordOf<S>,
+{
+    let Board { count, ids, lines, .. } = db.get_record::<Board>((TEAM, 0)).await?.unwrap_or_default();
+    let is_counted = ids.contains(&id) && count.value() == ids.len() as i64;
+    let has_one_line = lines.matches(&format!(" id {id}]")).count() == 1;
+    Ok(is_counted && has_one_line && db.get_record::<Mark>((TEAM, id)).await?.is_some())
 }
 
 #[tokio::main]
@@ -95,7 +181,8 @@ async fn main() -> ExitCode {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [dir, listen, told @ ..] = &arguments[..] else { return ExitCode::FAILURE };
-    match run(dir, listen, told).await {
+
+    match serve(Path::new(dir), listen, told).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             println!("failed {error}");
@@ -104,29 +191,15 @@ async fn main() -> ExitCode {
     }
 }
 
-/// `told` is a network key and peers, `client` and an invite, an invite, or the founders.
-async fn run(dir: &str, listen: &str, told: &[String]) -> Result<()> {
-    let first = told.first().map_or("", String::as_str);
-    let member = apply_environment(Netabase::<BothKinds>::start()).data_dir(dir).listen(listen).without_waiting();
-    if let Ok(key) = first.parse::<NetworkKey>() {
-        let device = Netabase::<Device>::start().data_dir(dir).listen(listen).private_network(key);
-        serve(device.peers(&told[1..]).await?).await
-    } else if let ("client", Some(invite)) = (first, told.get(1)) {
-        serve(Netabase::<BothKinds>::connect(invite.parse()?).data_dir(dir).await?).await
-    } else if let Ok(invite) = first.parse::<Invite>() {
-        serve(member.join(invite).await?).await
-    } else {
-        serve(member.founders(told).await?).await
-    }
-}
-
-async fn serve<S: Records>(db: Netabase<S>) -> Result<()> {
+async fn serve(dir: &Path, listen: &str, told: &[String]) -> Result<()> {
+    let handle = Handle::start(dir, listen, told).await?;
     println!("started");
+
     let mut writer = None;
     // This blocks only the main thread. The writer runs on the threads of the runtime.
     for line in std::io::stdin().lines().map_while(std::result::Result::ok) {
         match words::split(&line) {
-            ("write", first) => writer = Some(write(db.clone(), first.parse().unwrap_or(0))),
+            ("write", first) => writer = Some(write(handle.clone(), first.parse().unwrap_or(0))),
             ("pause", _) => {
                 if let Some((stop, task)) = writer.take() {
                     drop(stop);
@@ -134,39 +207,51 @@ async fn serve<S: Records>(db: Netabase<S>) -> Result<()> {
                 }
                 println!("paused");
             }
-            ("check", file) => {
-                let mut missing = 0;
-                let mut reported_at = Instant::now();
-                for id in std::fs::read_to_string(file).unwrap_or_default().lines().filter_map(|id| id.parse().ok()) {
-                    missing += usize::from(!S::has(&db, id).await?);
-                    if reported_at.elapsed() >= PROGRESS_INTERVAL {
-                        println!("progress {id}");
-                        reported_at = Instant::now();
-                    }
-                }
-                println!("missing {missing}");
-            }
-            ("hash", _) => println!("hash {}", db.state_hash().await?),
-            ("level", _) => println!("level {}", levels(&format!("{:?}", db.status().await?))),
-            ("invite", _) => println!("invite {}", db.invite(Role::Voter).await?),
-            ("invite-client", _) => println!("invite-client {}", db.invite(Role::Client).await?),
-            ("stop", _) => {
-                db.shutdown().await?;
-                println!("stopped ok");
-                break;
-            }
-            _ => {}
+            ("check", arguments) => println!("missing {}", count_missing(&handle, arguments).await?),
+            ("status", _) => println!("status {}", handle.status().await?),
+            ("stop", _) => break,
+            (question, _) => println!("{question} {}", answer(handle.in_cluster(), question).await?),
         }
     }
+
+    handle.shutdown().await?;
+    println!("stopped ok");
     Ok(())
 }
 
+async fn answer(db: &Netabase<App>, question: &str) -> Result<String> {
+    Ok(match question {
+        "hash" => db.state_hash().await?.to_string(),
+        "content" => format!("{} {}", db.count(Note::all()).await?, db.content_hash().await?),
+        "unsent" => db.scopes::<u64>().await?[0].unsent.to_string(),
+        "synced" => db.synced().await.map_or_else(|error| error.to_string(), |()| "ok".to_owned()),
+        "invite-client" => db.invite(Role::Client).await.map_or_else(|error| format!("- {error}"), |it| it.to_string()),
+        _ => panic!("the test has sent the unknown line `{question}`"),
+    })
+}
+
+async fn count_missing(handle: &Handle, arguments: &str) -> Result<usize> {
+    let (records, file) = words::split(arguments);
+    let ids = std::fs::read_to_string(file).expect("the test has written the file");
+
+    let mut missing = 0;
+    let mut reported_at = Instant::now();
+    for id in ids.lines().map(|id| id.parse().expect("each line is an id")) {
+        missing += usize::from(!handle.has(records, id).await?);
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            println!("progress {id}");
+            reported_at = Instant::now();
+        }
+    }
+    Ok(missing)
+}
+
 /// Writes the ids from `first` on, until the sender is dropped.
-fn write<S: Records>(db: Netabase<S>, first: u64) -> (oneshot::Sender<()>, JoinHandle<()>) {
+fn write(handle: Handle, first: u64) -> (oneshot::Sender<()>, JoinHandle<()>) {
     let (stop, mut stopped) = oneshot::channel();
     let task = tokio::spawn(async move {
         for id in first.. {
-            if S::put(&db, id).await.is_ok() {
+            if handle.put(id).await.is_ok() {
                 println!("ack {id}");
             }
             if tokio::time::timeout(PAUSE, &mut stopped).await.is_ok() {
@@ -175,10 +260,4 @@ fn write<S: Records>(db: Netabase<S>, first: u64) -> (oneshot::Sender<()>, JoinH
         }
     });
     (stop, task)
-}
-
-/// Returns all protocol levels in a printed status, such as `Some(2) Some(1) 1`. ad177f5b has no such fields.
-fn levels(status: &str) -> String {
-    let values = status.split("protocol_level: ").skip(1).filter_map(|rest| rest.split([',', ' ']).next());
-    values.collect::<Vec<_>>().join(" ")
 }

@@ -25,16 +25,16 @@ impl Processes {
         self.test_nodes[node].program = Some(program.clone());
     }
 
-    /// Starts `netabase-release-node` as a client with a copy, and returns its index.
+    /// Starts `netabase-release-node` as a `client`, a `copy` or a `device`, and returns its index.
     ///
     /// # Errors
     /// The error of the invite or of the client's start.
-    pub fn connect(&mut self, inviter: usize, program: &Program) -> Result<usize, TestError> {
-        let told = vec!["client".to_owned(), self.invite_client(inviter)?.to_string()];
+    pub fn connect(&mut self, inviter: usize, kind: &str) -> Result<usize, TestError> {
+        let told = vec![kind.to_owned(), self.invite_client(inviter)?.to_string()];
         let host = Host::on_loopback(1)?.pop().ok_or_else(|| failed("no host"))?;
         let client = self.len();
         let dir = self.test_nodes[0].dir.with_file_name(format!("client-{client}"));
-        self.test_nodes.push(TestNode { told, program: Some(program.clone()), ..TestNode::new(dir, host)? });
+        self.test_nodes.push(TestNode { told, ..TestNode::new(dir, host)? });
         self.restart(client)?;
         Ok(client)
     }

@@ -13,7 +13,6 @@ mod large;
 mod nat;
 mod net;
 mod networks;
-mod released_scopes;
 mod releases;
 mod scheduled_backups;
 mod upgrading;

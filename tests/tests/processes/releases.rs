@@ -1,169 +1,187 @@
-//! Netabase itself is upgraded, one process at a time and during writes. No acknowledged write is lost, and clients and
-//! devices with the old program keep working.
+//! Netabase itself is upgraded, and no acknowledged or unsent write is lost.
 //!
-//! The ignored tests start from a real binary of an earlier release. `.ci/long upgrade` builds each one, and passes its path in
-//! `NETABASE_RELEASED_NODE` and its protocol level in `NETABASE_RELEASED_LEVEL`.
+//! The ignored tests begin with real binaries of 0.1.6, which has another protocol. `.ci/long upgrade` builds that binary, and passes
+//! its path in `NETABASE_RELEASED_NODE`.
 
-use std::cell::Cell;
+mod load;
+
 use std::path::Path;
 
 use netabase::NetworkKey;
-use netabase_tests::{Host, Processes, Program, TestError};
+use netabase_tests::{Host, Processes, Program, TestError, failed};
+
+use self::load::{Load, Records};
 
 const THIS_RELEASE: &str = env!("CARGO_BIN_EXE_netabase-release-node");
-const LEVEL: u8 = 7;
-const NODES: usize = 3;
-/// How many writes each running process must make after each step.
-const WRITES: usize = 10;
+const NODES: [usize; 3] = [0, 1, 2];
+const DEVICE: usize = 3;
+const COPY: usize = 4;
+const CLIENT: usize = 5;
+
+/// What this release logs and reports about a peer with another protocol.
+const REASON: &str = "another protocol";
+/// What the program of 0.1.6 gets from a node of this release.
+const REASON_FOR_OLD_PROGRAMS: &str = "cannot talk to Netabase 0.1";
 
 fn released() -> String {
     std::env::var("NETABASE_RELEASED_NODE").expect("NETABASE_RELEASED_NODE has the output of `.ci/released-node`")
 }
 
-fn released_level() -> u8 {
-    let level = std::env::var("NETABASE_RELEASED_LEVEL").ok().and_then(|level| level.parse().ok());
-    level.expect("NETABASE_RELEASED_LEVEL has the protocol level of the released binary")
+/// Starts three nodes, a device, a client with a copy and one without. They all write.
+fn start_cluster(binary: &str, dir: &Path) -> Result<Load, TestError> {
+    let mut processes = Processes::start(Path::new(binary), dir, NODES.len())?;
+    for kind in ["device", "copy", "client"] {
+        processes.connect(0, kind)?;
+    }
+    Load::start(processes, dir, &[0, 1, 2, CLIENT])
+}
+
+/// Waits until the status and the log of a node of this release name a refused peer.
+fn wait_for_refusal(load: &mut Load, node: usize, peer: usize) -> Result<(), TestError> {
+    let processes = &mut load.processes;
+    let peer_id = processes.peer(peer).to_owned();
+    let log = processes.log_file(node);
+
+    let is_logged = || {
+        let log = std::fs::read_to_string(&log).unwrap_or_default();
+        log.lines().any(|line| line.contains("WARN") && line.contains(REASON) && line.contains(&peer_id))
+    };
+    processes.wait_for_answer(node, "status", |status| !status.contains("other_protocol: 0") && is_logged())
+}
+
+#[test]
+fn nodes_with_one_protocol_are_replaced_one_at_a_time() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(failed)?;
+    let mut load = start_cluster(THIS_RELEASE, dir.path())?;
+
+    for process in [0, 1, 2, DEVICE] {
+        if process % 2 == 1 {
+            load.processes.kill(process)?;
+        } else {
+            load.processes.stop(process)?;
+            load.processes.ended(process)?;
+        }
+        load.processes.restart(process)?;
+        load.write(&[process])?;
+        load.wait_for_writes(&[0, 1, 2, DEVICE, COPY, CLIENT])?;
+    }
+    load.check_all()
 }
 
 #[test]
 #[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
-fn an_earlier_release_is_upgraded_to_this_one() -> Result<(), TestError> {
-    upgrade(&released(), released_level(), &Program::at(THIS_RELEASE), LEVEL)
+fn a_killed_cluster_of_the_last_release_keeps_each_write() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(failed)?;
+    let mut load = start_cluster(&released(), dir.path())?;
+    let unsent = kill_under_writes(&mut load)?;
+
+    load.upgrade(&NODES, &Program::at(THIS_RELEASE))?;
+    for node in NODES {
+        load.wait_for(node, Records::Notes, &load.acknowledged(&[0, 1, 2, CLIENT]))?;
+    }
+    assert_eq!(load.missing(0, Records::Marks, &unsent)?, unsent.len(), "a node had the unsent writes");
+
+    load.upgrade(&[DEVICE, COPY, CLIENT], &Program::at(THIS_RELEASE))?;
+    load.write(&[0, 1, 2, DEVICE, COPY, CLIENT])?;
+    load.check_all()
 }
 
-fn upgrade(old: &str, old_level: u8, new: &Program, new_level: u8) -> Result<(), TestError> {
-    let dir = tempfile::tempdir().map_err(|error| TestError(error.to_string()))?;
-    upgrade_cluster(&dir.path().join("cluster"), old, old_level, new, new_level)?;
-    upgrade_devices(&dir.path().join("devices"), old, old_level, new, new_level)
+/// Kills all processes while they write, the nodes first. Returns the ids that the device and the copy have written after that.
+fn kill_under_writes(load: &mut Load) -> Result<Vec<u64>, TestError> {
+    for process in [0, 1, 2, CLIENT] {
+        load.processes.kill(process)?;
+    }
+
+    let unsent = load.write(&[DEVICE, COPY])?;
+    for process in [DEVICE, COPY] {
+        load.processes.kill(process)?;
+    }
+    Ok(unsent)
 }
 
-fn upgrade_cluster(dir: &Path, old: &str, old_level: u8, new: &Program, new_level: u8) -> Result<(), TestError> {
-    let mut cluster = Processes::start(Path::new(old), dir, NODES)?;
-    let old_client = cluster.connect(0, &Program::at(old))?;
-    let new_client = cluster.connect(0, new)?;
-    let mut load = Load::start(cluster)?;
+#[test]
+#[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
+fn old_programs_next_to_new_nodes_are_refused_and_change_nothing() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(failed)?;
+    let mut load = start_cluster(&released(), dir.path())?;
+    let unsent = kill_under_writes(&mut load)?;
 
-    load.replace(0, new)?;
-    let announced = format!("Some({new_level})");
-    load.wait_for_levels(0, |levels| levels.contains(&announced))?;
-    // Until the last node is upgraded, each one can return to the old program, unless a file has a newer format.
-    if old == THIS_RELEASE {
-        load.replace(0, &Program::at(old))?;
+    load.upgrade(&[0, 1], &Program::at(THIS_RELEASE))?;
+    let only_at_new_nodes = load.write(&[0, 1])?;
+    load.pause(&[0, 1])?;
+    for node in [0, 1] {
+        load.wait_for(node, Records::Notes, &load.acknowledged(&[0, 1, 2, CLIENT]))?;
+        load.wait_for(node, Records::Marks, &load.acknowledged(&[0, 1]))?;
     }
-    for node in 0..NODES {
-        if node > 0 {
-            assert_eq!(active_level(&load.processes.ask(0, "level")?), Some(old_level), "before node {node}");
-        }
-        load.replace(node, new)?;
-    }
-    for process in (0..NODES).chain([new_client]) {
-        load.wait_for_levels(process, |levels| active_level(levels) == Some(new_level))?;
-    }
-    load.replace(old_client, &Program::at(old))?;
-    let mut cluster = load.check(dir)?;
-    cluster.wait_for_same_hash()?;
+    let content = load.wait_for_same_content(&[0, 1])?;
 
-    if new_level > old_level {
-        let refused = cluster.join(0).expect_err("a node with the old program must not join").to_string();
-        assert!(refused.contains(&format!("the cluster uses protocol level {new_level}")), "{refused}");
-        cluster.stop(2)?;
-        cluster.ended(2)?;
-        cluster.set_program(2, &Program::at(old));
-        cluster.restart(2).expect_err("a node must not return to the old program");
-        cluster.set_program(2, new);
-        cluster.restart(2)?;
-        cluster.wait_for_same_hash()?;
+    let error = load.processes.restart(CLIENT).expect_err("the old client has connected").to_string();
+    assert!(error.contains(REASON_FOR_OLD_PROGRAMS), "{error}");
+    for process in [2, DEVICE, COPY] {
+        load.processes.restart(process)?;
     }
-    Ok(())
+    let unsent_before = load.unsent_of(DEVICE)?;
+    let acknowledged_by_old_node = load.acknowledged(&[2]);
+    load.begin_writing(2)?;
+    let unsent_while_refused = load.write(&[DEVICE, COPY])?;
+    load.pause(&[DEVICE, COPY])?;
+
+    for process in [DEVICE, COPY] {
+        load.processes.wait_for_answer(process, "synced", |error| error.contains(REASON_FOR_OLD_PROGRAMS))?;
+        assert_eq!(load.missing(process, Records::Marks, &load.acknowledged(&[process]))?, 0);
+    }
+    assert!(load.unsent_of(DEVICE)? > unsent_before && unsent_before > 0);
+    for node in [0, 1] {
+        wait_for_refusal(&mut load, node, 2)?;
+        assert_eq!(load.processes.ask(node, "content")?, content);
+        assert_eq!(load.missing(node, Records::Marks, &unsent)?, unsent.len());
+        assert_eq!(load.missing(node, Records::Marks, &unsent_while_refused)?, unsent_while_refused.len());
+    }
+    load.pause(&[2])?;
+    assert_eq!(load.acknowledged(&[2]), acknowledged_by_old_node, "the old node has reached a majority");
+    assert_eq!(load.missing(2, Records::Notes, &only_at_new_nodes)?, only_at_new_nodes.len());
+
+    load.upgrade(&[2, DEVICE, COPY, CLIENT], &Program::at(THIS_RELEASE))?;
+    load.write(&[0, 1, 2, DEVICE, COPY, CLIENT])?;
+    load.check_all()
 }
 
-/// Upgrades two of three devices. The first one relays between the others.
-fn upgrade_devices(dir: &Path, old: &str, old_level: u8, new: &Program, new_level: u8) -> Result<(), TestError> {
-    let key = NetworkKey::generate().map_err(|error| TestError(error.to_string()))?;
-    let hosts = Host::on_loopback(NODES)?;
-    let mut load = Load::start(Processes::start_private_with_relay(Path::new(old), dir, hosts, &key)?)?;
-    load.replace(0, new)?;
-    load.replace(1, new)?;
-    let expected = [old_level, new_level].map(|level| format!("Some({level})"));
-    load.wait_for_levels(0, |levels| {
-        let mut of_peers: Vec<&str> = levels.split(' ').skip(1).collect();
-        of_peers.sort_unstable();
-        of_peers == expected
-    })?;
-    load.check(dir).map(drop)
+/// An operator has missed the upgrade step, and replaces one program at a time.
+#[test]
+#[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
+fn new_programs_next_to_old_nodes_report_the_reason() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(failed)?;
+    let mut load = start_cluster(&released(), dir.path())?;
+
+    load.upgrade(&[DEVICE], &Program::at(THIS_RELEASE))?;
+    load.write(&[DEVICE])?;
+    load.processes.wait_for_answer(DEVICE, "synced", |error| error.contains(REASON))?;
+
+    load.upgrade(&[0], &Program::at(THIS_RELEASE))?;
+    wait_for_refusal(&mut load, 0, 1)?;
+    let only_at_old_nodes = load.write(&[1, 2])?;
+    assert_eq!(load.missing(0, Records::Notes, &only_at_old_nodes)?, only_at_old_nodes.len());
+
+    load.upgrade(&[1, 2, COPY, CLIENT], &Program::at(THIS_RELEASE))?;
+    load.write(&[0, 1, 2, DEVICE, COPY, CLIENT])?;
+    load.check_all()
 }
 
-/// Returns the only level in an answer to `level` that is not that of a member or peer.
-fn active_level(levels: &str) -> Option<u8> {
-    levels.split(' ').find_map(|level| level.parse().ok())
-}
+#[test]
+#[ignore = "needs a binary of a release: `.ci/long upgrade` runs it"]
+fn a_private_network_merges_all_writes_after_its_last_upgrade() -> Result<(), TestError> {
+    let dir = tempfile::tempdir().map_err(failed)?;
+    let key = NetworkKey::generate().map_err(failed)?;
+    let hosts = Host::on_loopback(NODES.len())?;
+    let processes = Processes::start_private_with_relay(Path::new(&released()), dir.path(), hosts, &key)?;
+    let mut load = Load::start(processes, dir.path(), &[])?;
 
-/// Waits until a process has all ids in the file. Each answer with fewer missing ones starts a new deadline.
-fn read_back(processes: &mut Processes, process: usize, ids: &Path) -> Result<(), TestError> {
-    let fewest = Cell::new(usize::MAX);
-    let has_progressed =
-        |answer: &str| answer.parse().is_ok_and(|missing| missing < fewest.replace(fewest.get().min(missing)));
-    while fewest.get() > 0 {
-        processes.wait_for_answer(process, &format!("check {}", ids.display()), has_progressed)?;
-    }
-    Ok(())
-}
+    load.upgrade(&[0, 1], &Program::at(THIS_RELEASE))?;
+    load.write(&[0, 1])?;
+    let only_at_old_node = load.write(&[2])?;
+    wait_for_refusal(&mut load, 0, 2)?;
+    assert_eq!(load.missing(0, Records::Marks, &only_at_old_node)?, only_at_old_node.len());
 
-/// Processes that all write, each with ids of its own.
-struct Load {
-    processes: Processes,
-    /// The first id of the current writer of each process.
-    first_ids: Vec<u64>,
-}
-
-impl Load {
-    const IDS_PER_WRITER: u64 = 1 << 32;
-
-    fn start(processes: Processes) -> Result<Load, TestError> {
-        let mut load = Load { first_ids: vec![0; processes.len()], processes };
-        (0..load.processes.len()).try_for_each(|process| load.write(process))?;
-        load.wait_for_all_writers()?;
-        Ok(load)
-    }
-
-    fn write(&mut self, process: usize) -> Result<(), TestError> {
-        self.first_ids[process] = self.first_ids.iter().max().copied().unwrap_or(0) + Self::IDS_PER_WRITER;
-        self.processes.send(process, &format!("write {}", self.first_ids[process]))
-    }
-
-    fn wait_for_all_writers(&self) -> Result<(), TestError> {
-        let ids = |first: &u64| *first..first + Self::IDS_PER_WRITER;
-        self.first_ids.iter().try_for_each(|first| self.processes.wait_for_writes_of(ids(first), WRITES))
-    }
-
-    /// Restarts a process with this program. Every second one is killed, and the others are shut down.
-    fn replace(&mut self, process: usize, program: &Program) -> Result<(), TestError> {
-        if process % 2 == 1 {
-            self.processes.kill(process)?;
-        } else {
-            self.processes.stop(process)?;
-            self.processes.ended(process)?;
-        }
-        self.processes.set_program(process, program);
-        self.processes.restart(process)?;
-        self.write(process)?;
-        self.wait_for_all_writers()
-    }
-
-    fn wait_for_levels(&mut self, process: usize, are_expected: impl Fn(&str) -> bool) -> Result<(), TestError> {
-        self.processes.wait_for_answer(process, "level", are_expected)
-    }
-
-    /// Stops the writers, and waits until every process has every acknowledged write.
-    fn check(self, dir: &Path) -> Result<Processes, TestError> {
-        let mut processes = self.processes;
-        self.first_ids.iter().enumerate().try_for_each(|(process, _)| processes.ask(process, "pause").map(drop))?;
-        let (file, ids) = (dir.join("ids"), processes.acknowledged());
-        let lines: Vec<String> = ids.iter().map(ToString::to_string).collect();
-        std::fs::write(&file, lines.join("\n")).map_err(|error| TestError(error.to_string()))?;
-        (0..processes.len()).try_for_each(|process| read_back(&mut processes, process, &file))?;
-        assert_eq!(processes.panics(), [""; 0]);
-        println!("{} processes have all {} acknowledged writes", processes.len(), ids.len());
-        Ok(processes)
-    }
+    load.upgrade(&[2], &Program::at(THIS_RELEASE))?;
+    load.check_all()
 }
