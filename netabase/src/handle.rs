@@ -177,7 +177,8 @@ use crate::schema::Schema;
 /// # Where to find what
 ///
 /// [`start`](Self::start) returns the handle of a node, and [`connect`](Self::connect) that of a client.
-/// [Ways to run Netabase](crate::docs::ways_to_run) compares the kinds of handles.
+/// [Ways to run Netabase](crate::docs::ways_to_run) compares the kinds of handles. On a handle that lacks a call, that call fails
+/// with [`Error::InvalidCall`](crate::Error::InvalidCall), whose reason names the right kind.
 ///
 /// ## On every handle
 ///
@@ -191,11 +192,11 @@ use crate::schema::Schema;
 /// | store a record | [`put_record`](Self::put_record), [`insert_record`](Self::insert_record), [`create_record`](Self::create_record) |
 /// | change or remove a record | [`update_record`](Self::update_record), [`remove_record`](Self::remove_record) |
 /// | write many records | [`put_records`](Self::put_records), [`update_records`](Self::update_records), [`remove_records`](Self::remove_records) |
-/// | edit eventually consistent records | [`open_text`](Self::open_text), [`save_changes`](Self::save_changes), [`import_records`](Self::import_records) |
+/// | edit [`Eventual`](crate::Eventual) records | [`open_text`](Self::open_text), [`save_changes`](Self::save_changes), [`import_records`](Self::import_records) |
 /// | remove one of those, with an undo | [`take_record`](Self::take_record), [`restore_record`](Self::restore_record) |
 /// | follow changes | [`watch`](Self::watch), [`live`](Self::live) |
 /// | work without the Rust types | `json` and `inspector`, with the cargo features `json` and `tools` |
-/// | observe and stop the handle | [`status`](Self::status), [`events`](Self::events), [`peer_id`](Self::peer_id), [`shutdown`](Self::shutdown) |
+/// | observe and stop the handle | [`status`](Self::status), [`events`](Self::events), [`failure`](Self::failure), [`sync_progress`](Self::sync_progress), [`peer_id`](Self::peer_id), [`shutdown`](Self::shutdown) |
 ///
 /// ## In a cluster, on a node or a client
 ///
@@ -214,10 +215,10 @@ use crate::schema::Schema;
 /// | manage the members | [`invite`](Self::invite), [`shared_invite`](Self::shared_invite), [`revoke`](Self::revoke), [`remove_member`](Self::remove_member), [`move_leader`](Self::move_leader) | no |
 /// | upgrade the schema | [`upgrade_plan`](Self::upgrade_plan), [`check_upgrade`](Self::check_upgrade), [`finish_upgrade`](Self::finish_upgrade), [`wait_for_migrations`](Self::wait_for_migrations) | no |
 /// | erase removed records | [`forget_history`](Self::forget_history) | no |
-/// | monitor it | [`failure`](Self::failure), and `metrics` with that cargo feature | no |
+/// | monitor it | `metrics`, with that cargo feature | no |
 /// | back it up | [`backup`](Self::backup), [`backup_to`](Self::backup_to) | yes |
 /// | manage its connections | [`network`](Self::network) | yes |
-/// | check its eventually consistent records | [`audit`](Self::audit), [`content_hash`](Self::content_hash), [`sync_progress`](Self::sync_progress) | yes |
+/// | check its eventually consistent records | [`audit`](Self::audit), [`content_hash`](Self::content_hash) | yes |
 /// | publish in the DHT | `publisher_id`, `start_providing` and `stop_providing`, with the cargo feature `dht` | yes |
 ///
 /// With that feature, `published_by` and `providers` read the DHT, also on a client.
@@ -228,7 +229,7 @@ use crate::schema::Schema;
 /// | --- | --- | --- |
 /// | renew its login | [`set_token`](Self::set_token) | nothing |
 /// | replace its invite | [`set_invite`](Self::set_invite) | a shared invite or a copy |
-/// | follow the sync | [`synced`](Self::synced), [`sync_status`](Self::sync_status), [`sync_status_after`](Self::sync_status_after), [`sync_progress`](Self::sync_progress) | a copy |
+/// | follow the sync | [`synced`](Self::synced), [`sync_status`](Self::sync_status), [`sync_status_after`](Self::sync_status_after) | a copy |
 /// | pause the sync | [`pause_sync`](Self::pause_sync), [`resume_sync`](Self::resume_sync) | a copy |
 /// | check its copy | [`audit`](Self::audit), [`content_hash`](Self::content_hash) | a full copy |
 /// | choose its scopes | [`subscribe`](Self::subscribe), [`unsubscribe`](Self::unsubscribe), [`scopes`](Self::scopes) | to be a device |

@@ -242,10 +242,10 @@ pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};
 pub use schema::merge::{Text, TextEdit};
 pub use schema::{
-    Agreed, AnyOf, Between, Counter, DeclaredIn, Generated, GroupOrder, IntoKey, IntoPrefix, IntoRange, IntoScope,
-    IntoSelection, Key, KeyError, Leading, LogEntry, Lowercase, Matching, Placement, Position, Query, Record, RecordOf,
-    Schema, Set, SortDirection, StartsWith, Summable, Then, Totals, Words, any_of, between, leading, matching,
-    starts_with,
+    Agreed, AnyOf, Between, Counter, DeclaredIn, Eventual, Generated, GroupOrder, IntoKey, IntoPrefix, IntoRange,
+    IntoScope, IntoSelection, Key, KeyError, Leading, LogEntry, Lowercase, Matching, Placement, Position, Query,
+    Record, RecordOf, Schema, Set, SortDirection, StartsWith, Summable, Then, Totals, Words, any_of, between, leading,
+    matching, starts_with,
 };
 
 #[cfg(feature = "handle")]

@@ -60,6 +60,8 @@ pub enum House {
 
 fn agreed<R: netabase::Agreed>(_record: R) {}
 
+fn eventual<R: netabase::Eventual>(_record: R) {}
+
 fn main() -> netabase::Result<()> {
     let store = Store::<House>::open("unused", StoreKind::Memory)?;
     let reading = Reading { sensor: 1, at_ms: 2, celsius: 3 };
@@ -67,5 +69,6 @@ fn main() -> netabase::Result<()> {
     store.put_record(Note { id: 1, tag: Some("cellar".to_owned()) })?;
     assert_eq!(store.query(Reading::by_celsius(3))?, [reading]);
     agreed(Sensor { id: 1, address: "10.0.0.1".to_owned() });
+    eventual(Note { id: 2, tag: Some(7_u8) });
     Ok(())
 }

@@ -57,15 +57,9 @@ pub(super) fn record(record: &Record) -> TokenStream {
     let filters = record.known(true).next().map(|_| index::vtables(record, true));
     let vtable = filters.map_or(vtable.clone(), |filters| quote!(#private::filters::<Self>(#vtable, #filters)));
     let (merged_fields, swap_field) = (merge::fields(record), merge::swap_field(record));
-    let (vtable, agreed) = match record.consistency {
-        Consistency::Eventual => (quote!(#private::eventual(#vtable)), None),
-        Consistency::Linearizable => {
-            let agreed = quote! {
-                #[automatically_derived]
-                impl #parameters #private::Agreed for #ident #arguments #clause {}
-            };
-            (vtable, Some(agreed))
-        }
+    let (vtable, consistency) = match record.consistency {
+        Consistency::Eventual => (quote!(#private::eventual(#vtable)), quote!(Eventual)),
+        Consistency::Linearizable => (vtable, quote!(Agreed)),
     };
     let send_sync_check = send_sync_check(record);
     let (indexed, vtable) = match index::parameters_checked(record) {
@@ -116,7 +110,8 @@ pub(super) fn record(record: &Record) -> TokenStream {
 
         #send_sync_check
 
-        #agreed
+        #[automatically_derived]
+        impl #parameters #private::#consistency for #ident #arguments #clause {}
     }
 }
 

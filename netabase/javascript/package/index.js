@@ -35,6 +35,7 @@ export async function connect(invite, options = {}) {
     }
     if (scoped && !offline) throw failure("InvalidCall", "`scoped` needs a copy in the browser: remove `offline: false`");
     if (memoryFallback && !offline) throw failure("InvalidCall", "`memoryFallback` needs a copy: add `offline` or `scoped`");
+    if (acceptRestoredCluster && !offline) throw failure("InvalidCall", "`acceptRestoredCluster` needs a copy: add `offline` or `scoped`");
     if (offline && !("localStorage" in globalThis)) {
         throw failure("InvalidCall", "a web worker cannot open a copy: connect in the page, which starts a worker for the database");
     }

@@ -289,8 +289,8 @@ impl Connection {
 
     /// Replaces the token of the login.
     #[wasm_bindgen(js_name = setToken)]
-    pub fn set_token(&self, token: String) {
-        self.records.set_token(token);
+    pub fn set_token(&self, token: String) -> Result<(), JsError> {
+        self.records.set_token(token).map_err(coded)
     }
 
     /// Replaces the shared invite.

@@ -102,12 +102,13 @@ impl Connection {
                 CopyPlace::Memory => connect.copy_in_memory(),
             };
             connect = if settings.is_scoped { connect.scoped() } else { connect };
+            // Without a copy, the user only decides which tabs share a connection.
+            if let Some(user) = settings.user {
+                connect = connect.user(user);
+            }
         }
         if let Some(key) = settings.encryption_key {
             connect = connect.encryption_key(key);
-        }
-        if let Some(user) = settings.user {
-            connect = connect.user(user);
         }
         if settings.accepts_restored_cluster {
             connect = connect.accept_restored_cluster();

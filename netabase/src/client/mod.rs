@@ -66,7 +66,7 @@ pub(crate) use self::shared::Shared;
 pub use self::sync_status::SyncStatus;
 #[cfg(feature = "tools")]
 pub(crate) use self::thread::unreachable_members;
-pub(crate) use self::thread::{Client, ClientParts, no_shared_invite};
+pub(crate) use self::thread::{Client, ClientParts};
 pub(crate) use self::watch::Watch;
 use crate::cluster::Invite;
 use crate::network::ClusterId;

@@ -16,7 +16,7 @@ use super::read::MemberReader;
 use super::shared::{GetQueues, Shared};
 use super::{ClientTarget, get_sender};
 use crate::cluster::{Invite, MembersFile, NetworkSource, Role};
-use crate::error::{Error, Result};
+use crate::error::{Error, HandleKind, Result};
 use crate::memory::Memory;
 use crate::network::{Identity, Sockets, describe_addresses};
 use crate::schema::Catalog;
@@ -149,7 +149,9 @@ impl Client {
             return Ok(());
         }
 
-        let sockets = self.sockets.clone().filter(|_| target.shared_until_ms.is_some()).ok_or_else(no_shared_invite)?;
+        let Some(sockets) = self.sockets.clone().filter(|_| target.shared_until_ms.is_some()) else {
+            return Err(HandleKind::ClientWithCopyOrSharedInvite.needed_by("set_invite"));
+        };
         if !invite.is_shared() {
             let reason = "it is for one client, but `set_invite` needs a shared one: create that with `shared_invite`";
             return Err(Error::InvalidInvite { reason: reason.into() });
@@ -181,11 +183,6 @@ impl Client {
             thread.ended().await;
         }
     }
-}
-
-pub(crate) fn no_shared_invite() -> Error {
-    let reason = "only a client with a copy or a shared invite needs another one: remove this call";
-    Error::InvalidCall { call: "set_invite", reason: reason.into() }
 }
 
 /// How long other members may take to accept the client after one has refused it for good.

@@ -52,7 +52,7 @@ async fn live(State(inspector): State<Inspector>) -> (StatusCode, String) {
         return answer(!client.shared.has_ended());
     }
     // The files of a stopped node stay readable.
-    let Ok(node) = inspector.running() else { return answer(true) };
+    let Ok(node) = inspector.running("console") else { return answer(true) };
     answer(node.status().await.is_ok_and(|status| status.failure.is_none()))
 }
 

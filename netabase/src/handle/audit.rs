@@ -35,13 +35,13 @@ impl<S: Schema> Netabase<S> {
     /// If you drop the future, the audit continues, and its result is discarded.
     ///
     /// # Errors
-    /// - [`Error::NotAuthorized`](crate::Error::NotAuthorized) on a client without a copy.
-    /// - [`Error::InvalidCall`](crate::Error::InvalidCall) on a device, whose scopes are not audited.
+    /// - [`Error::InvalidCall`](crate::Error::InvalidCall) on a client without a copy, and on a device. To download a scope
+    ///   again, unsubscribe and subscribe.
     /// - [`Error::Configuration`](crate::Error::Configuration) if the schema has no such records.
     /// - [`Error::ShutDown`](crate::Error::ShutDown) after a shutdown.
     ///
     /// If a node cannot be compared, that is no error: it is in [`Audit::skipped`].
     pub async fn audit(&self) -> Result<Audit> {
-        self.origin.exchanged("audit")?.audit().await
+        self.origin.full_copy("audit")?.audit().await
     }
 }

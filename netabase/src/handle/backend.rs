@@ -35,7 +35,7 @@ pub(super) use self::reads::{Reads, RecordSource};
 use super::{Origin, Status};
 use crate::cluster::Event;
 use crate::command::{Applied, RequestId, Write};
-use crate::error::{Error, Result};
+use crate::error::{HandleKind, Result};
 use crate::event::EventBus;
 use crate::eventual::{Author, Basis, ExchangedRecords, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::memory::Memory;
@@ -62,9 +62,9 @@ pub(crate) trait Backend: Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns the running node or client, which writes and watches need.
+    /// Returns the running node or client, which `call` needs.
     #[cfg_attr(not(feature = "json"), allow(dead_code, reason = "a typed handle always has one"))]
-    fn running(self: Arc<Self>) -> Result<Origin>;
+    fn running(self: Arc<Self>, call: &'static str) -> Result<Origin>;
 }
 
 /// A backend with a network.
@@ -80,7 +80,7 @@ pub(crate) trait Running: Backend {
 
     /// Returns the eventually consistent records in this process, and their exchange with other nodes. Fails on a client without
     /// a copy, which cannot do what `call` does.
-    fn exchanged(&self, call: &str) -> Result<ExchangedRecords>;
+    fn exchanged(&self, call: &'static str) -> Result<ExchangedRecords>;
 
     fn status(&self) -> BoxFuture<'_, Result<Status>>;
 
@@ -139,17 +139,15 @@ pub(crate) trait Running: Backend {
 
     /// Fails on a node of a private network, which cannot do what `call` does.
     #[cfg(feature = "client")]
-    fn in_cluster(&self, call: &str) -> Result<&dyn cluster::InCluster> {
-        Err(Error::NotAuthorized {
-            reason: format!("`{call}` needs a cluster, but this node was started with `private_network`"),
-        })
+    fn in_cluster(&self, call: &'static str) -> Result<&dyn cluster::InCluster> {
+        Err(HandleKind::InCluster.needed_by(call))
     }
 
     /// Returns the key pair with which all members of the network sign what they publish. Fails with `NoQuorum` while the members
     /// have yet to agree on it.
     #[cfg(feature = "dht")]
     fn publisher(&self) -> Result<&crate::network::Publisher> {
-        Err(refused_on_client("publisher_id"))
+        Err(HandleKind::Node.needed_by("publisher_id"))
     }
 }
 
@@ -198,8 +196,4 @@ async fn remove_from_copy(
     let records = backend.exchanged("remove_records")?.records;
     *removed += records.remove_selected(None, plan.clone(), *vtable, keys).await?.number.unwrap_or(0);
     Ok(())
-}
-
-pub(super) fn refused_on_client(call: &str) -> Error {
-    Error::NotAuthorized { reason: format!("a client cannot call `{call}`: call it on a node") }
 }

@@ -63,12 +63,12 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::Storage`] if the file cannot be written, the records cannot be read, or the writes during the backup
     ///   would fill the disk of the node.
     /// - [`Error::Network`] if this node is new, and still fetches the eventually consistent records.
-    /// - [`Error::NotAuthorized`] on a client.
+    /// - [`Error::InvalidCall`] on a client.
     /// - [`Error::ShutDown`], or the reason why the node has stopped.
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<Backup> {
         let path = path.as_ref().to_owned();
         let (round, bytes) = self
-            .write_backup(move |parts, encryption, should_continue| {
+            .write_backup("backup", move |parts, encryption, should_continue| {
                 backup::write(parts, &path, &encryption, should_continue)
             })
             .await?;
@@ -104,7 +104,7 @@ impl<S: Schema> Netabase<S> {
     /// Those of [`backup`](Self::backup), and [`Error::Storage`] if the writer fails. Discard the part that was written.
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W) -> Result<(Backup, W)> {
         let (round, (writer, bytes)) = self
-            .write_backup(|parts, encryption, should_continue| {
+            .write_backup("backup_to", |parts, encryption, should_continue| {
                 backup::write_to(parts, writer, encryption, should_continue, backup::stream_failed)
             })
             .await?;
@@ -114,9 +114,10 @@ impl<S: Schema> Netabase<S> {
     /// Passes the records to `write`, on a thread that may block. Returns their round and its result.
     async fn write_backup<T: Send + 'static>(
         &self,
+        call: &'static str,
         write: impl FnOnce(&BackupParts<BackupSource>, BackupEncryption, &dyn Fn() -> bool) -> Result<T> + Send + 'static,
     ) -> Result<(u64, T)> {
-        self.origin.check_node("backup")?;
+        self.origin.check_node(call)?;
         let encryption = self.backup_encryption.as_deref().cloned().ok_or_else(must_choose)?;
         let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {

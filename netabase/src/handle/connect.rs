@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::Netabase;
-use crate::client::{Client, ClientParts, ClientTarget, CopyFiles, erase_copy, no_shared_invite};
+use crate::client::{Client, ClientParts, ClientTarget, CopyFiles, erase_copy};
 use crate::cluster::{Invite, NetworkSource, REQUEST_TIMEOUT, Role, request_admission};
 use crate::error::{Error, Result};
 use crate::memory::{Budget, Memory};
@@ -58,7 +58,8 @@ use crate::sealing::EncryptionKey;
 /// - [`Error::NoQuorum`] if members answer, but no majority can admit the client.
 /// - [`Error::NotAuthorized`] if the rules of the cluster refuse the token.
 /// - [`Error::Network`] if the network cannot be used, or no member accepts a shared invite.
-/// - [`Error::Configuration`] if more than one key is given, or if the memory budget is too small.
+/// - [`Error::Configuration`] if more than one key is given, if the memory budget is too small, or if an option would have no
+///   effect, such as `user` without `data_dir`.
 /// - [`Error::DataDirectory`] if the key file or the data directory cannot be used.
 #[derive(Clone, Debug)]
 #[must_use = "await this to connect"]
@@ -72,6 +73,8 @@ pub struct Connect<S: Schema> {
     accepts_restored_cluster: bool,
     user: Option<String>,
     request_timeout: Duration,
+    /// Whether `tuning` has a setting that only nodes have.
+    has_node_tuning: bool,
     memory_bytes: Option<usize>,
     token: String,
     #[cfg(feature = "discovery")]
@@ -149,6 +152,7 @@ impl<S: Schema> Netabase<S> {
             accepts_restored_cluster: false,
             user: None,
             request_timeout: REQUEST_TIMEOUT,
+            has_node_tuning: false,
             memory_bytes: None,
             token: String::new(),
             #[cfg(feature = "discovery")]
@@ -162,11 +166,10 @@ impl<S: Schema> Netabase<S> {
     ///
     /// While the token is refused, calls fail after their timeout, and watches report errors until you replace it.
     ///
-    /// Has no effect on a node, which may access all records.
-    pub fn set_token(&self, token: impl Into<String>) {
-        if let Some(client) = self.origin.backend().as_client() {
-            client.shared.set_token(token.into());
-        }
+    /// # Errors
+    /// [`Error::InvalidCall`] on a node, which may access all records.
+    pub fn set_token(&self, token: impl Into<String>) -> Result<()> {
+        self.origin.backend().set_token(token.into())
     }
 
     /// Replaces the [shared invite](Self::shared_invite) of this client, before or after it has expired or was revoked. The client
@@ -185,7 +188,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::InvalidInvite`] if the new one is expired, not shared, or for another cluster.
     /// - [`Error::InvalidCall`] if this is no client with a copy or a shared invite.
     pub async fn set_invite(&self, invite: Invite) -> Result<()> {
-        self.origin.backend().as_client().ok_or_else(no_shared_invite)?.set_invite(invite).await
+        self.origin.backend().set_invite(invite).await
     }
 
     /// Deletes the copy in this [`data_dir`](Connect::data_dir) with **its unsent and its refused writes**, and the key of its
@@ -359,10 +362,12 @@ impl<S: Schema> Connect<S> {
         self
     }
 
-    /// Sets the timeouts of the client.
+    /// Sets the [`request_timeout`](Tuning::request_timeout) of the client. The other settings are for nodes, and the connection fails
+    /// with them.
     #[cfg(feature = "paxos")]
     pub fn tuning(mut self, tuning: Tuning) -> Self {
         self.request_timeout = tuning.cluster.request_timeout;
+        self.has_node_tuning = tuning != Tuning::default().request_timeout(self.request_timeout);
         self
     }
 
@@ -410,12 +415,36 @@ impl<S: Schema> Connect<S> {
         Ok(if self.accepts_restored_cluster { files.moving_to(self.invite.cluster()) } else { files })
     }
 
+    /// Refuses options that would have no effect on this kind of client.
+    fn check_options(&self) -> Result<()> {
+        let refused = |option, reason: &str| Err(Error::Configuration { option, reason: reason.to_owned() });
+        if self.has_node_tuning {
+            return refused("tuning", "a client has only `request_timeout`: pass the other settings to the nodes");
+        }
+        if self.copy.is_some() {
+            return Ok(());
+        }
+
+        if self.encryption.is_on() && self.key_file().is_none() {
+            return refused(
+                "encryption_key",
+                "this client has no file to encrypt: also call `data_dir` or `identity_file`",
+            );
+        }
+        let of_copies = [
+            ("scoped", self.is_scoped),
+            ("user", self.user.is_some()),
+            ("accept_restored_cluster", self.accepts_restored_cluster),
+        ];
+        match of_copies.into_iter().find(|(_, is_set)| *is_set) {
+            Some((option, _)) => refused(option, "it needs a client with a copy: also call `data_dir`"),
+            None => Ok(()),
+        }
+    }
+
     async fn run(self) -> Result<Netabase<S>> {
+        self.check_options()?;
         match self.copy {
-            None if self.is_scoped => {
-                let reason = "scopes are a part of a copy: also call `data_dir`".into();
-                return Err(Error::Configuration { option: "scoped", reason });
-            }
             Some(_) if !self.is_scoped => self.invite.check_role("connect` with `data_dir", &[Role::Client])?,
             _ => self.invite.check_role("connect", &[Role::Client, Role::Reader, Role::Admin])?,
         }

@@ -44,12 +44,12 @@ impl<S: Schema> Netabase<S> {
     /// Dropping the future has no effect on the records. A pass over them that has begun runs to its end.
     ///
     /// # Errors
-    /// - [`Error::NotAuthorized`](crate::Error::NotAuthorized) on a client without a copy.
+    /// - [`Error::InvalidCall`](crate::Error::InvalidCall) on a client without a copy, and on a device.
     /// - [`Error::Storage`](crate::Error::Storage) if the records cannot be read.
     /// - [`Error::Configuration`](crate::Error::Configuration) if the schema has no such records.
     /// - [`Error::ShutDown`](crate::Error::ShutDown) after a shutdown.
     pub async fn content_hash(&self) -> Result<ContentHash> {
-        let records = self.origin.exchanged("content_hash")?.records;
+        let records = self.origin.full_copy("content_hash")?.records;
         let hash = tasks::spawn_blocking(move || records.content_hash()).await;
         hash?.map(ContentHash)
     }

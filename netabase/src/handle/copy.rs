@@ -2,7 +2,9 @@
 
 use super::Netabase;
 use crate::client::{Client, Shared, SyncStatus};
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::{HandleKind, Result};
 use crate::schema::Schema;
 
 impl<S: Schema> Netabase<S> {
@@ -71,9 +73,6 @@ impl<S: Schema> Netabase<S> {
 }
 
 pub(super) fn with_copy<'c>(client: Option<&'c Client>, call: &'static str) -> Result<&'c Shared> {
-    let refused = || Error::InvalidCall {
-        call,
-        reason: "only a client with a copy has this call: connect with `data_dir`".into(),
-    };
+    let refused = || HandleKind::ClientWithCopy.needed_by(call);
     client.map(|client| &*client.shared).filter(|client| client.copy().is_some()).ok_or_else(refused)
 }

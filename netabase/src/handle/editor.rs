@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::eventual::TextField;
 use crate::read::StoredType;
 use crate::schema::merge::{Text, TextEdit};
-use crate::schema::{IntoKey, Key, Record, RecordOf, Schema};
+use crate::schema::{Eventual, IntoKey, Key, Record, RecordOf, Schema};
 use crate::sync::lock;
 use crate::tasks;
 
@@ -55,7 +55,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if `field` returns no field of its argument. Otherwise as for [`get_record`](Self::get_record).
-    pub fn open_text<R: RecordOf<S>>(
+    pub fn open_text<R: RecordOf<S> + Eventual>(
         &self,
         key: impl IntoKey<R::Key>,
         field: fn(&R) -> &Text,

@@ -177,8 +177,9 @@ impl<S: Schema> Netabase<S> {
 impl JsonRecords {
     /// Returns the progress of the last long fetch, as [`Netabase::sync_progress`] does.
     #[must_use]
+    #[doc(hidden)]
     pub fn sync_progress(&self) -> Option<crate::SyncProgress> {
-        self.origin().ok()?.exchanged("sync_progress").ok()?.progress()
+        self.origin("sync_progress").ok()?.exchanged("sync_progress").ok()?.progress()
     }
 
     /// Names the next write, as [`Netabase::request_id`] does: a repetition under the same id returns the outcome of the first
@@ -242,6 +243,7 @@ impl JsonRecords {
     /// Lets writes drop the members of a record that are no fields of its type. Otherwise a write refuses them, since they are
     /// often misspelled fields.
     #[must_use]
+    #[doc(hidden)]
     pub fn ignoring_unknown_fields(&self) -> JsonRecords {
         JsonRecords { ignores_unknown_fields: true, ..self.clone() }
     }
@@ -250,8 +252,9 @@ impl JsonRecords {
     ///
     /// # Errors
     /// [`Error::ShutDown`] after the shutdown of the handle.
+    #[doc(hidden)]
     pub fn record_bytes_max(&self) -> Result<usize> {
-        Ok(self.origin()?.record_bytes_max())
+        Ok(self.origin("record_bytes_max")?.record_bytes_max())
     }
 
     /// Returns the record with this key, as [`Netabase::get_record`] does.
@@ -315,9 +318,9 @@ impl JsonRecords {
         JsonRecords { backend, catalog, readable: None, ignores_unknown_fields: false, request: None }
     }
 
-    /// Returns the running node or client, which writes and watches need.
-    fn origin(&self) -> Result<Origin> {
-        Arc::clone(&self.backend).running()
+    /// Returns the running node or client, which `call` needs. Each public write or watch checks this first.
+    fn origin(&self, call: &'static str) -> Result<Origin> {
+        Arc::clone(&self.backend).running(call)
     }
 
     fn source(&self, record_type: RecordType<'_>) -> &dyn RecordSource {

@@ -85,8 +85,9 @@ impl<S: Schema> Netabase<S> {
     pub fn caught_up(&self) -> Answer<()> {
         let origin = self.origin.clone();
         Answer::pending(async move {
+            let cluster = origin.in_cluster("caught_up")?;
             loop {
-                match origin.confirm_reads().await {
+                match cluster.confirm_reads().await {
                     Err(Error::NoQuorum) => time::sleep(NO_QUORUM_PAUSE).await,
                     confirmed => return confirmed,
                 }

@@ -40,7 +40,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// - [`Error::Configuration`] if no member listens on an address, so that the invite could not be used.
-    /// - [`Error::NotAuthorized`] on a client.
+    /// - [`Error::InvalidCall`] on a client.
     ///
     /// Otherwise as for [`put_record`](Self::put_record). If the invite may have been created, create another one.
     pub async fn invite(&self, role: Role) -> Result<Invite> {
@@ -79,7 +79,8 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Returns why this member of a cluster has stopped by itself: [`Error::Storage`], [`Error::Removed`],
-    /// [`Error::Quarantined`], [`Error::Superseded`] or [`Error::SchemaMismatch`]. `None` while it runs, and on a client.
+    /// [`Error::Quarantined`], [`Error::Superseded`] or [`Error::SchemaMismatch`]. `None` while it runs. Other kinds of handle
+    /// do not stop in this way, so they always return `None`.
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
         self.origin.node("failure").ok()?.failure()
@@ -106,7 +107,7 @@ impl<S: Schema> Netabase<S> {
     /// If you drop the future, the change may still happen. It is safe to repeat the call.
     ///
     /// # Errors
-    /// [`Error::NotAuthorized`] on a client, and otherwise as for [`put_record`](Self::put_record). Revoking an invite
+    /// [`Error::InvalidCall`] on a client, and otherwise as for [`put_record`](Self::put_record). Revoking an invite
     /// again does no harm.
     pub async fn revoke(&self, invite: &Invite) -> Result<()> {
         self.origin.node("revoke")?.revoke(invite.hash()?).await
@@ -149,7 +150,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::InvalidCall`] if it is not a member, if the cluster could not continue without it, or if its
     ///   eventually consistent records are still on their way to another node. Nothing was changed, and the message says what to do.
     /// - [`Error::Timeout`] if the removal takes too long. It still happens as soon as possible.
-    /// - [`Error::NotAuthorized`] on a client.
+    /// - [`Error::InvalidCall`] on a client.
     ///
     /// Otherwise as for [`put_record`](Self::put_record).
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
@@ -178,7 +179,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// - [`Error::InvalidCall`] if it is not a voter, does not answer, or lags. Nothing was changed.
     /// - [`Error::Timeout`] if it does not lead in time. The cluster continues with the old leader, or elects another one.
-    /// - [`Error::NoQuorum`] if there is no leader, and [`Error::NotAuthorized`] on a client.
+    /// - [`Error::NoQuorum`] if there is no leader, and [`Error::InvalidCall`] on a client.
     pub async fn move_leader(&self, to: PeerId) -> Result<()> {
         self.origin.node("move_leader")?.move_leader(to).await
     }

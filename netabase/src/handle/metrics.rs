@@ -74,7 +74,7 @@ impl<S: Schema> Netabase<S> {
     /// | `refusals_total` | refused connections and messages, by `reason` |
     ///
     /// # Errors
-    /// [`Error::NotAuthorized`](crate::Error::NotAuthorized) on a client, and in a private network.
+    /// [`Error::InvalidCall`](crate::Error::InvalidCall) on a client, and in a private network.
     pub fn metrics(&self, registry: &mut Registry) -> Result<()> {
         let node = Arc::downgrade(&self.origin.node("metrics")?);
         registry.sub_registry_with_prefix("netabase").register_collector(Box::new(NodeMetrics(node)));

@@ -49,7 +49,7 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotAuthorized`] on a client, which finds the members of its cluster by itself.
+    /// [`Error::InvalidCall`] on a client, which finds the members of its cluster by itself.
     pub fn network(&self) -> Result<NodeNetwork> {
         self.origin.check_node("network").map(|()| NodeNetwork(self.origin.clone()))
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Answer;
-use super::backend::{Backend, Running, refused_on_client};
+use super::backend::{Backend, Running};
 use super::status::Status;
 use crate::cluster::Window;
-use crate::error::Result;
-use crate::eventual::stuck_records;
+use crate::error::{HandleKind, Result};
+use crate::eventual::{ExchangedRecords, stuck_records};
 use crate::read::StoredType;
 use crate::schema::RecordId;
 
@@ -37,8 +37,17 @@ impl Origin {
     }
 
     /// Fails on a client, which cannot do what `call` does.
-    pub(super) fn check_node(&self, call: &str) -> Result<()> {
-        if self.is_client() { Err(refused_on_client(call)) } else { Ok(()) }
+    pub(super) fn check_node(&self, call: &'static str) -> Result<()> {
+        if self.is_client() { Err(HandleKind::Node.needed_by(call)) } else { Ok(()) }
+    }
+
+    /// Returns all eventually consistent records. A device has only those of its scopes, so it cannot do what `call` does.
+    pub(super) fn full_copy(&self, call: &'static str) -> Result<ExchangedRecords> {
+        let exchanged = self.exchanged(call)?;
+        if exchanged.clone().device().is_some() {
+            return Err(HandleKind::NodeOrFullCopy.needed_by(call));
+        }
+        Ok(exchanged)
     }
 
     /// Returns the status of the backend, with the state of each record type in its eventually consistent copy.

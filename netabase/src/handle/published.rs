@@ -147,7 +147,7 @@ impl<S: Schema> Netabase<S> {
     /// also here.
     ///
     /// # Errors
-    /// - [`Error::NotAuthorized`] on a client, which cannot publish.
+    /// - [`Error::InvalidCall`] on a client, which cannot publish.
     /// - [`Error::NoQuorum`] in a cluster of the first release, until its upgraded nodes have agreed on an id: retry later.
     pub fn publisher_id(&self) -> Result<PublisherId> {
         Ok(self.origin.publisher()?.id())

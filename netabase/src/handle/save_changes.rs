@@ -7,11 +7,13 @@ use super::merged_put::Tracked;
 use super::origin::Origin;
 use super::save::{Change, explain_replaced, save};
 use super::{Answer, Netabase, Receipt};
-use crate::error::{Error, Result};
+#[cfg(doc)]
+use crate::error::Error;
+use crate::error::Result;
 use crate::eventual::Basis;
 use crate::read::StoredType;
 use crate::schema::merge::{Changes, IfMissing, Stamp, StampSource};
-use crate::schema::{Key, RecordOf, RecordVtable, Schema};
+use crate::schema::{Eventual, Key, RecordOf, Schema};
 
 impl<S: Schema> Netabase<S> {
     /// Stores what has changed from `before` to `after`, in a record with `consistency = "eventual"`. Unlike
@@ -33,16 +35,28 @@ impl<S: Schema> Netabase<S> {
     /// Keep both versions: a later call stores all keystrokes once those saves have arrived. If they are lost, read the
     /// record again and `set` your text, or insert your version if the record is gone.
     ///
+    /// The call does not compile for an agreed type:
+    ///
+    /// ```compile_fail,E0277
+    /// # use netabase::prelude::*;
+    /// #[derive(Clone, serde::Serialize, serde::Deserialize, NetabaseSchema)] // without `consistency = "eventual"`
+    /// struct Account {
+    ///     #[netabase(key)]
+    ///     id: u64,
+    /// }
+    ///
+    /// fn save(db: &Netabase<Account>, before: &Account, after: &Account) {
+    ///     let _ = db.save_changes(before, after);
+    /// }
+    /// ```
+    ///
     /// # Errors
-    /// [`Error::InvalidCall`] if the record type is an agreed one, if the keys differ, or if a merged field of `before` is a later
+    /// [`Error::InvalidCall`] if the keys differ, or if a merged field of `before` is a later
     /// clone of that in `after`. Also if the node lacks changes that you have read.
     /// A device keeps its own saves, and does not fail in this way.
     /// Otherwise as for [`put_record`](Self::put_record). If the call was dropped or may have happened,
     /// read the record again before you change it further.
-    pub fn save_changes<R: RecordOf<S>>(&self, before: &R, after: &R) -> Answer<Receipt> {
-        if const { !R::__VTABLE.eventual } {
-            return Answer::ready(Err(agreed_type(&R::__VTABLE)));
-        }
+    pub fn save_changes<R: RecordOf<S> + Eventual>(&self, before: &R, after: &R) -> Answer<Receipt> {
         Answer::pending(save_changes::<S, R>(self.origin.clone(), before.__clone(), after.__clone()))
     }
 }
@@ -79,9 +93,4 @@ async fn save_changes<S: Schema, R: RecordOf<S>>(origin: Origin, mut before: R, 
     };
     let applied = save(&target, StoredType::of::<S, R>(), &after.key().to_bytes(), &change).await;
     Ok(applied.map_err(explain_replaced)?.map_or_else(Receipt::nothing, Receipt::local))
-}
-
-pub(super) fn agreed_type(vtable: &RecordVtable) -> Error {
-    let reason = format!("`{}` is not eventually consistent: change its fields in an update", vtable.name);
-    Error::InvalidCall { call: "save_changes", reason }
 }

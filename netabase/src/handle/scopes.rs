@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::Netabase;
-use super::origin::Origin;
-use crate::error::{Error, Result};
+use super::backend::Backend;
+use crate::error::{Error, HandleKind, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::{Device, Refused, ScopeState};
-use crate::schema::{IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all, merge};
+use crate::schema::{Eventual, IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all, merge};
 
 /// A scope to which a device subscribes. Returned by [`Netabase::scopes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy, if the scopes of the schema
     /// have another type, if the scope takes more than 256 bytes, or if the device has 4,096 scopes.
     pub async fn subscribe(&self, scope: impl IntoScope) -> Result<()> {
-        device(&self.origin, "subscribe")?.subscribe(encode::<S, _>("subscribe", &scope.into_scope())?).await
+        device(self.origin.backend(), "subscribe")?.subscribe(encode::<S, _>("subscribe", &scope.into_scope())?).await
     }
 
     /// Removes the records of a scope from this device. If it has unsent writes, that happens after the members have decided
@@ -96,7 +96,9 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As [`subscribe`](Self::subscribe).
     pub async fn unsubscribe(&self, scope: impl IntoScope) -> Result<()> {
-        device(&self.origin, "unsubscribe")?.unsubscribe(encode::<S, _>("unsubscribe", &scope.into_scope())?).await
+        device(self.origin.backend(), "unsubscribe")?
+            .unsubscribe(encode::<S, _>("unsubscribe", &scope.into_scope())?)
+            .await
     }
 
     /// Returns the scopes of this device in their order. `K` is the type of the field with `scope`.
@@ -111,7 +113,7 @@ impl<S: Schema> Netabase<S> {
         check_type::<S, K>("scopes")?;
         let status =
             |(scope, state, unsent): (Bytes, _, _)| Ok(ScopeStatus { scope: decode("scope", &scope)?, state, unsent });
-        device(&self.origin, "scopes")?.scopes()?.into_iter().map(status).collect()
+        device(self.origin.backend(), "scopes")?.scopes()?.into_iter().map(status).collect()
     }
 
     /// Returns the changes to records of one type that this device has undone, oldest first. They stay until you
@@ -122,13 +124,13 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy.
-    pub async fn refused_writes<R: RecordOf<S>>(&self) -> Result<Vec<RefusedWrite<R>>> {
+    pub async fn refused_writes<R: RecordOf<S> + Eventual>(&self) -> Result<Vec<RefusedWrite<R>>> {
         let typed = |Refused { id, key, value, reason, .. }| {
             let mut record = value.map(|value| R::__decode(&value)).transpose()?;
             record.iter_mut().for_each(merge::mark_unstored);
             Ok(RefusedWrite { id, key: decode(R::__NAME, &key)?, record, reason })
         };
-        let refused = device(&self.origin, "refused_writes")?.refused()?.into_iter();
+        let refused = device(self.origin.backend(), "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == RecordId::of_member::<S, R>()).map(typed).collect()
     }
 
@@ -144,7 +146,7 @@ impl<S: Schema> Netabase<S> {
     /// As [`put_record`](Self::put_record), for example while the scope is denied. [`Error::InvalidCall`] if an older
     /// app has made the write, and it conflicts with values that this app could not see. The write then stays in the list.
     pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
-        device(&self.origin, "retry_refused_write")?.retry(id).await
+        device(self.origin.backend(), "retry_refused_write")?.retry(id).await
     }
 
     /// Removes a refused write from the list, if it is still there.
@@ -155,20 +157,15 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// As [`refused_writes`](Self::refused_writes).
     pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
-        device(&self.origin, "dismiss_refused_write")?.dismiss(id).await
+        device(self.origin.backend(), "dismiss_refused_write")?.dismiss(id).await
     }
 }
 
 /// Returns the copy of a device, whose calls work on encoded scopes and values.
-pub(super) fn device(origin: &Origin, call: &'static str) -> Result<Device> {
-    let exchanged = match origin.exchanged(call) {
-        Err(Error::ShutDown) => return Err(Error::ShutDown),
-        exchanged => exchanged.ok(),
-    };
-    exchanged.and_then(|exchanged| exchanged.device()).ok_or_else(|| Error::InvalidCall {
-        call,
-        reason: "only a device has scopes: connect with `data_dir` and `scoped`".to_owned(),
-    })
+pub(super) fn device(backend: &dyn Backend, call: &'static str) -> Result<Device> {
+    let refused = || HandleKind::Device.needed_by(call);
+    let copy = backend.as_client().and_then(|client| client.shared.copy()).ok_or_else(refused)?;
+    copy.exchanged()?.device().ok_or_else(refused)
 }
 
 fn check_type<S: Schema, K: Key>(call: &'static str) -> Result<()> {

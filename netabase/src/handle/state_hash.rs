@@ -44,8 +44,8 @@ impl<S: Schema> Netabase<S> {
     /// Dropping the future has no effect on the records. A pass over them that has begun runs to its end.
     ///
     /// # Errors
-    /// [`Error::Storage`](crate::Error::Storage) if the records cannot be read, and otherwise as for
-    /// [`status`](Self::status).
+    /// [`Error::Storage`](crate::Error::Storage) if the records cannot be read, and
+    /// [`Error::InvalidCall`](crate::Error::InvalidCall) in a private network. Otherwise as for [`status`](Self::status).
     pub async fn state_hash(&self) -> Result<StateHash> {
         let (round, hash) = self.origin.in_cluster("state_hash")?.state_hash().await?;
         Ok(StateHash { round, hash })

@@ -211,6 +211,7 @@ impl<S: Schema> Netabase<S> {
         T: Send,
         E: From<Error> + Send,
     {
+        self.origin.in_cluster("try_transaction")?;
         let own = &OwnError::new();
         own.restore(self.transaction(move |tx| own.keep(run(tx))).await)
     }

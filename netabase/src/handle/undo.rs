@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::eventual::Basis;
 use crate::read::StoredType;
 use crate::schema::merge::{self, EditedFields};
-use crate::schema::{IntoKey, Key, RecordOf, Schema};
+use crate::schema::{Eventual, IntoKey, Key, RecordOf, Schema};
 
 /// A record that [`Netabase::take_record`] has removed, with all that [`Netabase::restore_record`] needs to undo that.
 ///
@@ -58,10 +58,12 @@ impl<S: Schema> Netabase<S> {
     /// Returns `None` and removes nothing if there is no record, or if the rules hide it.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if the record type is an agreed one, whose removal can cascade, or if the record fails the `check` of its
-    /// type, which would refuse the undo. Otherwise as for
+    /// [`Error::InvalidCall`] if the record fails the `check` of its type, which would refuse the undo. Otherwise as for
     /// [`get_record`](Self::get_record) and [`remove_record`](Self::remove_record).
-    pub fn take_record<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<Option<RemovedRecord<R>>> {
+    pub fn take_record<R: RecordOf<S> + Eventual>(
+        &self,
+        key: impl IntoKey<R::Key>,
+    ) -> Answer<Option<RemovedRecord<R>>> {
         let origin = self.origin.clone();
         let record_type = StoredType::of::<S, R>();
         let key = key.into_key().to_bytes();
@@ -82,7 +84,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// [`Error::AlreadyExists`] if the key has a record again: nothing was written, and you can put the record under a new key.
     /// Otherwise as for [`put_record`](Self::put_record).
-    pub fn restore_record<R: RecordOf<S>>(&self, removed: &RemovedRecord<R>) -> Answer<Receipt> {
+    pub fn restore_record<R: RecordOf<S> + Eventual>(&self, removed: &RemovedRecord<R>) -> Answer<Receipt> {
         restore(self.origin.clone(), StoredType::of::<S, R>(), R::__VTABLE.merged.is_some(), removed.token.clone())
     }
 }

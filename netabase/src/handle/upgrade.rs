@@ -14,7 +14,7 @@ impl<S: Schema> Netabase<S> {
     /// [changes that need a guess](crate::docs::old_apps#changes-that-need-a-guess).
     ///
     /// # Errors
-    /// [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
+    /// [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`].
     pub fn upgrade_plan(&self) -> Answer<Vec<PlannedChange>> {
         let node = self.origin.node("upgrade_plan");
         Answer::pending(async move { node?.planned_changes().await })
@@ -78,7 +78,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::ConversionStuck`] names a record that prevents the upgrade.
     /// - [`Error::MigrationFailed`] names a migration step that has failed, in its rehearsal or after the switch.
     /// - [`Error::InvalidCall`] if a node still runs the old program.
-    /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
+    /// - [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`].
     pub fn check_upgrade(&self) -> Answer<()> {
         let node = self.origin.node("check_upgrade");
         Answer::pending(async move { node?.upgrade(false).await })
@@ -174,7 +174,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// - [`Error::MigrationFailed`] names a step that has failed, or a record that prevents the switch.
     /// - [`Error::Storage`] if the disk is full.
-    /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`] or [`Error::Timeout`] if no new attempt can be made.
+    /// - [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`] or [`Error::Timeout`] if no new attempt can be made.
     pub fn wait_for_migrations(&self) -> Answer<()> {
         let node = self.origin.node("wait_for_migrations");
         Answer::pending(async move { node?.wait_for_migrations().await })
@@ -194,7 +194,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// - [`Error::InvalidCall`] names the nodes that are down, or not done after five minutes. They continue by themselves.
     ///   It also names the nodes on fjall, sled or a store in memory, whose files keep removed values.
-    /// - [`Error::NotAuthorized`] on a client, and [`Error::NoQuorum`].
+    /// - [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`].
     pub fn forget_history(&self) -> Answer<()> {
         let node = self.origin.node("forget_history");
         Answer::pending(async move { node?.forget_history().await })

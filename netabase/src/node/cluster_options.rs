@@ -172,7 +172,8 @@ impl ClusterOptions {
     }
 
     /// Refuses options that have no effect in a private network.
-    pub(super) fn check_private_network(&self) -> Result<()> {
+    pub(super) fn check_private_network(&self, tuning: &Tuning) -> Result<()> {
+        let default = ClusterTuning::default();
         let of_clusters = [
             ("announce", !self.announce.is_empty()),
             ("client_rules", self.client_rules.is_some()),
@@ -182,6 +183,12 @@ impl ClusterOptions {
             ("new_cluster", self.new_cluster.is_some()),
             ("rebuild", self.rebuild.is_some()),
             ("recover_alone", self.recover_alone.is_some()),
+            ("store", self.store != StoreKind::Redb),
+            ("without_waiting", self.without_waiting),
+            ("Tuning::heartbeat", tuning.cluster.timing != default.timing),
+            ("Tuning::log_bytes_max", tuning.cluster.log_bytes_max != default.log_bytes_max),
+            ("Tuning::request_timeout", tuning.cluster.request_timeout != default.request_timeout),
+            ("Tuning::upgrade_trial", tuning.upgrade_trial),
         ];
         match of_clusters.into_iter().find(|(_, is_set)| *is_set) {
             None => Ok(()),

@@ -222,7 +222,7 @@ impl Options {
     /// Refuses options that have no effect in a private network.
     fn check_private_network(&self) -> Result<()> {
         #[cfg(feature = "paxos")]
-        self.cluster.check_private_network()?;
+        self.cluster.check_private_network(&self.tuning)?;
         let mut addresses = self.listen.iter().chain(&self.peers);
         match addresses.find(|address| address.contains("/quic")) {
             None => Ok(()),

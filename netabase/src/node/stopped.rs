@@ -282,15 +282,6 @@ pub(crate) struct StoppedNode {
 
 impl StoppedNode {
     /// Returns the error of a call that needs a running cluster.
-    pub(crate) fn read_only_error(&self) -> Error {
-        let reason = if self.directory.store_file.is_some() {
-            "a `Store` is read-only for tools: use its program, or turn it into a node with `netabase restore`"
-        } else {
-            "the directory of a stopped node is read-only: start the node, and connect with an invite"
-        };
-        Error::NotAuthorized { reason: reason.into() }
-    }
-
     /// Like `open`, but fails if the records were in memory.
     pub(crate) fn open_records(directory: LockedDirectory) -> Result<Self> {
         if directory.has_memory_store() { Err(no_store()) } else { StoppedNode::open(directory) }

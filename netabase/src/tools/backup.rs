@@ -50,7 +50,8 @@ impl Inspector {
     /// Dropping the future stops the backup. A partial file never has this name.
     ///
     /// # Errors
-    /// Those of that call, and [`Error::NotAuthorized`] unless this is an admin or a directory. [`Error::DataDirectory`] if the
+    /// Those of that call, [`Error::InvalidCall`] on a running node, and [`Error::NotAuthorized`] on a client that is no admin.
+    /// [`Error::DataDirectory`] if the
     /// backup of a directory may lack writes, because they are only in its log or a file is damaged.
     pub async fn backup(&self, path: impl AsRef<Path>, progress: impl Fn(u64)) -> Result<Backup> {
         let path = path.as_ref().to_owned();
@@ -63,7 +64,7 @@ impl Inspector {
                 .await?;
             return Ok(Backup { round, bytes });
         }
-        let client = self.client()?;
+        let client = self.client("backup")?;
         let unfinished = PartialBackup::create(&path)?;
         let output =
             BackupOutput::new(Arc::new(unfinished.open(&path)?), &self.backup_encryption.clone().unwrap_or_default());
@@ -93,7 +94,8 @@ impl Inspector {
             (round, self.write_stopped(node, write).await?)
         } else {
             let stream = Arc::new(BackupStream::new(writer, self.backup_encryption.clone().unwrap_or_default()));
-            let round = self.receive(self.client()?, stream.clone(), backup::stream_failed, progress).await?;
+            let round =
+                self.receive(self.client("backup_to")?, stream.clone(), backup::stream_failed, progress).await?;
             (round, tasks::spawn_blocking(move || stream.finish()).await?.map_err(backup::stream_failed)?)
         };
         Ok((Backup { round, bytes }, writer))

@@ -61,7 +61,8 @@ use crate::cluster::tool_message::{
     CreateInvite, ForgetHistory, MoveLeader, RemoveMember, Revoke, Upgrade, UpgradePlan,
 };
 use crate::cluster::{Invite, NetworkSource, Role};
-use crate::error::{Error, Result};
+use crate::error::{Error, HandleKind, Result};
+#[doc(hidden)]
 pub use crate::handle::CheckedRecord;
 use crate::handle::backend::Backend;
 use crate::handle::{JsonRecords, Netabase, Origin};
@@ -223,7 +224,9 @@ impl Inspector {
     /// # Errors
     /// [`Error::NoQuorum`], or [`Error::DataDirectory`] if the node was killed or its records are wrong.
     pub async fn catch_up(&self) -> Result<()> {
-        let Some(node) = self.stopped() else { return self.running()?.confirm_reads().await };
+        let Some(node) = self.stopped() else {
+            return self.running("catch_up")?.in_cluster("catch_up")?.confirm_reads().await;
+        };
 
         let is_stale = |finding: &Finding| {
             matches!(finding.fault, Fault::UnappliedLog | Fault::QuarantinedNode | Fault::DamagedFile)
@@ -241,10 +244,11 @@ impl Inspector {
     /// If you drop the future, the cluster may still store the invite. Nobody can use it, and it expires.
     ///
     /// # Errors
-    /// [`Error::NotAuthorized`] unless this is a client with [`Role::Admin`]. Otherwise those of these calls.
+    /// [`Error::InvalidCall`] unless this is a client, and [`Error::NotAuthorized`] unless it has [`Role::Admin`].
+    /// Otherwise those of these calls.
     pub async fn invite(&self, role: Role, shared_for: Option<Duration>) -> Result<Invite> {
         let request = CreateInvite { role, shared_for_s: shared_for.map(|duration| duration.as_secs()) };
-        self.manage(request, None).await?.parse()
+        self.manage("invite", request, None).await?.parse()
     }
 
     /// Revokes an invite, as [`Netabase::revoke`] does.
@@ -255,8 +259,8 @@ impl Inspector {
     /// # Errors
     /// As for [`invite`](Self::invite).
     pub async fn revoke(&self, invite: &Invite) -> Result<()> {
-        invite.check_cluster(self.client()?.target().cluster)?;
-        self.manage(Revoke { invite: invite.hash()? }, None).await
+        invite.check_cluster(self.client("revoke")?.target().cluster)?;
+        self.manage("revoke", Revoke { invite: invite.hash()? }, None).await
     }
 
     /// Removes a member, as [`Netabase::remove_member`] does.
@@ -268,7 +272,7 @@ impl Inspector {
     /// As for [`invite`](Self::invite).
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
         // The member itself would stop before it can answer.
-        self.manage(RemoveMember { member }, Some(member)).await
+        self.manage("remove_member", RemoveMember { member }, Some(member)).await
     }
 
     /// Makes a voter the leader, as [`Netabase::move_leader`] does.
@@ -279,7 +283,7 @@ impl Inspector {
     /// # Errors
     /// As for [`invite`](Self::invite).
     pub async fn move_leader(&self, to: PeerId) -> Result<()> {
-        self.manage(MoveLeader { to }, None).await
+        self.manage("move_leader", MoveLeader { to }, None).await
     }
 
     /// Returns what the upgrade to the program of one node does, as [`Netabase::upgrade_plan`] does.
@@ -290,7 +294,7 @@ impl Inspector {
     /// # Errors
     /// As for [`invite`](Self::invite).
     pub async fn upgrade_plan(&self) -> Result<Vec<crate::PlannedChange>> {
-        self.manage(UpgradePlan {}, None).await
+        self.manage("upgrade_plan", UpgradePlan {}, None).await
     }
 
     /// Erases removed and replaced values from the files of every node, as [`Netabase::forget_history`] does.
@@ -301,7 +305,7 @@ impl Inspector {
     /// # Errors
     /// Those of that call, and of [`invite`](Self::invite).
     pub async fn forget_history(&self) -> Result<()> {
-        self.manage(ForgetHistory {}, None).await
+        self.manage("forget_history", ForgetHistory {}, None).await
     }
 
     /// Checks a schema upgrade, as [`Netabase::check_upgrade`] does.
@@ -312,7 +316,7 @@ impl Inspector {
     /// # Errors
     /// [`Error::ConversionStuck`] names a record that prevents it. Otherwise as for [`invite`](Self::invite).
     pub async fn check_upgrade(&self) -> Result<()> {
-        self.manage(Upgrade { finishes: false }, None).await
+        self.manage("check_upgrade", Upgrade { finishes: false }, None).await
     }
 
     /// Finishes a schema upgrade, as [`Netabase::finish_upgrade`] does.
@@ -323,7 +327,7 @@ impl Inspector {
     /// # Errors
     /// [`Error::ConversionStuck`] names a record that prevents it. Otherwise as for [`invite`](Self::invite).
     pub async fn finish_upgrade(&self) -> Result<()> {
-        self.manage(Upgrade { finishes: true }, None).await
+        self.manage("finish_upgrade", Upgrade { finishes: true }, None).await
     }
 
     /// Disconnects a client, so that its session ends at once. A node keeps running.
@@ -336,17 +340,14 @@ impl Inspector {
         }
     }
 
-    async fn manage<R: Rpc>(&self, request: R, avoid: Option<PeerId>) -> Result<R::Reply> {
-        let client = self.client()?;
+    async fn manage<R: Rpc>(&self, call: &'static str, request: R, avoid: Option<PeerId>) -> Result<R::Reply> {
+        let client = self.client(call)?;
         let member = Survey::of_client(client, self.connect_by).await?.best_member(avoid)?;
         client.ask_as_admin(member, request).await
     }
 
-    fn client(&self) -> Result<&Shared> {
-        self.running()?;
-        let client = self.backend.as_client().ok_or_else(|| Error::NotAuthorized {
-            reason: "this call is for clients: on a node, use the methods of its handle".into(),
-        })?;
+    fn client(&self, call: &'static str) -> Result<&Shared> {
+        let client = self.backend.as_client().ok_or_else(|| HandleKind::Client.needed_by(call))?;
         Ok(&client.shared)
     }
 
@@ -354,8 +355,8 @@ impl Inspector {
         Arc::downcast(self.backend.clone()).ok()
     }
 
-    pub(crate) fn running(&self) -> Result<Origin> {
-        Arc::clone(&self.backend).running()
+    pub(crate) fn running(&self, call: &'static str) -> Result<Origin> {
+        Arc::clone(&self.backend).running(call)
     }
 }
 

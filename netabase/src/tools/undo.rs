@@ -44,7 +44,7 @@ impl Inspector {
         let key = key.map(|key| self.records.encoded_key(record_type, key)).transpose()?;
         let removed = RemovedRecords { record: RecordId::named(record_type), key };
 
-        let client = self.client()?;
+        let client = self.client("removals")?;
         let survey = Survey::of_client(client, self.connect_by).await?;
         let needs_named_node = is_eventual && node.is_none() && survey.nodes.len() > 1;
 
@@ -146,6 +146,6 @@ impl Removals {
     }
 
     async fn ask<R: Rpc>(&self, request: R) -> Result<R::Reply> {
-        self.inspector.client()?.ask_as_admin(self.node, request).await
+        self.inspector.client("undo")?.ask_as_admin(self.node, request).await
     }
 }

@@ -103,7 +103,7 @@ impl Inspector {
 
         let stuck = match self.stopped() {
             Some(node) => node.stuck()?,
-            None => self.client()?.stuck_at_member().await?,
+            None => self.client("check_all_are_shown")?.stuck_at_member().await?,
         };
         match stuck.into_iter().find(|stuck| eventual.contains(&*stuck.name)) {
             Some(StuckRecords { name, records, reason }) => {
@@ -118,7 +118,7 @@ impl Inspector {
             let node = Arc::clone(node);
             return Ok((1, tasks::spawn_blocking(move || doctor::damage(&node)).await??));
         }
-        let client = self.client()?;
+        let client = self.client("verify")?;
         let survey = Survey::of_client(client, self.connect_by).await?;
         let checks = survey.nodes.iter().map(|node| async move {
             let (id, member) = (short_id(node.peer), Some(node.peer));

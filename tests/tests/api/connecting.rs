@@ -37,7 +37,7 @@ async fn an_invite_admits_one_client_which_returns_with_its_key() -> netabase::R
     app.put_record(note(2)).await?;
     assert_eq!(app.status().await?.role, Role::Client);
     assert!(
-        matches!(app.invite(Role::Reader).await, Err(Error::NotAuthorized { .. })),
+        matches!(app.invite(Role::Reader).await, Err(Error::InvalidCall { .. })),
         "only members may create invites"
     );
     let known = app.peer_id();

@@ -53,3 +53,4 @@ mod stuck_records;
 mod upgrading_eventual;
 mod watch_progress;
 mod websocket;
+mod wrong_handles;

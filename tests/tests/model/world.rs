@@ -271,7 +271,8 @@ impl World {
 
     pub(crate) fn set_user(&mut self, site: usize, user: u64) {
         self.sites[site].user = Some(user);
-        with_release!(self.sites[site].handle().expect("a user has a client"), db, db.set_token(user.to_string()));
+        let handle = self.sites[site].handle().expect("a user has a client");
+        with_release!(handle, db, db.set_token(user.to_string())).expect("it is a client");
     }
 
     /// Drops the messages from the leader to a follower, until [`heal`](Self::heal).

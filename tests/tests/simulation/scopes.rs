@@ -135,7 +135,7 @@ impl Run {
                     db.subscribe(board).await?;
                 }
             }
-            5 if choice == 0 && fault(format_args!("the token of device {at} expires")) => db.set_token("expired"),
+            5 if choice == 0 && fault(format_args!("the token of device {at} expires")) => db.set_token("expired")?,
             5 if choice > 0 && fault(format_args!("device {at} gets wrong clock {choice}")) => {
                 device.skew_clock(if choice == 1 { -86_400 } else { 86_400 });
             }
@@ -182,7 +182,9 @@ impl Run {
 
     async fn settle(&mut self) -> Result<()> {
         self.cluster.repair().await?;
-        DEVICES.iter().zip(&self.devices).for_each(|(user, (_, db))| db.set_token(format!("user {user}")));
+        for (user, (_, db)) in DEVICES.iter().zip(&self.devices) {
+            db.set_token(format!("user {user}"))?;
+        }
         self.cluster.converged().await?;
         let deadline = Instant::now() + Duration::from_secs(60);
         while let Some(difference) = self.difference().await? {

@@ -103,7 +103,7 @@ fn without_names_a_known_request_id_is_refused_for_another_token() {
         let cluster = team_of(0, open_teams()).await?;
         let first = cluster.client_with_token("one").await?;
         let receipt = first.request_id([1; 16]).put_record(Team { id: 1 }).await?;
-        first.set_token("renewed");
+        first.set_token("renewed")?;
         for db in [first, cluster.client_with_token("one").await?] {
             assert_eq!(db.request_id([1; 16]).put_record(Team { id: 1 }).await?, receipt);
         }

@@ -58,7 +58,7 @@ async fn a_cluster_and_a_directory_of_each_engine_give_the_same_answers() -> Res
         }
         assert_eq!(stopped.content_hash().await?, hash);
         assert_eq!(stopped.json("watch account --current --below 2").await?.len(), 2);
-        stopped.fails("rm account 1", 1, "read-only").await?;
+        stopped.fails("rm account 1", 2, "read-only").await?;
         assert!(before == files(dir.path())?, "a file has changed with {kind:?}");
     }
     Ok(())

@@ -33,7 +33,7 @@ async fn commands_read_each_engine_and_change_no_file() -> Result {
         assert_eq!(cli.json("verify").await?[0]["records"], 6);
         cli.text("doctor").await?;
         assert!(cli.run("history account", "").await?.errors.contains("A `Store` keeps no history"));
-        cli.fails("rm account 4", 1, "a `Store` is read-only").await?;
+        cli.fails("rm account 4", 2, "a `Store` is read-only").await?;
         cli.fails("query account --order-by city", 2, "list an index instead").await?;
         cli.fails("backup -", 2, "Store::backup").await?;
         assert!(files(root.path())? == before, "{kind:?}");

@@ -1,5 +1,6 @@
 //! The public error type, with one variant for each case that a caller can handle differently.
 
+mod handle_kind;
 mod internal;
 mod key_problem;
 mod node_failure;
@@ -8,6 +9,7 @@ mod repair;
 use std::error::Error as StdError;
 use std::fmt;
 
+pub use self::handle_kind::HandleKind;
 pub use self::internal::{ErrorInternal, is_disk_full};
 pub use self::key_problem::{KeyProblem, key_error};
 pub use self::node_failure::NodeFailure;
@@ -218,9 +220,7 @@ pub enum Error {
         limit: usize,
     },
 
-    /// This handle may not make the call. Nothing was written. If the role or the rules for clients forbid it, check the invite
-    /// and the token. Otherwise the call needs another kind of handle: a node instead of a client, or a cluster instead of a
-    /// private network.
+    /// The role of this client or the rules for clients forbid the call. Nothing was written. Check the invite and the token.
     #[error("not authorized: {reason}")]
     NotAuthorized {
         /// The node that refused, and its requirement.
@@ -355,7 +355,8 @@ pub enum Error {
         bytes_max: usize,
     },
 
-    /// A method was called with an invalid argument, or at a time when it cannot work. Nothing was written.
+    /// A method was called with an invalid argument, at a time when it cannot work, or on the wrong kind of handle. In the last
+    /// case, the reason names the right kind. Nothing was written.
     #[error("`{call}` failed: {reason}")]
     InvalidCall {
         /// The name of the method.

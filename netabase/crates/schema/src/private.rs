@@ -27,10 +27,10 @@ pub use crate::__word_keys as word_keys;
 pub use crate::error::Error;
 pub use crate::schema::{
     Agreed, AnyKey, CheckFunction, ClearElements, ComputedKeys, DebugPart, Declared, DeclaredIn, DowngradeTo, EXPIRY,
-    Encoding, Expiry, FieldForm, Formats, Generated, Generator, IndexKeys, IndexVtable, IntoField, IntoSelection,
-    IsMerged, Joined, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry, Lowercase,
-    MarkedField, Merge, MergedField, Mirror, NotMerged, OnRemoval, PartReader, PartWriter, Query, Reader, Record,
-    RecordClone, RecordDeserialize, RecordFor, RecordOf, RecordSendSync, RecordSendSyncFor, RecordSerialize,
+    Encoding, Eventual, Expiry, FieldForm, Formats, Generated, Generator, IndexKeys, IndexVtable, IntoField,
+    IntoSelection, IsMerged, Joined, Key, KeyError, KeyForm, KeyParts, KeySendSyncFor, KeyValue, KeyVariants, LogEntry,
+    Lowercase, MarkedField, Merge, MergedField, Mirror, NotMerged, OnRemoval, PartReader, PartWriter, Query, Reader,
+    Record, RecordClone, RecordDeserialize, RecordFor, RecordOf, RecordSendSync, RecordSendSyncFor, RecordSerialize,
     RecordVtable, RefersTo, RetiredFields, RetypedFrom, SameKeyAs, Schema, SchemaKey, Text, TextFor, Texts,
     UpgradeFrom, ValueFormat, VecKey, Words, Writer, cast, change_value, checked, combinations, decode, decode_merged,
     describe, deserialize_variant, encode, encode_merged, encode_with_loss, encode_without_loss, eventual, expiry_form,

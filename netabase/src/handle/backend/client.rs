@@ -11,14 +11,11 @@ use futures::future::BoxFuture;
 use self::reads::RemoteRecords;
 use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
-use super::{
-    Backend, RecordSource, Running, later_fields_in_copy, refused_on_client, remove_from_copy, save_text_in_copy,
-    write_to_copy,
-};
+use super::{Backend, RecordSource, Running, later_fields_in_copy, remove_from_copy, save_text_in_copy, write_to_copy};
 use crate::client::{Client, EarlierRuns, MemberReader, Run};
-use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
+use crate::cluster::{Event, Invite, MarkedRemoval, Roots, Submitter};
 use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
-use crate::error::{Error, Result};
+use crate::error::{Error, HandleKind, Result};
 use crate::event::EventBus;
 use crate::eventual::{Basis, ExchangedRecords, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::handle::create::NumberPool;
@@ -66,6 +63,18 @@ impl dyn Backend {
     pub(crate) fn as_client(&self) -> Option<&Client> {
         self.downcast::<ClientBackend>().map(|backend| &*backend.client)
     }
+
+    pub(in crate::handle) fn set_token(&self, token: String) -> Result<()> {
+        let client = self.as_client().ok_or_else(|| HandleKind::Client.needed_by("set_token"))?;
+        client.shared.set_token(token);
+        Ok(())
+    }
+
+    pub(in crate::handle) async fn set_invite(&self, invite: Invite) -> Result<()> {
+        let client =
+            self.as_client().ok_or_else(|| HandleKind::ClientWithCopyOrSharedInvite.needed_by("set_invite"))?;
+        client.set_invite(invite).await
+    }
 }
 
 impl Backend for ClientBackend {
@@ -91,7 +100,7 @@ impl Backend for ClientBackend {
         (!self.client.shared.stores(record)).then(|| self.stamps.clone())
     }
 
-    fn running(self: Arc<Self>) -> Result<Origin> {
+    fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {
         Ok(Origin(self))
     }
 }
@@ -113,8 +122,8 @@ impl Running for ClientBackend {
         self.client.shared.record_bytes_max()
     }
 
-    fn exchanged(&self, call: &str) -> Result<ExchangedRecords> {
-        self.client.shared.copy().ok_or_else(|| refused_on_client(call))?.exchanged()
+    fn exchanged(&self, call: &'static str) -> Result<ExchangedRecords> {
+        self.client.shared.copy().ok_or_else(|| HandleKind::NodeOrFullCopy.needed_by(call))?.exchanged()
     }
 
     fn status(&self) -> BoxFuture<'_, Result<Status>> {
@@ -129,7 +138,7 @@ impl Running for ClientBackend {
         })
     }
 
-    fn in_cluster(&self, _: &str) -> Result<&dyn InCluster> {
+    fn in_cluster(&self, _: &'static str) -> Result<&dyn InCluster> {
         Ok(self)
     }
 

@@ -9,11 +9,11 @@ use futures::future::BoxFuture;
 use self::snapshot::LocalSnapshot;
 use super::cluster::InCluster;
 use super::local::LocalRecords;
-use super::{Backend, RecordSource, Running, refused_on_client};
+use super::{Backend, RecordSource, Running};
 use crate::client::EarlierRuns;
 use crate::cluster::{Event, MarkedRemoval, Roots, Submitter};
 use crate::command::{Call, RequestId, RequestOwner};
-use crate::error::{Error, Result};
+use crate::error::{Error, HandleKind, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::ExchangedRecords;
 use crate::handle::create::NumberPool;
@@ -60,9 +60,8 @@ impl dyn Backend {
 
 impl Origin {
     /// Returns the node if it is a member of a cluster, which `call` needs.
-    pub(crate) fn node(&self, call: &str) -> Result<Arc<Node>> {
-        self.in_cluster(call)?;
-        self.backend().as_member().cloned().ok_or_else(|| refused_on_client(call))
+    pub(crate) fn node(&self, call: &'static str) -> Result<Arc<Node>> {
+        self.backend().as_member().cloned().ok_or_else(|| HandleKind::NodeOfCluster.needed_by(call))
     }
 }
 
@@ -94,7 +93,7 @@ impl Backend for MemberBackend {
         Some(self.stamps.clone())
     }
 
-    fn running(self: Arc<Self>) -> Result<Origin> {
+    fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {
         Ok(Origin(self))
     }
 }
@@ -116,7 +115,7 @@ impl Running for MemberBackend {
         self.node.record_bytes_max
     }
 
-    fn exchanged(&self, _: &str) -> Result<ExchangedRecords> {
+    fn exchanged(&self, _: &'static str) -> Result<ExchangedRecords> {
         self.node.eventual()?.ok_or_else(|| Error::Configuration {
             option: "schema",
             reason: "it has no record with `consistency = \"eventual\"`".into(),
@@ -134,7 +133,7 @@ impl Running for MemberBackend {
         })
     }
 
-    fn in_cluster(&self, _: &str) -> Result<&dyn InCluster> {
+    fn in_cluster(&self, _: &'static str) -> Result<&dyn InCluster> {
         Ok(self)
     }
 

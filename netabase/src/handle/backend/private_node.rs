@@ -38,7 +38,7 @@ impl Backend for PrivateNode {
         Ok(self.catalog.newest().get(&record).copied())
     }
 
-    fn running(self: Arc<Self>) -> Result<Origin> {
+    fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {
         Ok(Origin(self))
     }
 }
@@ -60,7 +60,7 @@ impl Running for PrivateNode {
         self.record_bytes_max
     }
 
-    fn exchanged(&self, _: &str) -> Result<ExchangedRecords> {
+    fn exchanged(&self, _: &'static str) -> Result<ExchangedRecords> {
         self.eventual.exchanged()
     }
 

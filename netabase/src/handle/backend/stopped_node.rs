@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::local::LocalRecords;
 use super::{Backend, RecordSource};
-use crate::error::Result;
+use crate::error::{HandleKind, Result};
 use crate::event::Hub;
 use crate::handle::Origin;
 use crate::network::ClusterId;
@@ -21,8 +21,8 @@ impl Backend for StoppedNode {
         Ok(self.catalog.record(record).map(|vtable| vtable.version))
     }
 
-    fn running(self: Arc<Self>) -> Result<Origin> {
-        Err(self.read_only_error())
+    fn running(self: Arc<Self>, call: &'static str) -> Result<Origin> {
+        Err(HandleKind::Running.needed_by(call))
     }
 }
 
@@ -32,6 +32,6 @@ impl LocalRecords for StoppedNode {
     }
 
     fn changes_of(&self, _: &RecordVtable) -> Result<(Arc<Hub>, ClusterId)> {
-        Err(self.read_only_error())
+        Err(HandleKind::Running.needed_by("watch"))
     }
 }

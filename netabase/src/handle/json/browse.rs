@@ -127,6 +127,7 @@ impl JsonRecords {
     ///
     /// # Errors
     /// [`Error::InvalidCall`](crate::Error::InvalidCall) if there is no such record type or index.
+    #[doc(hidden)]
     pub fn parse_key(&self, record_type: &str, index: Option<&str>, text: &str) -> Result<Value> {
         let record_type = self.record_type(record_type)?;
         let version = self.read_version(record_type)?;
@@ -140,6 +141,7 @@ impl JsonRecords {
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record).
+    #[doc(hidden)]
     pub async fn as_stored(&self, record_type: &str, record: &Value) -> Result<Value> {
         let record_type = self.record_type(record_type)?;
         // JSON shows a text without its edits, so the merged fields must count as unchanged.

@@ -58,12 +58,12 @@ impl Caller {
 
     fn access_of(&self, token: &str) -> Result<Access, LoginError> {
         let (rules, node) = self.rules().zip(self.records.backend.as_member()).ok_or(LoginError::Refused)?;
-        let origin = self.records.origin()?;
+        let origin = self.records.origin("http")?;
         rules.access(token, None, &node.catalog, Arc::new(move || origin.node("with_client_rules")?.view()))
     }
 
     async fn confirm(&self) -> Result<()> {
-        let origin = self.records.origin()?;
+        let origin = self.records.origin("http")?;
         origin.confirm_reads().await
     }
 
@@ -102,7 +102,7 @@ impl Caller {
     /// eventually consistent type.
     pub(crate) async fn catch_up(&self, record_type: &str) -> Result<()> {
         let is_agreed = !self.records.record_type(record_type)?.vtable.eventual;
-        match self.records.origin() {
+        match self.records.origin("http") {
             Ok(origin) if is_agreed => origin.confirm_reads().await,
             _ => Ok(()),
         }
@@ -189,7 +189,7 @@ impl Caller {
 
     /// Returns `None` if no rules limit this caller. It then reads through its handle, which may be a client.
     fn reader(&self, vtable: &RecordVtable) -> Result<Option<Reader>> {
-        let view = self.access.user().map(|_| self.records.origin()?.node("with_client_rules")?.view_of(vtable));
+        let view = self.access.user().map(|_| self.records.origin("http")?.node("with_client_rules")?.view_of(vtable));
         view.map(|view| Reader::new(view?, &self.access)).transpose()
     }
 

@@ -72,6 +72,7 @@ impl JsonRecords {
     /// # Errors
     /// The errors of [`Netabase::watch`](crate::Netabase::watch) and of [`query`](Self::query).
     pub async fn watch(&self, record_type: &str, query: &JsonQuery, after: Option<Cursor>) -> Result<JsonChanges> {
+        self.origin("watch")?;
         self.start_watch(record_type, query, after, Start::Current).await
     }
 
@@ -83,6 +84,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`watch`](Self::watch).
     pub async fn watch_from_now(&self, record_type: &str, query: &JsonQuery) -> Result<JsonChanges> {
+        self.origin("watch_from_now")?;
         self.start_watch(record_type, query, None, Start::Now).await
     }
 

@@ -32,6 +32,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`watch`](Self::watch).
     pub async fn live(&self, record_type: &str, query: &JsonQuery) -> Result<JsonLive> {
+        self.origin("live")?;
         let query = LiveQuery { records: self.clone(), record_type: record_type.to_owned(), query: query.clone() };
         let running = query.clone().start().await?;
         Ok(JsonLive { query, running, restart: None, pause: None })
@@ -65,7 +66,7 @@ impl LiveQuery {
         let record_type = self.records.record_type(&self.record_type)?;
         let version = self.records.read_version(record_type)?;
         let plan = self.query.plan(&self.records, record_type, version)?;
-        let values = LiveValues::start(&self.records.origin()?, plan, record_type.vtable).await?;
+        let values = LiveValues::start(&self.records.origin("live")?, plan, record_type.vtable).await?;
         Ok(Running { values, version: version.version })
     }
 }

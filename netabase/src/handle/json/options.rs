@@ -21,6 +21,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::InvalidCall`](crate::Error::InvalidCall) for another name, one that is given twice, and an unknown record type
     /// or index.
+    #[doc(hidden)]
     pub fn parse_query(&self, record_type: &str, options: &[(&str, &str)]) -> Result<JsonQuery> {
         let given = |wanted| options.iter().filter(move |(name, _)| *name == wanted).map(|(_, text)| *text);
         let index = given("index").next();

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::{JsonRecords, invalid};
-use crate::client::{SyncStatus, no_shared_invite};
+use crate::client::SyncStatus;
 use crate::cluster::Invite;
 use crate::error::{Error, Result};
 use crate::eventual::{Refused, ScopeState};
@@ -20,6 +20,8 @@ fn with_state(mut status: Value, state: &ScopeState) -> Value {
     status
 }
 
+/// For the npm package. A Rust program has these calls on its handle.
+#[doc(hidden)]
 impl JsonRecords {
     /// Returns [`Netabase::sync_status`](crate::Netabase::sync_status) as an object with `state`, `unsent`, `refused`, `isDownloaded`, `isPaused`, and a
     /// `reason` if it is blocked. Waits until that differs from `last`.
@@ -60,10 +62,11 @@ impl JsonRecords {
     }
 
     /// Replaces the token of this client, as `Netabase::set_token` does.
-    pub fn set_token(&self, token: impl Into<String>) {
-        if let Some(client) = self.backend.as_client() {
-            client.shared.set_token(token.into());
-        }
+    ///
+    /// # Errors
+    /// Those of that call.
+    pub fn set_token(&self, token: impl Into<String>) -> Result<()> {
+        self.backend.set_token(token.into())
     }
 
     /// Replaces the shared invite of this client, as [`Netabase::set_invite`](crate::Netabase::set_invite) does.
@@ -74,7 +77,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::set_invite`](crate::Netabase::set_invite).
     pub async fn set_invite(&self, invite: Invite) -> Result<()> {
-        self.backend.as_client().ok_or_else(no_shared_invite)?.set_invite(invite).await
+        self.backend.set_invite(invite).await
     }
 
     /// Lets this device store the records of a scope, as [`Netabase::subscribe`](crate::Netabase::subscribe) does.
@@ -85,7 +88,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::subscribe`](crate::Netabase::subscribe).
     pub async fn subscribe(&self, scope: &Value) -> Result<()> {
-        device(&self.origin()?, "subscribe")?.subscribe(self.encode_scope(scope)?).await
+        device(&*self.backend, "subscribe")?.subscribe(self.encode_scope(scope)?).await
     }
 
     /// Removes the records of a scope from this device, as [`Netabase::unsubscribe`](crate::Netabase::unsubscribe) does.
@@ -96,7 +99,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`subscribe`](Self::subscribe).
     pub async fn unsubscribe(&self, scope: &Value) -> Result<()> {
-        device(&self.origin()?, "unsubscribe")?.unsubscribe(self.encode_scope(scope)?).await
+        device(&*self.backend, "unsubscribe")?.unsubscribe(self.encode_scope(scope)?).await
     }
 
     /// Returns the scopes of this device, as [`Netabase::scopes`](crate::Netabase::scopes) does. Each one is an object such as
@@ -108,7 +111,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`subscribe`](Self::subscribe).
     pub async fn scopes(&self) -> Result<Vec<Value>> {
-        let (scopes, form) = (device(&self.origin()?, "scopes")?.scopes()?, self.scope_form()?);
+        let (scopes, form) = (device(&*self.backend, "scopes")?.scopes()?, self.scope_form()?);
         let to_json = |(scope, state, unsent): (Bytes, ScopeState, u64)| {
             let scope = key_to_json(form, &scope)
                 .map_err(|error| Error::Codec { record: "scope".to_owned(), reason: error.to_string() })?;
@@ -138,7 +141,7 @@ impl JsonRecords {
             };
             Ok(json!({ "id": id, "key": key, "record": record, "reason": name, "message": reason.to_string() }))
         };
-        let refused = device(&self.origin()?, "refused_writes")?.refused()?.into_iter();
+        let refused = device(&*self.backend, "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == record_type.id).map(to_json).collect()
     }
 
@@ -150,7 +153,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::retry_refused_write`](crate::Netabase::retry_refused_write).
     pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
-        device(&self.origin()?, "retry_refused_write")?.retry(id).await
+        device(&*self.backend, "retry_refused_write")?.retry(id).await
     }
 
     /// Removes a refused write from the list, if it is still there.
@@ -161,7 +164,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::dismiss_refused_write`](crate::Netabase::dismiss_refused_write).
     pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
-        device(&self.origin()?, "dismiss_refused_write")?.dismiss(id).await
+        device(&*self.backend, "dismiss_refused_write")?.dismiss(id).await
     }
 
     /// Returns the form of the first key field of a scoped record type. Unlike that of its Rust type, it has the record's spelling.

@@ -58,6 +58,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::Codec`] with the path of the field that is wrong, if the JSON does not fit the record type.
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
+        self.origin("put_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, None).await?;
         self.put(record_type, record, key, value).await
@@ -71,6 +72,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::AlreadyExists`], and those of [`put_record`](Self::put_record).
     pub async fn insert_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
+        self.origin("insert_record")?;
         let record_type = self.record_type(record_type)?;
         let (_, value) = self.checked(record_type, record, None).await?;
         let insert = Write::Insert { record: record_type.id, value };
@@ -92,6 +94,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::InvalidCall`] if the key is not `generated` or the record is no object, and [`Error::NoQuorum`].
     pub async fn with_new_key(&self, record_type: &str, mut record: Value) -> Result<Value> {
+        let origin = self.origin("with_new_key")?;
         let record_type = self.record_type(record_type)?;
         let (name, newest) = (record_type.vtable.name, record_type.newest()?);
         let field =
@@ -99,7 +102,7 @@ impl JsonRecords {
         let field =
             field.ok_or_else(|| invalid(format!("the key of `{name}` is not generated: put it into the record")))?;
         let fields = record.as_object_mut().ok_or_else(|| invalid(format!("a new `{name}` must be an object")))?;
-        let key = new_key(&self.origin()?, record_type.id, Generator::of(&newest.key)).await?;
+        let key = new_key(&origin, record_type.id, Generator::of(&newest.key)).await?;
         fields.insert(field.clone(), record_type.key_to_json(&key)?);
         Ok(record)
     }
@@ -112,13 +115,10 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::remove_records`] and of [`query`](Self::query).
     pub async fn remove_records(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
+        let origin = self.origin("remove_records")?;
         let record_type = self.record_type(record_type)?;
-        remove_all(
-            &self.origin()?,
-            query.removal_plan(self, record_type, self.read_version(record_type)?)?,
-            record_type.vtable,
-        )
-        .await
+        remove_all(&origin, query.removal_plan(self, record_type, self.read_version(record_type)?)?, record_type.vtable)
+            .await
     }
 
     /// Stores many records, as [`Netabase::put_records`] does. A request id has no effect on this call.
@@ -129,6 +129,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::Batch`] with the position of the first record that failed. Nothing was written after any other error.
     pub async fn put_records(&self, record_type: &str, records: Vec<Value>) -> Result<Receipt> {
+        let origin = self.origin("put_records")?;
         let record_type = self.record_type(record_type)?;
         let checked = self.check_all(record_type, &records, None).await?;
         #[cfg(target_family = "wasm")]
@@ -142,7 +143,7 @@ impl JsonRecords {
             let record = record_type.id;
             let put = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Put { record, value });
             let puts = Box::new(checked.into_iter().map(move |checked| checked.map(put)));
-            return write_all(self.origin()?, record_type.vtable, puts, |_, outcome| outcome).await;
+            return write_all(origin, record_type.vtable, puts, |_, outcome| outcome).await;
         }
 
         let mut writes = Vec::with_capacity(checked.len());
@@ -153,7 +154,7 @@ impl JsonRecords {
             let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
         };
-        run_all(writes.into_iter(), IN_FLIGHT_MAX, self.origin()?.window(), put).await
+        run_all(writes.into_iter(), IN_FLIGHT_MAX, origin.window(), put).await
     }
 
     /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
@@ -173,6 +174,7 @@ impl JsonRecords {
     /// [has another record](crate::docs::other_calls#removals) by now. The same error if this handle has returned or stored `before`,
     /// and the node [lacks changes](crate::docs::other_calls#after-a-failover-or-a-restore) that the edit needs.
     pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
+        self.origin("put_changed_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;
         if record_type.vtable.separate.is_some() || record_type.newest()?.has_merged_fields() {
@@ -189,9 +191,10 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::InvalidCall`] if the schema has no such record type, or if the key has another type.
     pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
+        let origin = self.origin("remove_record")?;
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
-        check_size(&self.origin()?, record_type.vtable.name, key.len())?;
+        check_size(&origin, record_type.vtable.name, key.len())?;
         self.submit(record_type, Write::Remove { record: record_type.id, key: key.into() }).await
     }
 
@@ -239,7 +242,7 @@ impl JsonRecords {
     }
 
     pub(super) async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {
-        submit(self.origin()?, record_type.vtable, self.request, write).await
+        submit(self.origin("write")?, record_type.vtable, self.request, write).await
     }
 }
 
@@ -249,6 +252,6 @@ impl Target for JsonRecords {
     }
 
     fn write_on(&self, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
-        Box::pin(async move { self.origin()?.write_eventual(self.request, basis, write).await })
+        Box::pin(async move { self.origin("write")?.write_eventual(self.request, basis, write).await })
     }
 }

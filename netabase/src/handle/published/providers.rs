@@ -33,7 +33,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// - [`Error::Configuration`] without `Discovery::global`.
     /// - [`Error::Overloaded`] if the node already provides 64 records.
-    /// - [`Error::NotAuthorized`] on a client.
+    /// - [`Error::InvalidCall`] on a client.
     pub fn start_providing<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<()> {
         let name = content::name(R::__NAME, &key.into_key().to_bytes());
         let dht = self.origin.check_node("start_providing").and_then(|()| self.dht());
@@ -49,10 +49,10 @@ impl<S: Schema> Netabase<S> {
     /// hour.
     ///
     /// # Errors
-    /// [`Error::Configuration`] without `Discovery::global`.
+    /// [`Error::InvalidCall`] on a client, and [`Error::Configuration`] without `Discovery::global`.
     pub fn stop_providing<R: RecordOf<S>>(&self, key: impl IntoKey<R::Key>) -> Answer<()> {
         let name = content::name(R::__NAME, &key.into_key().to_bytes());
-        let dht = self.dht();
+        let dht = self.origin.check_node("stop_providing").and_then(|()| self.dht());
         Answer::pending(async move { dht?.stop_providing(name).await })
     }
 

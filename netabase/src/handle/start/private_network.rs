@@ -67,7 +67,8 @@ impl<S: Schema> Start<S> {
     ///
     /// # Errors
     /// Awaiting the start returns [`Error::Configuration`](crate::Error::Configuration) if it also has an option of
-    /// clusters, such as `founders` or `join`. It also does if one of the `peers` is running with the identity of this node,
+    /// clusters, such as `founders`, `join`, `store` or `Tuning::heartbeat`.
+    /// It also does if one of the `peers` is running with the identity of this node,
     /// because its directory was copied, and answers within two seconds. If both nodes run nevertheless, a third one fetches only from the one
     /// that connected last.
     pub fn private_network(mut self, key: NetworkKey) -> Self {

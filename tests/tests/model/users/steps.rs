@@ -181,7 +181,7 @@ impl Run {
 
     async fn reconnect(&mut self, user: usize) -> Result<()> {
         let token = self.new_token(user);
-        self.devices[user].set_token(&token);
+        self.devices[user].set_token(&token)?;
         let client = self.cluster.user_with(&token).await?;
         std::mem::replace(&mut self.clients[user], client).shutdown().await
     }

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use futures::TryStreamExt as _;
 use netabase::store::{Store, StoreTx};
-use netabase::{Error, Netabase, RecordOf, Result, Schema, StoreKind, Totals, Tx};
+use netabase::{Error, Eventual, Netabase, RecordOf, Result, Schema, StoreKind, Totals, Tx};
 use serde_json::{Value, json};
 
 use super::{Place, outcome, plan_outcome, refusal};
@@ -150,7 +150,7 @@ pub(super) async fn on_handle(place: Place, handle: &Handle, call: &Call) -> Res
     )
 }
 
-async fn eventual_on_handle<S: Schema, R: Typed + Clone + RecordOf<S>>(
+async fn eventual_on_handle<S: Schema, R: Typed + Clone + RecordOf<S> + Eventual>(
     place: Place,
     db: &Netabase<S>,
     op: &Op,

@@ -252,7 +252,7 @@ async fn calls_and_options_of_clusters_are_refused() -> netabase::Result<()> {
     let db = start_line().await?;
     let error = db.invite(Role::Voter).await.expect_err("there is no cluster");
     assert!(
-        matches!(&error, Error::NotAuthorized { reason } if reason.contains("`invite` needs a cluster")),
+        matches!(&error, Error::InvalidCall { call: "invite", reason } if reason.contains("needs a node of a cluster")),
         "{error}"
     );
     db.shutdown().await

@@ -105,7 +105,7 @@ pub use self::record::{
 pub use self::record_traits::{RecordClone, RecordSendSync, RecordSendSyncFor};
 pub use self::reference::{ClearElements, Link, OnRemoval, RefersTo, change_value};
 pub use self::retyped::{RetypedFrom, old_value, through_json, with_retyped_fields};
-pub use self::schema_type::{Agreed, RecordOf, Schema, assert_no_merged_fields, cast};
+pub use self::schema_type::{Agreed, Eventual, RecordOf, Schema, assert_no_merged_fields, cast};
 pub use self::scope::{IntoScope, ScopeVtable, scoped};
 pub use self::search::{Cuts, Search};
 pub use self::selection::{

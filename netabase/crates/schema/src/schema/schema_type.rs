@@ -57,6 +57,15 @@ pub trait RecordOf<S: Schema>: Record {
 )]
 pub trait Agreed: Record {}
 
+/// A record type with `consistency = "eventual"`, which each copy writes by itself.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is an agreed record type, but this call needs an eventually consistent one",
+    label = "declared without `consistency = \"eventual\"`",
+    note = "`save_changes`, `open_text`, `take_record`, `restore_record` and `refused_writes` support only eventually \
+            consistent records: add `#[netabase(consistency = \"eventual\")]` to `{Self}`, or use `update_record` or a transaction"
+)]
+pub trait Eventual: Record {}
+
 /// Rejects a schema with merged fields when the user's crate is compiled.
 pub const fn assert_no_merged_fields<S: Schema>() {
     let mut index = 0;

@@ -148,11 +148,6 @@ impl ExchangedRecords {
 
     /// Compares the records with those of all connected nodes, one after the other.
     pub async fn audit(&self) -> Result<Audit> {
-        if self.device_states.is_some() {
-            let reason =
-                "a copy with scopes is not audited: to download a scope again, unsubscribe and subscribe".into();
-            return Err(Error::InvalidCall { call: "audit", reason });
-        }
         let (done, result) = oneshot::channel();
         self.audits.send(done).await.map_err(|_| Error::ShutDown)?;
         tasks::answer(&self.audits, result).await.ok_or(Error::ShutDown)

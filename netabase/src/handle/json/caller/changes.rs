@@ -106,7 +106,7 @@ impl CallerChanges {
         if !self.followed.as_ref().is_some_and(|(_, selection)| caller.access.needs_majority_for(selection.vtable)) {
             return Ok(None);
         }
-        let origin = caller.records.origin()?;
+        let origin = caller.records.origin("watch")?;
         Ok(Some(async move { origin.confirm_reads().await }.boxed()))
     }
 }

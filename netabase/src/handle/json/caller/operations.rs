@@ -198,7 +198,7 @@ impl Caller {
                 (key, Some(Write::Insert { record, value }))
             }
         };
-        check_size(&self.records.origin()?, &operation.record_type, key.len())?;
+        check_size(&self.records.origin("write")?, &operation.record_type, key.len())?;
         Ok(Encoded { operation, record_type, key, write })
     }
 
@@ -245,7 +245,7 @@ impl Caller {
     }
 
     async fn commit_eventual(&self, basis: Basis, write: Write) -> Result<Applied> {
-        let origin = self.records.origin()?;
+        let origin = self.records.origin("write")?;
         if self.access.is_unlimited() {
             return origin.write_on(basis, write).await;
         }
@@ -277,7 +277,7 @@ impl Caller {
             return self.commit(all, idempotency_key, hash).await;
         };
 
-        let origin = &self.records.origin()?;
+        let origin = &self.records.origin("write")?;
         let mark = |roots| {
             let marked = async move {
                 match origin.backend().as_member() {
@@ -305,7 +305,7 @@ impl Caller {
             }
         }
 
-        let origin = &self.records.origin()?;
+        let origin = &self.records.origin("write")?;
         let closure = |run: Arc<Run>| async move {
             self.apply(&run, all).await.map(|results| Outcome { operations_hash: hash, results })
         };

@@ -72,7 +72,7 @@ impl JsonRecords {
         let (key, newest) = checked.expect("each record has a result")?;
         let vtable = record_type.vtable;
         let choose = |upgrade| Ok(evolution::for_writing(vtable, newest, upgrade));
-        let value = in_phase(&self.origin()?, vtable, vtable.name, Some(written.version), choose)?;
+        let value = in_phase(&self.origin("write")?, vtable, vtable.name, Some(written.version), choose)?;
 
         // The newest version has dropped the retired fields, which are still stored.
         let mut retired = record_type.descriptor.former_fields(record_type.newest()?);
@@ -240,7 +240,7 @@ impl JsonRecords {
     pub(super) fn within_limit(&self, record_type: RecordType<'_>, value: Bytes) -> Result<Bytes> {
         // The changes to merged fields have a limit of their own.
         let limited = record_type.newest()?.has_merged_fields().then(|| merge::plain(&value)).flatten();
-        check_size(&self.origin()?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
+        check_size(&self.origin("write")?, record_type.vtable.name, limited.as_ref().unwrap_or(&value).len())?;
         Ok(value)
     }
 

@@ -8,12 +8,11 @@ use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
 use crate::command::Write;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::eventual::Basis;
 use crate::handle::import::insert_missing;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::save::{Change, explain_replaced, save};
-use crate::handle::save_changes::agreed_type;
 use crate::handle::undo::{Token, read_with_token, restore, take};
 use crate::handle::{Receipt, RemovedRecord};
 use crate::read::StoredType;
@@ -34,9 +33,12 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::save_changes`] and of [`put_record`](Self::put_record).
     pub async fn save_changes(&self, record_type: &str, before: &Value, after: &Value) -> Result<Receipt> {
+        self.origin("save_changes")?;
         let record_type = self.record_type(record_type)?;
         if !record_type.vtable.eventual {
-            return Err(agreed_type(record_type.vtable));
+            let name = record_type.vtable.name;
+            let reason = format!("`{name}` is not eventually consistent: change its fields in an update");
+            return Err(Error::InvalidCall { call: "save_changes", reason });
         }
         let (key, whole) = self.checked(record_type, after, Some(before)).await?;
         let (read_key, read) = self.checked(record_type, before, Some(before)).await?;
@@ -73,10 +75,11 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::take_record`] and of [`remove_record`](Self::remove_record).
     pub async fn take_record(&self, record_type: &str, key: &Value) -> Result<Option<RemovedRecord<Value>>> {
+        let origin = self.origin("take_record")?;
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
         let stored_type = record_type.stored_type();
-        let found = read_with_token(self.origin()?, stored_type, key, |value| Ok(record_type.to_json(value))).await?;
+        let found = read_with_token(origin.clone(), stored_type, key, |value| Ok(record_type.to_json(value))).await?;
 
         // A tool has no check of its own.
         #[cfg(feature = "tools")]
@@ -87,7 +90,7 @@ impl JsonRecords {
         {
             return Err(crate::handle::undo::undo_would_fail(&record, &reason));
         }
-        take(self.origin()?, stored_type, found).await
+        take(origin, stored_type, found).await
     }
 
     /// Undoes that removal, as [`Netabase::restore_record`] does. A request id has no effect on this call.
@@ -98,6 +101,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::restore_record`].
     pub async fn restore_record(&self, removed: &RemovedRecord<Value>) -> Result<Receipt> {
+        self.origin("restore_record")?;
         self.restore(removed.token.clone()).await
     }
 
@@ -109,13 +113,14 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::import_records`].
     pub async fn import_records(&self, record_type: &str, records: Vec<Value>) -> Result<u64> {
+        let origin = self.origin("import_records")?;
         let record_type = self.record_type(record_type)?;
         let RecordType { id: record, vtable, .. } = record_type;
         let checked = self.check_as_copies(record_type, &records).await?;
 
         let insert = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Insert { record, value });
         let inserts = Box::new(checked.into_iter().map(move |checked| checked.map(insert)));
-        insert_missing(self.origin()?, StoredType { id: record, vtable }, inserts).await
+        insert_missing(origin, StoredType { id: record, vtable }, inserts).await
     }
 
     /// Encodes merged values as an earlier read, like those of a deserialized record. As new changes, they would add up with the
@@ -134,7 +139,8 @@ impl JsonRecords {
 
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {
         let record_type = self.record_type(&token.record_type)?;
-        restore(self.origin()?, record_type.stored_type(), record_type.newest()?.has_merged_fields(), token).await
+        restore(self.origin("write")?, record_type.stored_type(), record_type.newest()?.has_merged_fields(), token)
+            .await
     }
 }
 

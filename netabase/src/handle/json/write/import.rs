@@ -42,6 +42,8 @@ impl CheckedRecord {
     }
 }
 
+/// For the command line.
+#[doc(hidden)]
 impl JsonRecords {
     /// Returns what the records of this type are in JSON. Needs the cargo feature `tools`.
     ///
@@ -136,6 +138,7 @@ impl JsonRecords {
         records: Vec<CheckedRecord>,
         may_continue: fn(&Error) -> bool,
     ) -> Result<Vec<Result<Receipt>>> {
+        let origin = self.origin("put_checked")?;
         let outcomes = Arc::new(Mutex::new(Vec::new()));
         let has_ended = Arc::new(AtomicBool::new(false));
         let note = {
@@ -153,7 +156,7 @@ impl JsonRecords {
         if let Some(RecordType { id: record, vtable, .. }) = plain_type {
             let puts =
                 records.map(|CheckedRecord { key, value, .. }| Ok((key, value.len(), Write::Put { record, value })));
-            write_all(self.origin()?, vtable, Box::new(puts), note).await?;
+            write_all(origin, vtable, Box::new(puts), note).await?;
         } else {
             let writes = records.enumerate();
             let writes =
@@ -163,7 +166,7 @@ impl JsonRecords {
                 let note = note.clone();
                 async move { note(position, records.put(records.record_type(record_type)?, &record, key, value).await) }
             };
-            run_all(writes, IN_FLIGHT_MAX, self.origin()?.window(), put).await?;
+            run_all(writes, IN_FLIGHT_MAX, origin.window(), put).await?;
         }
 
         let mut outcomes = std::mem::take(&mut *lock(&outcomes));
@@ -187,8 +190,8 @@ impl JsonRecords {
     ///
     /// # Errors
     /// Those of [`put_record`](Self::put_record), and [`Error::InvalidCall`] for an eventually consistent type.
-    #[doc(hidden)]
     pub async fn put_encoded(&self, record_type: &str, values: Vec<Vec<u8>>) -> Result<()> {
+        let origin = self.origin("put_encoded")?;
         let record_type = self.record_type(record_type)?;
         if record_type.vtable.eventual {
             return Err(invalid(format!("`{}` has no transactions: use `put_checked`", record_type.vtable.name)));
@@ -196,7 +199,6 @@ impl JsonRecords {
 
         let put = |value: Vec<u8>| Write::Put { record: record_type.id, value: value.into() };
         let transaction = Transaction { writes: values.into_iter().map(put).collect(), ..Transaction::default() };
-        let origin = self.origin()?;
         origin.submit(Action::Transact(Arc::new(transaction))).await.map(drop)
     }
 }
@@ -228,6 +230,6 @@ impl JsonRecords {
             }
             run.write(Write::Put { record: record_type.id, value: value.clone() }).map(|()| true)
         };
-        transact(&self.origin()?, TransactOptions::default(), put).await.map(|(_, is_stored)| is_stored)
+        transact(&self.origin("write")?, TransactOptions::default(), put).await.map(|(_, is_stored)| is_stored)
     }
 }

@@ -9,6 +9,8 @@ use crate::read::execute::LastNumber;
 use crate::schema::{Generator, Plan};
 use crate::storage::KEPT_NUMBER_MAX;
 
+/// For the command line.
+#[doc(hidden)]
 impl JsonRecords {
     /// Returns the greatest number that this record type has used up for its keys, also for records that are removed. `None` if
     /// it has used none, or for a user of the rules. Needs the cargo feature `tools`.
@@ -36,6 +38,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::InvalidCall`] if `last` is 2⁶³ or more, and [`Error::NotAuthorized`] for a user of the rules.
     pub async fn skip_numbers(&self, record_type: &str, last: u64) -> Result<()> {
+        let origin = self.origin("skip_numbers")?;
         let record_type = self.record_type(record_type)?;
         if !has_numbers(record_type)? {
             return Ok(());
@@ -45,7 +48,7 @@ impl JsonRecords {
         }
 
         let command = NumbersCommand { record: record_type.id, step: NumbersStep::Skip { last } };
-        self.origin()?.submit(Action::Numbers(command)).await.map(drop)
+        origin.submit(Action::Numbers(command)).await.map(drop)
     }
 }
 

@@ -73,7 +73,7 @@ impl JsonRecords {
             position.ok_or_else(|| invalid(format!("`{}` has no text `{field}`", record_type.vtable.name)))?;
 
         let field = TextField { record: record_type.id, key: record_type.key(key)?.into(), position };
-        Ok(TextSource { origin: self.origin()?, vtable: record_type.vtable, field })
+        Ok(TextSource { origin: self.origin("open_text")?, vtable: record_type.vtable, field })
     }
 }
 

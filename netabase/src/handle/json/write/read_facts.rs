@@ -76,7 +76,7 @@ impl<'a> ReadFacts<'a> {
         let (_, value) = self.records.checked(self.record_type, self.after, Some(self.before)).await?;
         let value = Stamp::of_unstamped(None, true, IfMissing::Report).attach(&value);
         let question = Write::Put { record: self.record_type.id, value };
-        match self.records.origin()?.write_eventual(None, Basis::Nothing, question).await {
+        match self.records.origin("write")?.write_eventual(None, Basis::Nothing, question).await {
             Ok(_) | Err(Error::AlreadyExists { .. } | Error::NotAuthorized { .. }) => {}
             Err(error) => return Err(error),
         }

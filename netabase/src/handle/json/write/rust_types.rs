@@ -32,7 +32,7 @@ impl JsonRecords {
         if let Some(client) = self.backend.as_client().filter(|_| !self.catalog.has_types()) {
             return Ok(client);
         }
-        self.origin()?;
+        self.origin("write")?;
         Ok(&ThisProgram)
     }
 }

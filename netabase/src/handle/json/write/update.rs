@@ -47,6 +47,7 @@ impl JsonRecords {
     /// [`Error::InvalidCall`](crate::Error::InvalidCall) if the patch is no object or changes the key, and those of
     /// [`put_record`](Self::put_record).
     pub async fn update_record(&self, record_type: &str, key: &Value, patch: &Value) -> Result<Option<Receipt>> {
+        self.origin("update_record")?;
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
         #[cfg(feature = "client")]
@@ -65,6 +66,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::update_records`], of [`update_record`](Self::update_record) and of [`query`](Self::query).
     pub async fn update_records(&self, record_type: &str, query: &JsonQuery, patch: &Value) -> Result<u64> {
+        let origin = self.origin("update_records")?;
         let record_type = self.record_type(record_type)?;
         let plan = query.removal_plan(self, record_type, self.read_version(record_type)?)?;
         let new_value = |stored: Bytes| {
@@ -74,7 +76,7 @@ impl JsonRecords {
                 Ok(self.patched(record_type, &key, &stored, patch).await?.payload().clone())
             }) as _
         };
-        let update = Update { origin: &self.origin()?, record: record_type.stored_type(), new_value: &new_value };
+        let update = Update { origin: &origin, record: record_type.stored_type(), new_value: &new_value };
         update.run(plan, &record_type.newest()?.key).await
     }
 
@@ -94,7 +96,7 @@ impl JsonRecords {
             Ok(true)
         };
 
-        let origin = self.origin()?;
+        let origin = self.origin("write")?;
         let updated = Some(&(record_type.id, Bytes::from(key.clone())));
         let (receipt, has_existed) = match self.request {
             Some(id) => {

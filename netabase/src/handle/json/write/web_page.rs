@@ -22,7 +22,7 @@ impl JsonRecords {
 
     /// Stores records without merged fields in few commits. No session limits the writes to a copy.
     pub(super) async fn put_all_in_copy(&self, record: RecordId, checked: Vec<Result<Checked>>) -> Result<Receipt> {
-        let origin = self.origin()?;
+        let origin = self.origin("write")?;
         let writes = checked.into_iter().map(|checked| checked.map(|(key, value)| (key, value.len(), value)));
 
         // The future of `Self::put` has several kilobytes, and the memory of WebAssembly never shrinks.
@@ -42,7 +42,8 @@ impl JsonRecords {
     pub async fn get_with_token(&self, record_type: &str, key: &Value) -> Result<Option<RemovedRecord<Value>>> {
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
-        read_with_token(self.origin()?, record_type.stored_type(), key, |value| Ok(record_type.to_json(value))).await
+        read_with_token(self.origin("write")?, record_type.stored_type(), key, |value| Ok(record_type.to_json(value)))
+            .await
     }
 
     /// Like `restore_record`, for the result of `encoded_token`.

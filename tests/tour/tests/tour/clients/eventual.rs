@@ -85,7 +85,7 @@ async fn a_client_uses_both_kinds_of_records() -> netabase::Result<()> {
     assert!(db.update_record::<Draft>(1_000, |_| ()).await?.is_none());
     assert!(db.remove_record::<Draft>(1).await?.existed());
     assert!(!db.remove_record::<Draft>(1).await?.existed());
-    assert!(matches!(db.content_hash().await, Err(Error::NotAuthorized { .. })));
+    assert!(matches!(db.content_hash().await, Err(Error::InvalidCall { .. })));
 
     same_records(&cluster).await;
     assert_eq!(reader.count(Draft::all()).await?, 999);

@@ -191,11 +191,11 @@ async fn calls_after_a_change_of_the_token_are_those_of_the_new_user() -> Result
     cluster.delay_messages(SECOND / 1_000..SECOND / 20);
     cluster.reorder_messages(500);
     for _ in 0..10 {
-        db.set_token("2");
+        db.set_token("2")?;
         assert_eq!(db.query(Task::all()).await?, [task(2, 2)]);
-        db.set_token("3");
+        db.set_token("3")?;
         assert_denied(db.put_record(task(2, 2)).await);
-        db.set_token("1");
+        db.set_token("1")?;
         assert_eq!(db.get_record::<Task>(1).await?, Some(task(1, 1)));
     }
     cluster.shutdown().await
@@ -207,14 +207,14 @@ async fn a_watch_follows_a_new_user() -> Result<()> {
     let mut changes = db.watch(Task::all()).await?;
     assert!(timeout(14 * SECOND, changes.next()).await.is_err());
 
-    db.set_token("2");
+    db.set_token("2")?;
     assert_eq!(reported(&mut changes).await?, [None]);
     node.put_records([task(1, 1), task(2, 2)]).await?;
     assert_eq!(reported(&mut changes).await?, [Some(2)]);
 
     // No record is left whose visibility differs, but the reader still has one.
     node.remove_records(Task::all()).await?;
-    db.set_token("3");
+    db.set_token("3")?;
     assert_eq!(reported(&mut changes).await?, [None]);
     cluster.shutdown().await
 }
@@ -224,7 +224,7 @@ async fn a_watch_discards_the_unread_records_of_the_earlier_user() -> Result<()>
     node.put_records([task(1, 1), task(2, 2), task(3, 1)]).await?;
     let mut current = db.watch(Task::all()).with_current().await?;
     let mut changes = db.watch(Task::all()).from_round(1).await?;
-    db.set_token("2");
+    db.set_token("2")?;
     assert_eq!(reported(&mut current).await?, [None]);
     assert_eq!(reported(&mut changes).await?, [None, Some(2)]);
     cluster.shutdown().await
@@ -234,13 +234,13 @@ async fn a_renewed_token_does_not_disturb_a_watch() -> Result<()> {
     let (cluster, node, db) = started(3, rules()).await?;
     db.put_records([task(1, 1), task(2, 1)]).await?;
     let mut changes = db.watch(Task::all()).with_current().await?;
-    db.set_token("1 renewed");
+    db.set_token("1 renewed")?;
     assert_eq!(reported(&mut changes).await?, [Some(1), Some(2)]);
 
-    db.set_token("expired");
+    db.set_token("expired")?;
     node.put_record(task(3, 1)).await?;
     assert_eq!(reported(&mut changes).await?, []);
-    db.set_token("1 again");
+    db.set_token("1 again")?;
     assert_eq!(reported(&mut changes).await?, [Some(3)]);
     cluster.shutdown().await
 }

@@ -201,7 +201,7 @@ async fn a_client_needs_a_valid_token() -> netabase::Result<()> {
     assert!(db.get_record::<Task>(1).await?.is_some());
     "second".clone_into(&mut valid.lock().unwrap_or_else(PoisonError::into_inner));
     wait_until(|| async { matches!(db.get_record::<Task>(1).await, Err(Error::NotAuthorized { .. })) }).await;
-    db.set_token("second");
+    db.set_token("second")?;
     wait_until(|| async { db.get_record::<Task>(1).await.is_ok_and(|task| task.is_some()) }).await;
     db.shutdown().await?;
     cluster.shutdown().await

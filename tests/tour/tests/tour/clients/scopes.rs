@@ -111,12 +111,12 @@ fn a_scope_follows_the_rights_of_its_user() {
 #[test]
 fn an_expired_login_and_an_unsubscription_lose_no_write() {
     with_device(rules, async |cluster, _, db| {
-        db.set_token("expired");
+        db.set_token("expired")?;
         wait_until_blocked(&db, "team", "set_token").await;
         db.put_record(Note::of("team", 1, "kept")).await?;
         db.unsubscribe("team").await?;
         assert!(matches!(db.put_record(Note::of("team", 2, "")).await, Err(Error::InvalidCall { .. })));
-        db.set_token("user ada");
+        db.set_token("user ada")?;
         wait_until(async || db.count(Note::all()).await.is_ok_and(|count| count == 0)).await;
         assert_eq!(cluster.node(0).query(Note::all()).await?, [Note::of("team", 1, "kept")]);
         assert_eq!((db.scopes::<String>().await?, refused_notes(&db).await?), (vec![], vec![]));
@@ -359,7 +359,7 @@ fn synced_fails_while_the_disk_of_the_node_is_full() {
 fn a_refused_device_rests_until_it_has_a_new_token() {
     with_device(rules, async |cluster, _, db| {
         let minute = Duration::from_secs(60);
-        db.set_token("expired");
+        db.set_token("expired")?;
         tokio::time::sleep(2 * minute).await;
 
         let messages = Arc::new(AtomicU64::new(0));
@@ -369,7 +369,7 @@ fn a_refused_device_rests_until_it_has_a_new_token() {
         tokio::time::sleep(minute).await;
         assert!(messages.load(Ordering::Relaxed) <= 6, "{messages:?}");
 
-        db.set_token("user ada");
+        db.set_token("user ada")?;
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(cluster.node(0).count(Note::all()).await?, 1);
         Ok(())
