@@ -23,6 +23,12 @@ pub trait Engine: Send + Sync + Debug {
     /// Returns the rows as of the last write. The cost does not grow with their number.
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError>;
 
+    /// Returns the engine to which this one passes its rows. By default, the optional methods go to that engine. Those that read or
+    /// spill rows do not, since this one may store the rows in another form.
+    fn wrapped(&self) -> Option<&dyn Engine> {
+        None
+    }
+
     /// Returns the synced rows as the file has them, if the engine can bypass its cache. Drop them before the next write.
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         self.snapshot()
@@ -30,8 +36,8 @@ pub trait Engine: Send + Sync + Debug {
 
     /// For an engine with numbered files that never change: compares the last one below this number with its checksum, and returns its
     /// number. May run during a write.
-    fn check_file_below(&self, _number: u64) -> Result<Option<u64>, StoreError> {
-        Ok(None)
+    fn check_file_below(&self, number: u64) -> Result<Option<u64>, StoreError> {
+        self.wrapped().map_or(Ok(None), |engine| engine.check_file_below(number))
     }
 
     /// Writes all rows or none; `None` removes a row. With `sync`, these rows and those of all earlier writes are durable
@@ -40,7 +46,7 @@ pub trait Engine: Send + Sync + Debug {
 
     /// Returns the size of the rows that a copy writes to this engine at a time.
     fn step_bytes(&self) -> usize {
-        STEP_BYTES
+        self.wrapped().map_or(STEP_BYTES, Engine::step_bytes)
     }
 
     /// Whether [`spill`](Self::spill) is worth a call.
@@ -56,17 +62,17 @@ pub trait Engine: Send + Sync + Debug {
 
     /// Returns `None` if the engine does not count its rows.
     fn usage(&self) -> Option<Usage> {
-        None
+        self.wrapped()?.usage()
     }
 
     /// Makes a step of a compaction, if one is due. Returns whether another one should follow.
-    fn compact(&self, _urgency: Urgency) -> Result<bool, StoreError> {
-        Ok(false)
+    fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
+        self.wrapped().map_or(Ok(false), |engine| engine.compact(urgency))
     }
 
     /// Whether the engine needs a write even if there are no rows to write: only new snapshots release a replaced file.
     fn awaits_write(&self) -> bool {
-        false
+        self.wrapped().is_some_and(Engine::awaits_write)
     }
 }
 

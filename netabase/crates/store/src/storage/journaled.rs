@@ -23,7 +23,7 @@ use bytes::Bytes;
 use self::recent::RecentRows;
 use super::catch_panic::catch_panic;
 use super::changes::Floor;
-use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency, Usage};
+use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency};
 use super::journal::{Journal, JournalFile, JournalMark, JournalOwner, Ring};
 use super::layout;
 use crate::error::is_disk_full;
@@ -211,6 +211,10 @@ impl JournaledEngine {
 }
 
 impl Engine for JournaledEngine {
+    fn wrapped(&self) -> Option<&dyn Engine> {
+        Some(&*self.engine)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         match &*lock(&self.state) {
             State::Direct(_) => self.engine.snapshot(),
@@ -240,10 +244,6 @@ impl Engine for JournaledEngine {
         Ok(())
     }
 
-    fn usage(&self) -> Option<Usage> {
-        self.engine.usage()
-    }
-
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
         if urgency == Urgency::Erase || (urgency == Urgency::Quiet && self.hides_pruning()?) {
             let mut state = lock(&self.state);
@@ -257,10 +257,6 @@ impl Engine for JournaledEngine {
             *state = State::Direct(0);
         }
         self.engine.compact(urgency)
-    }
-
-    fn awaits_write(&self) -> bool {
-        self.engine.awaits_write()
     }
 }
 

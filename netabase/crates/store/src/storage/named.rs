@@ -84,6 +84,10 @@ impl NamedEngine {
 }
 
 impl Engine for NamedEngine {
+    fn wrapped(&self) -> Option<&dyn Engine> {
+        Some(self.engine())
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         let snapshot = self.engine().snapshot().map_err(|error| self.file.explain(error))?;
         Ok(Arc::new(NamedSnapshot { snapshot, file: Arc::clone(&self.file) }))

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::cursor::{BoxedCursor, RowCursor, rows_of};
-use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency, Usage};
+use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency};
 use super::layout;
 use super::patch::{Base, Patch};
 use crate::schema::codec;
@@ -120,6 +120,10 @@ impl PatchedEngine {
 }
 
 impl Engine for PatchedEngine {
+    fn wrapped(&self) -> Option<&dyn Engine> {
+        Some(&*self.engine)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         Ok(Arc::new(PatchedSnapshot(self.engine.snapshot()?)))
     }
@@ -139,10 +143,6 @@ impl Engine for PatchedEngine {
         Ok(Arc::new(PatchedSnapshot(self.engine.uncached_snapshot()?)))
     }
 
-    fn usage(&self) -> Option<Usage> {
-        self.engine.usage()
-    }
-
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
         let mut bases = lock(&self.bases);
         if urgency == Urgency::Erase {
@@ -158,10 +158,6 @@ impl Engine for PatchedEngine {
         let has_next_step = self.engine.compact(Urgency::Erase)?;
         bases.erased_until = None;
         Ok(has_next_step)
-    }
-
-    fn awaits_write(&self) -> bool {
-        self.engine.awaits_write()
     }
 }
 

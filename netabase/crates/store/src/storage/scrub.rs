@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency, Usage};
+use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency};
 use super::redb::row_bytes;
 use super::sum::Sum;
 use crate::sync::lock;
@@ -133,6 +133,10 @@ impl Pass {
 }
 
 impl Engine for ScrubbedEngine {
+    fn wrapped(&self) -> Option<&dyn Engine> {
+        Some(&*self.engine)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         self.engine.snapshot()
     }
@@ -159,10 +163,6 @@ impl Engine for ScrubbedEngine {
         self.engine.spill(rows)
     }
 
-    fn usage(&self) -> Option<Usage> {
-        self.engine.usage()
-    }
-
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
         // A copy would give the damaged rows valid checksums of their pages.
         if self.has_found_damage() {
@@ -170,9 +170,5 @@ impl Engine for ScrubbedEngine {
         }
         let _turn = lock(&self.pass);
         self.engine.compact(urgency)
-    }
-
-    fn awaits_write(&self) -> bool {
-        self.engine.awaits_write()
     }
 }

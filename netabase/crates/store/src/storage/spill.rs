@@ -30,7 +30,7 @@ use self::early::EarlySnapshot;
 use super::change::ChangePosition;
 use super::changes::{self, Floor};
 use super::cursor::{BoxedCursor, cursor_of};
-use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency, Usage, is_empty_range};
+use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency, is_empty_range};
 use super::layout;
 use crate::schema::codec;
 use crate::sync::lock;
@@ -171,6 +171,10 @@ fn cut_first_chunk(chunks: &dyn Engine, floor: Floor) -> Result<(), StoreError> 
 }
 
 impl Engine for SpillingEngine {
+    fn wrapped(&self) -> Option<&dyn Engine> {
+        Some(&*self.engine)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         if let Some(early) = lock(&self.early).clone() {
             return Ok(early);
@@ -214,18 +218,10 @@ impl Engine for SpillingEngine {
     }
 
     /// Lacks the spilled rows.
-    fn check_file_below(&self, number: u64) -> Result<Option<u64>, StoreError> {
-        self.engine.check_file_below(number)
-    }
-
     fn uncached_snapshot(&self) -> Result<Arc<dyn Snapshot>, StoreError> {
         // Opening the file may write to the engine, which must not happen during this snapshot.
         self.open_file()?;
         self.engine.uncached_snapshot()
-    }
-
-    fn usage(&self) -> Option<Usage> {
-        self.engine.usage()
     }
 
     fn compact(&self, urgency: Urgency) -> Result<bool, StoreError> {
