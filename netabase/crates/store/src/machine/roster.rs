@@ -12,15 +12,16 @@
 //! - A voter votes with the vote log that it had announced before the seal. So a node that lost its vote log or its
 //!   data directory has no vote in an epoch in which it may have voted before (D9, D14).
 
+mod ord_map;
 mod room;
 mod rows;
-mod shared_map;
 
 use std::collections::BTreeSet;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use self::shared_map::SharedMap;
+use self::ord_map::differing_keys;
 use super::prepare::Programs;
 use super::sessions::LogPosition;
 use crate::collections::SortedMap;
@@ -85,10 +86,13 @@ pub struct Roster {
     pub voters: Vec<Voter>,
     /// The voter that campaigns first. `None` in the first epoch.
     pub first: Option<MemberId>,
-    members: SharedMap<MemberId, MemberInfo>,
-    invites: SharedMap<InviteHash, IssuedInvite>,
+    #[serde(with = "ord_map")]
+    members: OrdMap<MemberId, MemberInfo>,
+    #[serde(with = "ord_map")]
+    invites: OrdMap<InviteHash, IssuedInvite>,
     /// Removed members, with the log position of their removal.
-    departed: SharedMap<MemberId, LogPosition>,
+    #[serde(with = "ord_map")]
+    departed: OrdMap<MemberId, LogPosition>,
     /// The record types and versions with which the cluster was founded.
     founded: SortedMap<RecordId, u8>,
     #[serde(skip)]
@@ -105,7 +109,8 @@ pub struct Roster {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct FourthLevel {
     /// The clients that have stored their keys, with their users.
-    lasting: SharedMap<MemberId, Option<UserTag>>,
+    #[serde(with = "ord_map")]
+    lasting: OrdMap<MemberId, Option<UserTag>>,
     recall_secrets: SortedMap<MemberId, [u8; 32]>,
 }
 
@@ -116,7 +121,7 @@ impl Roster {
         let (role, reads) = (MemberRole::Voter, &founded);
         let founder =
             || MemberInfo { role, addresses: Vec::new(), vote_log: None, reads: reads.clone(), admitted: beginning };
-        let members: SharedMap<MemberId, MemberInfo> = voters.into_iter().map(|voter| (voter, founder())).collect();
+        let members: OrdMap<MemberId, MemberInfo> = voters.into_iter().map(|voter| (voter, founder())).collect();
         let voters = members.keys().map(|id| Voter { id: id.clone(), vote_log: None }).collect();
         Roster { voters, members, founded, ..Roster::default() }.with_list_of_nodes()
     }
@@ -154,11 +159,11 @@ impl Roster {
 
     /// Returns the members that were added, changed or dropped since an earlier roster.
     pub fn changed_members<'a>(&'a self, earlier: &'a Roster) -> Vec<&'a MemberId> {
-        self.members.differing_keys(&earlier.members)
+        differing_keys(&self.members, &earlier.members)
     }
 
     pub fn changed_invites<'a>(&'a self, earlier: &'a Roster) -> Vec<&'a InviteHash> {
-        self.invites.differing_keys(&earlier.invites)
+        differing_keys(&self.invites, &earlier.invites)
     }
 
     pub fn member(&self, member: &MemberId) -> Option<&MemberInfo> {
@@ -451,7 +456,7 @@ impl Programs for Roster {
 }
 
 /// Removes the value with the earliest time or log position. Values without one are kept.
-fn drop_oldest<K: Clone + Ord, V: Clone, T: Ord>(entries: &mut SharedMap<K, V>, time: impl Fn(&V) -> Option<T>) {
+fn drop_oldest<K: Clone + Ord, V: Clone, T: Ord>(entries: &mut OrdMap<K, V>, time: impl Fn(&V) -> Option<T>) {
     let oldest = entries.iter().filter_map(|(key, value)| Some((time(value)?, key))).min().map(|(_, key)| key.clone());
     if let Some(oldest) = oldest {
         entries.remove(&oldest);

@@ -4,10 +4,12 @@
 //! *split*, and stays so: each entry of its four long lists has its own row, and these lists are empty in the main row.
 
 use bytes::Bytes;
+use imbl::OrdMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{FourthLevel, Roster, SharedMap};
+use super::ord_map::differing_keys;
+use super::{FourthLevel, Roster};
 use crate::Error;
 use crate::level::Level;
 use crate::schema::codec;
@@ -70,10 +72,10 @@ impl Roster {
 
     fn without_long_lists(&self) -> Roster {
         let mut rest = self.clone();
-        rest.members = SharedMap::default();
-        rest.invites = SharedMap::default();
-        rest.departed = SharedMap::default();
-        rest.fourth_level.lasting = SharedMap::default();
+        rest.members = OrdMap::default();
+        rest.invites = OrdMap::default();
+        rest.departed = OrdMap::default();
+        rest.fourth_level.lasting = OrdMap::default();
         rest
     }
 
@@ -87,7 +89,7 @@ impl Roster {
     }
 }
 
-fn load_list<K, V>(rows: &dyn Rows, list: RosterList, entries: &mut SharedMap<K, V>) -> Result<(), Error>
+fn load_list<K, V>(rows: &dyn Rows, list: RosterList, entries: &mut OrdMap<K, V>) -> Result<(), Error>
 where
     K: Clone + Ord + DeserializeOwned,
     V: Clone + DeserializeOwned,
@@ -103,11 +105,11 @@ where
 fn store_list<K: Clone + Ord + Serialize, V: Clone + PartialEq + Serialize>(
     rows: &dyn Rows,
     list: RosterList,
-    stored: &SharedMap<K, V>,
-    entries: &SharedMap<K, V>,
+    stored: &OrdMap<K, V>,
+    entries: &OrdMap<K, V>,
     changes: &mut WriteSet,
 ) -> Result<(), Error> {
-    for key in entries.differing_keys(stored) {
+    for key in differing_keys(entries, stored) {
         let row_key = list.row_key(&encode(key)?);
         let before = rows.get(&row_key)?;
         changes.replace(row_key, before.as_deref(), entries.get(key).map(encode).transpose()?);
