@@ -64,10 +64,10 @@ async fn ready(State(inspector): State<Inspector>) -> (StatusCode, String) {
     if let Some(stalls) = stalls(&inspector) {
         return unavailable(&stalls);
     }
-    if inspector.backend.as_member().is_some_and(|node| !node.first_sync.is_complete()) {
+    if inspector.backend.as_member().is_some_and(|node| !node.first_sync().is_complete()) {
         return unavailable(&format!("{FIRST_SYNC_PENDING}\n"));
     }
-    if inspector.backend.as_member().is_some_and(|node| node.awaits_vote()) {
+    if inspector.backend.as_member().is_some_and(|node| node.readiness().awaits_vote()) {
         return unavailable("this node does not vote yet\n");
     }
 
@@ -93,7 +93,7 @@ fn stalls(inspector: &Inspector) -> Option<String> {
         StallCause::NoMajority | StallCause::NoLeader => false,
         // It still reads, and under a load all voters may have this. Callers then have no better node.
         StallCause::SlowStore if voters.iter().all(|voter| stalls.iter().any(|stall| stall.node == *voter)) => false,
-        _ => stall.node == node.peer_id,
+        _ => stall.node == node.peer_id(),
     };
 
     let line = |stall: &Stall| format!("node {} {}\n", short_id(stall.node), stall.cause);
@@ -101,7 +101,7 @@ fn stalls(inspector: &Inspector) -> Option<String> {
 }
 
 fn longest_round_trip(inspector: &Inspector) -> Duration {
-    let of_node = inspector.backend.as_member().map(|node| node.network.round_trips());
+    let of_node = inspector.backend.as_member().map(|node| node.network().round_trips());
     let of_client = || inspector.backend.as_client().map(|client| client.shared.network().round_trips());
     of_node.or_else(of_client).into_iter().flatten().map(|(_, round_trip)| round_trip).max().unwrap_or_default()
 }

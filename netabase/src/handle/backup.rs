@@ -122,7 +122,7 @@ impl<S: Schema> Netabase<S> {
         let (origin, member) = (self.origin.clone(), self.origin.node("backup").ok());
         let parts = match &member {
             Some(member) => {
-                member.first_sync.wait_briefly().await?;
+                member.first_sync().wait_briefly().await?;
                 member.backup_parts()?
             }
             None => origin.as_private_node().ok_or(Error::ShutDown)?.backup_parts()?,

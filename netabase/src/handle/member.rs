@@ -45,8 +45,8 @@ impl<S: Schema> Netabase<S> {
     /// Otherwise as for [`put_record`](Self::put_record). If the invite may have been created, create another one.
     pub async fn invite(&self, role: Role) -> Result<Invite> {
         let node = self.origin.node("invite")?;
-        node.check_reachable()?;
-        node.invite(role).await
+        node.membership().check_reachable()?;
+        node.membership().invite(role).await
     }
 
     /// Creates an invite for any number of clients without state: short-lived jobs, containers, web pages.
@@ -74,8 +74,8 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] if the role is that of a node, and otherwise as for [`invite`](Self::invite).
     pub async fn shared_invite(&self, role: Role, valid_for: Duration) -> Result<Invite> {
         let node = self.origin.node("shared_invite")?;
-        node.check_reachable()?;
-        node.shared_invite(role, valid_for).await
+        node.membership().check_reachable()?;
+        node.membership().shared_invite(role, valid_for).await
     }
 
     /// Returns why this member of a cluster has stopped by itself: [`Error::Storage`], [`Error::Removed`],
@@ -110,7 +110,7 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] on a client, and otherwise as for [`put_record`](Self::put_record). Revoking an invite
     /// again does no harm.
     pub async fn revoke(&self, invite: &Invite) -> Result<()> {
-        self.origin.node("revoke")?.revoke(invite.hash()?).await
+        self.origin.node("revoke")?.membership().revoke(invite.hash()?).await
     }
 
     /// Removes a node or a client from the cluster.
@@ -154,7 +154,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// Otherwise as for [`put_record`](Self::put_record).
     pub async fn remove_member(&self, member: PeerId) -> Result<()> {
-        self.origin.node("remove_member")?.remove_member(member).await
+        self.origin.node("remove_member")?.membership().remove_member(member).await
     }
 
     /// Makes this voter the leader, for example the one that is closest to most writers. Returns when it leads.
@@ -181,6 +181,6 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::Timeout`] if it does not lead in time. The cluster continues with the old leader, or elects another one.
     /// - [`Error::NoQuorum`] if there is no leader, and [`Error::InvalidCall`] on a client.
     pub async fn move_leader(&self, to: PeerId) -> Result<()> {
-        self.origin.node("move_leader")?.move_leader(to).await
+        self.origin.node("move_leader")?.membership().move_leader(to).await
     }
 }

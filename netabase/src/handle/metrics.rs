@@ -92,10 +92,10 @@ impl Collector for NodeMetrics {
         out.gauge("up", "Whether the node runs.", node.is_some())?;
         let Some(node) = node else { return Ok(()) };
         let (Ok((replica, eventual)), Ok(volume)) = (node.status_sources(), node.volume()) else { return Ok(()) };
-        let (status, reads) = (node.local_status(), node.reads.timings());
+        let (status, reads) = (node.local_status(), node.reads().timings());
 
-        out.histogram("write_seconds", "Writes and transactions through this node.", &node.submitter.writes)?;
-        let failed_writes = node.submitter.failed_writes.load(Ordering::Relaxed);
+        out.histogram("write_seconds", "Writes and transactions through this node.", &node.submitter().writes)?;
+        let failed_writes = node.submitter().failed_writes.load(Ordering::Relaxed);
         out.counter("failed_writes", "Writes that were refused or got no outcome.", failed_writes)?;
         if let Some(eventual) = eventual {
             out.histogram("eventual_write_seconds", "Writes that need no agreement.", &eventual.records.writes)?;
@@ -131,12 +131,12 @@ impl Collector for NodeMetrics {
         out.gauge(
             "damage_reports",
             "The kinds of damage that the node has found in its files.",
-            node.damage.to_vec().len() as u64,
+            node.damage().len() as u64,
         )?;
         if let Some(bytes) = volume.free_bytes() {
             out.gauge("disk_free_bytes", "The free space on the disk.", bytes)?;
         }
-        if let Some(backups) = node.backups.status() {
+        if let Some(backups) = node.backups().status() {
             out.gauge(
                 "backup_failed",
                 "Whether a scheduled backup has failed or is overdue.",
@@ -150,10 +150,10 @@ impl Collector for NodeMetrics {
                 out.gauge("backup_lag_seconds", help, continuous.lag.as_secs())?;
             }
         }
-        out.memory(&MemoryStatus::of(&node.submitter.memory))?;
+        out.memory(&MemoryStatus::of(&node.submitter().memory))?;
         out.history_age(&node)?;
         out.stuck_records(&node)?;
-        out.refusals(node.network.refusals().all())
+        out.refusals(node.network().refusals().all())
     }
 }
 
@@ -212,7 +212,7 @@ impl Scrape<'_> {
     fn round_trips(&mut self, node: &Node) -> fmt::Result {
         let help = "The round trip to each connected node.";
         let mut metric = self.0.encode_descriptor("round_trip_seconds", help, None, MetricType::Gauge)?;
-        for (peer, round_trip) in node.network.round_trips() {
+        for (peer, round_trip) in node.network().round_trips() {
             metric.encode_family(&[("peer", peer.to_string())])?.encode_gauge(&round_trip.as_secs_f64())?;
         }
         Ok(())
@@ -235,7 +235,7 @@ impl Scrape<'_> {
         let Ok(stuck) = node.stuck() else { return Ok(()) };
         let help = "Records that cannot be converted to the next version of their type.";
         let mut metric = self.0.encode_descriptor("stuck_records", help, None, MetricType::Gauge)?;
-        for (_, vtable) in node.catalog.records() {
+        for (_, vtable) in node.program().catalog.records() {
             let records = stuck.iter().find(|stuck| stuck.name == vtable.name).map_or(0, |stuck| stuck.records);
             metric
                 .encode_family(&[("record", vtable.name)])?

@@ -17,7 +17,7 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`].
     pub fn upgrade_plan(&self) -> Answer<Vec<PlannedChange>> {
         let node = self.origin.node("upgrade_plan");
-        Answer::pending(async move { node?.planned_changes().await })
+        Answer::pending(async move { node?.upgrades().planned_changes().await })
     }
 
     /// Checks that every record fits the schema of this program, rehearses the migration steps, and changes no record. It also names a stuck record of an earlier upgrade.
@@ -81,7 +81,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`].
     pub fn check_upgrade(&self) -> Answer<()> {
         let node = self.origin.node("check_upgrade");
-        Answer::pending(async move { node?.upgrade(false).await })
+        Answer::pending(async move { node?.upgrades().upgrade(false).await })
     }
 
     /// Ends a [trial](crate::Tuning::upgrade_trial), and returns when the new schema is in use. The old program cannot return
@@ -163,7 +163,7 @@ impl<S: Schema> Netabase<S> {
     /// As for [`check_upgrade`](Self::check_upgrade). After [`Error::NoQuorum`] or [`Error::Timeout`], the upgrade may still finish.
     pub fn finish_upgrade(&self) -> Answer<()> {
         let node = self.origin.node("finish_upgrade");
-        Answer::pending(async move { node?.upgrade(true).await })
+        Answer::pending(async move { node?.upgrades().upgrade(true).await })
     }
 
     /// Returns when all [migration steps](crate::Start::migrations) of this program are done, and local reads return their writes.
@@ -177,7 +177,7 @@ impl<S: Schema> Netabase<S> {
     /// - [`Error::InvalidCall`] on a client, and [`Error::NoQuorum`] or [`Error::Timeout`] if no new attempt can be made.
     pub fn wait_for_migrations(&self) -> Answer<()> {
         let node = self.origin.node("wait_for_migrations");
-        Answer::pending(async move { node?.wait_for_migrations().await })
+        Answer::pending(async move { node?.upgrades().wait_for_migrations().await })
     }
 
     /// Erases all values that were removed or replaced so far from the files of every node, and returns when that is done.

@@ -13,19 +13,19 @@ use crate::network::{ClusterId, Network};
 
 impl NodeRecords for Node {
     fn network_id(&self) -> ClusterId {
-        self.cluster
+        self.cluster()
     }
 
     fn first_archive_id(&self) -> Result<ClusterId> {
-        Ok(self.cluster)
+        Ok(self.cluster())
     }
 
     fn left_cluster(&self) -> Option<ClusterId> {
-        ClusterId::parse(&self.recovery.as_ref()?.left)
+        ClusterId::parse(&self.recovery()?.left)
     }
 
     fn network(&self) -> &Network {
-        &self.network
+        Node::network(self)
     }
 
     fn exchanged(&self) -> Result<Option<ExchangedRecords>> {
@@ -37,8 +37,8 @@ impl NodeRecords for Node {
     }
 
     fn confirm_current(&self) -> BoxFuture<'static, Result<()>> {
-        let first_sync = self.first_sync.clone();
-        let reads = self.reads.clone();
+        let first_sync = self.first_sync().clone();
+        let reads = self.reads().clone();
         Box::pin(async move {
             first_sync.wait_briefly().await?;
             reads.wait().await.unwrap_or(Err(Error::ShutDown))
@@ -48,7 +48,7 @@ impl NodeRecords for Node {
     fn backup_parts(&self) -> Result<BackupParts<BackupSource>> {
         self.failure().map_or(Ok(()), Err)?;
         // The sessions in a view are outdated, but a backup leaves them out.
-        let replicated = Some((self.cluster, self.view()?.archive_source()));
+        let replicated = Some((self.cluster(), self.view()?.archive_source()));
         let eventual = self.eventual()?.map(|exchanged| (exchanged.records.copy(), exchanged.records.durable_state()));
         Ok(BackupParts { replicated, eventual }.limited_by(self.volume()?))
     }

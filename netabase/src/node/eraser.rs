@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::Node;
 use super::damage::SAVE_RECORDS;
-use super::thread::Node;
 use super::upkeep::compact;
 use super::volume::{SnapshotFile, Volume};
 use crate::cluster::{Round, Submitter};
@@ -141,35 +141,33 @@ fn last_erasure(replica: &Replica) -> Result<Erasure> {
     Erasure::load(&views.view())
 }
 
-impl Node {
-    pub(crate) async fn forget_history(&self) -> Result<()> {
-        let invalid = |reason| Err(Error::InvalidCall { call: "forget_history", reason });
-        Arc::clone(&self.submitter).submit(Action::Erasure(Arc::new(ErasureStep::Begin))).await?;
+pub(super) async fn forget_history(node: &Node, failure: &ErasureFailure) -> Result<()> {
+    let invalid = |reason| Err(Error::InvalidCall { call: "forget_history", reason });
+    node.submit(Action::Erasure(Arc::new(ErasureStep::Begin))).await?;
 
-        *lock(&self.erasure_failure) = None;
-        let deadline = time::now() + CALL_TIMEOUT;
-        loop {
-            time::sleep(POLL_INTERVAL).await;
-            let erasure = last_erasure(&*self.replica()?)?;
-            let pending = self.nodes_among(&erasure.pending)?;
-            if let Some(cause) = lock(&self.erasure_failure).clone() {
-                return invalid(format!("node {} cannot erase its history, and keeps trying: {cause}", self.peer_id));
-            }
+    *lock(failure) = None;
+    let deadline = time::now() + CALL_TIMEOUT;
+    loop {
+        time::sleep(POLL_INTERVAL).await;
+        let erasure = last_erasure(&*node.replica()?)?;
+        let pending = nodes_among(node, &erasure.pending)?;
+        if let Some(cause) = lock(failure).clone() {
+            return invalid(format!("node {} cannot erase its history, and keeps trying: {cause}", node.peer_id()));
+        }
 
-            let is_running = |node: &_| *node == self.peer_id || self.network.is_connected(*node);
-            if time::now() >= deadline || !pending.iter().any(is_running) {
-                let Some(reason) = remains(&pending, &self.nodes_among(&erasure.incomplete)?) else { return Ok(()) };
-                return invalid(reason);
-            }
+        let is_running = |peer: &_| *peer == node.peer_id() || node.network().is_connected(*peer);
+        if time::now() >= deadline || !pending.iter().any(is_running) {
+            let Some(reason) = remains(&pending, &nodes_among(node, &erasure.incomplete)?) else { return Ok(()) };
+            return invalid(reason);
         }
     }
+}
 
-    /// Returns those of these members that are still nodes of the cluster.
-    fn nodes_among(&self, members: &[MemberId]) -> Result<Vec<PeerId>> {
-        let mut nodes = self.replica()?.list();
-        nodes.retain(|node| members.contains(&member_id(node)));
-        Ok(nodes)
-    }
+/// Returns those of these members that are still nodes of the cluster.
+fn nodes_among(node: &Node, members: &[MemberId]) -> Result<Vec<PeerId>> {
+    let mut nodes = node.replica()?.list();
+    nodes.retain(|node| members.contains(&member_id(node)));
+    Ok(nodes)
 }
 
 /// Describes where removed values remain. `None` if all nodes have erased them.

@@ -35,7 +35,7 @@ use crate::schema::{Fingerprint, RecordId, codec};
 mod publisher;
 
 #[cfg(feature = "dht")]
-pub(super) use self::publisher::agree_on_publisher;
+pub(super) use self::publisher::{ClusterPublisher, agree_on_publisher};
 
 /// The name that the reserve file had. It has 32 MiB.
 const RESERVE_FILE: &str = "ballast";

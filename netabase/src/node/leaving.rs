@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use libp2p::PeerId;
 
+use super::Node;
 use super::first_sync::{ASK_INTERVAL, Answer, POLL_INTERVAL, ask};
-use super::thread::Node;
 use crate::cluster::rpc::ask_once;
 use crate::cluster::tool_message::PauseWrites;
 use crate::consensus::LeaderRequest;
@@ -27,23 +27,28 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_SECONDS: u8 = 10;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Node {
+#[derive(Clone, Copy)]
+pub(super) struct Leaving<'n> {
+    pub(super) node: &'n Node,
+}
+
+impl Leaving<'_> {
     /// Removes a member once another node has its records. Fails if they are still under way.
-    pub(super) async fn remove_keeping_records(&self, member: PeerId) -> Result<()> {
-        let mut others = self.replica()?.list();
-        if self.eventual()?.is_none() || !others.contains(&member) {
-            return self.remove_and_wait(member).await;
+    pub(super) async fn remove_keeping_records(self, member: PeerId) -> Result<()> {
+        let mut others = self.node.replica()?.list();
+        if self.node.eventual()?.is_none() || !others.contains(&member) {
+            return self.node.membership().remove_and_wait(member).await;
         }
         others.retain(|node| *node != member);
 
         self.wait_for_other_source(member, &others).await?;
-        self.ask_leader(LeaderRequest::CheckLeave(member)).await?;
+        self.node.membership().ask_leader(LeaderRequest::CheckLeave(member)).await?;
 
         let id = u64::from_be_bytes(entropy::bytes());
         let remove = async {
             self.pause_writes_of(member, id, PAUSE_SECONDS).await;
             self.wait_for_last_writes(member, &others).await?;
-            self.remove_and_wait(member).await
+            self.node.membership().remove_and_wait(member).await
         };
         let renew = async {
             loop {
@@ -64,18 +69,18 @@ impl Node {
     }
 
     /// Ignores failures, since a broken member must be removable.
-    async fn pause_writes_of(&self, member: PeerId, id: u64, seconds: u8) {
-        if member == self.peer_id {
-            let Ok(Some(eventual)) = self.eventual() else { return };
+    async fn pause_writes_of(self, member: PeerId, id: u64, seconds: u8) {
+        if member == self.node.peer_id() {
+            let Ok(Some(eventual)) = self.node.eventual() else { return };
             let pause = eventual.records.pause_writes(id, Duration::from_secs(seconds.into()));
             let _ = time::timeout(SILENCE_MAX, pause).await;
-        } else if self.network.is_connected(member) {
-            ask_once(&self.network, member, PauseWrites { id, seconds }, SILENCE_MAX).await;
+        } else if self.node.network().is_connected(member) {
+            ask_once(self.node.network(), member, PauseWrites { id, seconds }, SILENCE_MAX).await;
         }
     }
 
     /// Fails if this member is the only running node whose first sync is complete.
-    async fn wait_for_other_source(&self, member: PeerId, others: &[PeerId]) -> Result<()> {
+    async fn wait_for_other_source(self, member: PeerId, others: &[PeerId]) -> Result<()> {
         let began = Instant::now();
         loop {
             let asks: Vec<_> = others.iter().map(|node| self.first_sync_of(*node)).collect();
@@ -93,18 +98,18 @@ impl Node {
         }
     }
 
-    async fn first_sync_of(&self, node: PeerId) -> Answer {
-        if node != self.peer_id {
-            return ask(&self.network, node).await;
+    async fn first_sync_of(self, node: PeerId) -> Answer {
+        if node != self.node.peer_id() {
+            return ask(self.node.network(), node).await;
         }
-        if self.first_sync.is_complete() { Answer::Complete } else { Answer::Pending }
+        if self.node.first_sync().is_complete() { Answer::Complete } else { Answer::Pending }
     }
 
-    async fn wait_for_last_writes(&self, member: PeerId, others: &[PeerId]) -> Result<()> {
-        let Some(eventual) = self.eventual()? else { return Ok(()) };
+    async fn wait_for_last_writes(self, member: PeerId, others: &[PeerId]) -> Result<()> {
+        let Some(eventual) = self.node.eventual()? else { return Ok(()) };
         let began = Instant::now();
         let own_writes = eventual.writes()?;
-        let removes_itself = member == self.peer_id;
+        let removes_itself = member == self.node.peer_id();
         let partners = if removes_itself { others } else { std::slice::from_ref(&member) };
 
         let is_done = |partner: &PeerId| match removes_itself {
@@ -112,8 +117,9 @@ impl Node {
             false => eventual.fetched_at(*partner) >= Some(began),
         };
         let is_working = |partner: &PeerId| {
-            let is_silent = began.elapsed() >= SILENCE_MAX && !self.network.has_moved_within(*partner, SILENCE_MAX);
-            self.network.is_connected(*partner) && !is_silent
+            let is_silent =
+                began.elapsed() >= SILENCE_MAX && !self.node.network().has_moved_within(*partner, SILENCE_MAX);
+            self.node.network().is_connected(*partner) && !is_silent
         };
         while !partners.iter().any(is_done) && partners.iter().any(is_working) {
             if began.elapsed() >= TRANSFER_WAIT {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 
+use super::Node;
 use super::Volume;
-use super::thread::Node;
 use super::volume::SnapshotFile;
 use crate::backup::{NodeRecords as _, has_room_for_copy, must_choose};
 use crate::client_server::{ManagedNode, Spool, WriteBackup};
@@ -29,7 +29,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 impl Node {
     pub(crate) fn stuck(&self) -> Result<Vec<StuckRecords>> {
         let eventual = self.eventual()?.map(|exchanged| exchanged.records.view());
-        stuck_in(&self.catalog, &self.replica()?.versions(), eventual.as_ref())
+        stuck_in(&self.program().catalog, &self.replica()?.versions(), eventual.as_ref())
     }
 }
 
@@ -38,10 +38,10 @@ impl ManagedNode for Node {
     fn health(&self) -> Result<Health> {
         let (replica, volume, status) = (self.replica()?, self.volume()?, self.local_status());
         let (log, free_bytes) = (replica.log(), volume.free_bytes());
-        let is_silent = |peer| self.network.silent_since(peer).is_some_and(|since| time::now() > since + SILENCE_MAX);
+        let is_silent = |peer| self.network().silent_since(peer).is_some_and(|since| time::now() > since + SILENCE_MAX);
         let peer = |peer| PeerHealth {
             peer,
-            is_connected: self.network.is_connected(peer) && !is_silent(peer),
+            is_connected: self.network().is_connected(peer) && !is_silent(peer),
             // Without the incarnation, which is a secret of the nodes.
             seen: log.durable(|log| log.seen(&peer)).map(|seen| (seen.start, seen.durable)),
         };
@@ -55,18 +55,18 @@ impl ManagedNode for Node {
             votes: status.votes,
             applied: replica.applied(),
             differs: status.differs.or_else(|| self.damaged_rows().map(|_| replica.applied())),
-            is_disk_full: status.full || self.submitter.space_error().is_some(),
+            is_disk_full: status.full || self.submitter().space_error().is_some(),
             free_bytes,
             store_bytes,
             log_bytes,
-            schema: self.catalog.summary(),
-            peers: replica.list().into_iter().filter(|peer| *peer != self.peer_id).map(peer).collect(),
-            connections: self.network.connections(),
-            round_trips: self.network.round_trips(),
+            schema: self.program().catalog.summary(),
+            peers: replica.list().into_iter().filter(|peer| *peer != self.peer_id()).map(peer).collect(),
+            connections: self.network().connections(),
+            round_trips: self.network().round_trips(),
             stalls: status.stalls.to_vec(),
             stuck: self.stuck().map_err(Into::into),
             lost_files: lost_files.iter().map(|name| name.display().to_string()).collect(),
-            backups: self.backups.status(),
+            backups: self.backups().status(),
         })
     }
 
@@ -74,34 +74,34 @@ impl ManagedNode for Node {
         let (replica, eventual) = self.status_sources().ok()?;
         let store = replica.machine().scrubbed().upgrade()?;
         let is_damaged = store.has_found_damage() || eventual.is_some_and(|exchanged| exchanged.records.is_damaged());
-        self.damage.to_vec().pop().filter(|_| is_damaged)
+        self.damage().pop().filter(|_| is_damaged)
     }
 
     fn invite(&self, role: Role, shared_for: Option<Duration>) -> LocalBoxFuture<'_, Result<Invite>> {
         match shared_for {
-            None => Box::pin(self.invite(role)),
-            Some(lasts) => Box::pin(self.shared_invite(role, lasts)),
+            None => Box::pin(self.membership().invite(role)),
+            Some(lasts) => Box::pin(self.membership().shared_invite(role, lasts)),
         }
     }
 
     fn revoke(&self, invite: InviteHash) -> LocalBoxFuture<'_, Result<()>> {
-        Box::pin(self.revoke(invite))
+        Box::pin(self.membership().revoke(invite))
     }
 
     fn remove_member(&self, member: PeerId) -> LocalBoxFuture<'_, Result<()>> {
-        Box::pin(self.remove_member(member))
+        Box::pin(self.membership().remove_member(member))
     }
 
     fn move_leader(&self, to: PeerId) -> LocalBoxFuture<'_, Result<()>> {
-        Box::pin(self.move_leader(to))
+        Box::pin(self.membership().move_leader(to))
     }
 
     fn upgrade(&self, finishes: bool) -> LocalBoxFuture<'_, Result<()>> {
-        Box::pin(self.upgrade(finishes))
+        Box::pin(self.upgrades().upgrade(finishes))
     }
 
     fn planned_changes(&self) -> LocalBoxFuture<'_, Result<Vec<PlannedChange>>> {
-        Box::pin(self.planned_changes())
+        Box::pin(self.upgrades().planned_changes())
     }
 
     fn forget_history(&self) -> LocalBoxFuture<'_, Result<()>> {

@@ -4,20 +4,20 @@
 //! - An invite is in the log, and applied here, before it is returned.
 //! - When `remove_member` returns, the removed voter is no longer needed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
 use libp2p::{Multiaddr, PeerId};
-use tokio::sync::oneshot;
 
-use super::thread::Node;
+use super::Node;
+use super::leaving::Leaving;
+use super::thread::NodeThread;
 use crate::cluster::{Invite, Role};
 use crate::command::{Action, InviteHash, MemberRole, MembershipChange, MembershipRefusal};
-use crate::consensus::{Control, LeaderRequest, Replica, member_id, peer_of};
+use crate::consensus::{Addresses, LeaderRequest, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
-use crate::tasks;
+use crate::network::Identity;
 use crate::tasks::time;
 
 /// How long objections of the leader are ignored: a new leader may object only because some members have not answered
@@ -26,33 +26,41 @@ const OBJECTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The interval at which the leader is asked.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-impl Node {
-    pub(crate) async fn invite(&self, role: Role) -> Result<Invite> {
+#[derive(Clone, Copy)]
+pub(crate) struct Membership<'n> {
+    pub(super) node: &'n Node,
+    pub(super) identity: &'n Identity,
+    pub(super) addresses: &'n Addresses,
+    pub(super) thread: &'n NodeThread,
+}
+
+impl Membership<'_> {
+    pub(crate) async fn invite(self, role: Role) -> Result<Invite> {
         let invite = self.issue(role, Invite::LASTS)?;
         let expires_at_ms = invite.expires_at_ms();
         self.change(MembershipChange::Invite { hash: invite.hash()?, role: role.into(), expires_at_ms }).await?;
         Ok(invite)
     }
 
-    pub(crate) async fn shared_invite(&self, role: Role, lasts: Duration) -> Result<Invite> {
+    pub(crate) async fn shared_invite(self, role: Role, lasts: Duration) -> Result<Invite> {
         if MemberRole::from(role).is_node() {
             let reason = format!("each {role} needs its own invite: use `invite`");
             return Err(Error::InvalidCall { call: "shared_invite", reason });
         }
-        let first_to_expire = self.replica()?.roster().shared_invite_to_replace();
+        let first_to_expire = self.node.replica()?.roster().shared_invite_to_replace();
         match first_to_expire {
             Some((expires_at_ms, hash)) if Invite::has_expired(expires_at_ms) => self.revoke(hash).await?,
             Some(_) => return Err(MembershipRefusal::TooManySharedInvites.into_error()),
             None => {}
         }
 
-        let invite = self.issue(role, lasts)?.into_shared(&self.identity)?;
+        let invite = self.issue(role, lasts)?.into_shared(self.identity)?;
         let expires_at_ms = invite.expires_at_ms();
         self.change(MembershipChange::SharedInvite { hash: invite.hash()?, role: role.into(), expires_at_ms }).await?;
         Ok(invite)
     }
 
-    pub(crate) fn check_reachable(&self) -> Result<()> {
+    pub(crate) fn check_reachable(self) -> Result<()> {
         if self.member_addresses()?.iter().all(|(_, addresses)| addresses.is_empty()) {
             return Err(Error::Configuration {
                 option: "listen",
@@ -64,28 +72,29 @@ impl Node {
         Ok(())
     }
 
-    fn issue(&self, role: Role, lasts: Duration) -> Result<Invite> {
-        Invite::issue_now(&self.identity, self.cluster, role, self.member_addresses()?, lasts)
+    fn issue(self, role: Role, lasts: Duration) -> Result<Invite> {
+        Invite::issue_now(self.identity, self.node.cluster(), role, self.member_addresses()?, lasts)
     }
 
-    pub(crate) async fn revoke(&self, hash: InviteHash) -> Result<()> {
+    pub(crate) async fn revoke(self, hash: InviteHash) -> Result<()> {
         self.change(MembershipChange::Revoke { hash }).await
     }
 
-    pub(crate) async fn remove_member(&self, member: PeerId) -> Result<()> {
-        match self.remove_keeping_records(member).await {
+    pub(crate) async fn remove_member(self, member: PeerId) -> Result<()> {
+        let leaving = Leaving { node: self.node };
+        match leaving.remove_keeping_records(member).await {
             // This node stopped because of its removal before the call returned.
-            Err(Error::Removed) if member == self.peer_id => Ok(()),
+            Err(Error::Removed) if member == self.node.peer_id() => Ok(()),
             result => result,
         }
     }
 
-    pub(super) async fn remove_and_wait(&self, member: PeerId) -> Result<()> {
+    pub(super) async fn remove_and_wait(self, member: PeerId) -> Result<()> {
         self.ask_leader(LeaderRequest::CheckLeave(member)).await?;
         let id = member_id(&member);
         self.change(MembershipChange::Remove { member: id.clone() }).await?;
-        let replica = self.replica()?;
-        let mut local_status = self.follow();
+        let replica = self.node.replica()?;
+        let mut local_status = self.node.follow();
         // The removed voter votes until the seal is applied. Then a majority of the next voters must have entered the
         // new epoch.
         let done = local_status.wait_for(|local_status| {
@@ -97,37 +106,34 @@ impl Node {
             Ok(Err(_)) => Err(()),
             Err(_) => return Err(Error::Timeout),
         };
-        outcome.map_err(|()| self.failure().unwrap_or(Error::ShutDown))
+        outcome.map_err(|()| self.node.failure().unwrap_or(Error::ShutDown))
     }
 
-    pub(crate) async fn move_leader(&self, to: PeerId) -> Result<()> {
+    pub(crate) async fn move_leader(self, to: PeerId) -> Result<()> {
         self.ask_leader(LeaderRequest::MoveTo(to)).await?;
 
-        let mut local_status = self.follow();
+        let mut local_status = self.node.follow();
         let has_moved = local_status.wait_for(|local_status| local_status.working_leader() == Some(to)).map_ok(drop);
         match time::timeout(self.change_timeout(), has_moved).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(self.failure().unwrap_or(Error::ShutDown)),
+            Ok(Err(_)) => Err(self.node.failure().unwrap_or(Error::ShutDown)),
             Err(_) => Err(Error::Timeout),
         }
     }
 
     /// Returns how long a change of the leader or of the voters may take.
-    fn change_timeout(&self) -> Duration {
-        self.request_timeout.saturating_add(self.submitter.patience.for_several_rounds())
+    fn change_timeout(self) -> Duration {
+        self.node.program().request_timeout.saturating_add(self.node.submitter().patience.for_several_rounds())
     }
 
     /// Waits until there is a leader, and returns its verdict.
-    pub(super) async fn ask_leader(&self, request: LeaderRequest) -> Result<()> {
+    pub(super) async fn ask_leader(self, request: LeaderRequest) -> Result<()> {
         let began = time::now();
         let mut interval = time::interval(RETRY_INTERVAL);
         loop {
             interval.tick().await;
-            let (answer, answered) = oneshot::channel();
-            let asked = self.control.send(Control::AskLeader { request, answer }).await;
-            let gone = || self.failure().unwrap_or(Error::ShutDown);
-            asked.map_err(|_| gone())?;
-            match tasks::answer(&self.control, answered).await.ok_or_else(gone)? {
+            let verdict = self.thread.ask_leader(request).await;
+            match verdict.ok_or_else(|| self.node.failure().unwrap_or(Error::ShutDown))? {
                 Err(Error::NoQuorum) if time::now() - began < self.change_timeout() => {}
                 Err(Error::InvalidCall { .. }) if time::now() - began < OBJECTION_GRACE_PERIOD => {}
                 verdict => return verdict,
@@ -137,21 +143,21 @@ impl Node {
 
     /// Admits a peer that has no invite.
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) async fn admit(&self, peer: PeerId, role: Role) -> Result<()> {
+    pub(crate) async fn admit(self, peer: PeerId, role: Role) -> Result<()> {
         let hash = crate::entropy::bytes();
         self.change(MembershipChange::Invite { hash, role: role.into(), expires_at_ms: u64::MAX }).await?;
         self.change(MembershipChange::Admit { hash, member: member_id(&peer) }).await
     }
 
-    async fn change(&self, change: MembershipChange) -> Result<()> {
-        Arc::clone(&self.submitter).submit(Action::from(change)).await.map(drop)
+    async fn change(self, change: MembershipChange) -> Result<()> {
+        self.node.submit(Action::from(change)).await
     }
 
     /// Returns all nodes with their addresses; for this node, those on which it listens now.
-    pub(crate) fn member_addresses(&self) -> Result<Vec<(PeerId, Vec<Multiaddr>)>> {
-        let mut nodes = self.addresses.nodes_from(&self.network, &self.replica()?.roster());
+    pub(crate) fn member_addresses(self) -> Result<Vec<(PeerId, Vec<Multiaddr>)>> {
+        let mut nodes = self.addresses.nodes_from(self.node.network(), &self.node.replica()?.roster());
         // The holder of an invite tries the nodes in this order.
-        nodes.sort_by_key(|(peer, addresses)| (*peer != self.peer_id, addresses.is_empty()));
+        nodes.sort_by_key(|(peer, addresses)| (*peer != self.node.peer_id(), addresses.is_empty()));
         Ok(nodes)
     }
 }

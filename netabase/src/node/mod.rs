@@ -58,8 +58,6 @@ mod membership;
 #[cfg(feature = "paxos")]
 mod metadata;
 #[cfg(feature = "paxos")]
-mod migration;
-#[cfg(feature = "paxos")]
 mod ready;
 #[cfg(feature = "paxos")]
 mod recall;
@@ -74,9 +72,13 @@ mod restore;
 #[cfg(feature = "paxos")]
 mod retire;
 #[cfg(feature = "paxos")]
+mod running;
+#[cfg(feature = "paxos")]
 mod snapshot_files;
 #[cfg(feature = "tools")]
 mod stopped;
+#[cfg(feature = "paxos")]
+mod stores;
 #[cfg(feature = "paxos")]
 mod thread;
 #[cfg(feature = "paxos")]
@@ -94,7 +96,7 @@ pub(crate) use self::{
     join::apply_invite,
     recover_alone::{leave_cluster, read_used_metadata},
     restore::{check_restored, restore, restore_if_empty},
-    thread::Node,
+    running::Node,
     volume::Volume,
 };
 #[cfg(any(all(test, feature = "paxos"), feature = "testing"))]

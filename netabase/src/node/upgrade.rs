@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::thread::Node;
-use crate::command::{Action, PrepareCommand, PrepareStep};
+use super::Node;
+use crate::command::{Action, MigrationChange, MigrationCommand, PrepareCommand, PrepareStep};
 use crate::consensus::{Replica, member_id};
 use crate::error::{Error, Result};
 use crate::eventual::{EventualRecords, stuck_reasons, stuck_records};
-use crate::machine::{PlannedChange, VIOLATIONS_MAX, awaits_unchecked, planned_changes, upgrade_plan};
+use crate::machine::{PlannedChange, Stage, VIOLATIONS_MAX, awaits_unchecked, planned_changes, upgrade_plan};
 use crate::read::long::patiently;
 use crate::schema::evolution::{Phase, Upgrade};
 use crate::schema::{Plan, RecordId};
@@ -39,13 +39,19 @@ pub(super) fn follow_rollout(
     });
 }
 
-impl Node {
-    pub(crate) async fn planned_changes(&self) -> Result<Vec<PlannedChange>> {
-        self.confirm_reads().await?;
-        let catalog = self.catalog.clone();
-        let record_bytes_max = self.record_bytes_max;
-        let copy = self.eventual()?.map(|exchanged| exchanged.records.view());
-        patiently(self.view()?, move |view| {
+/// The calls that check and finish an upgrade, and wait for its migration steps.
+#[derive(Clone, Copy)]
+pub(crate) struct Upgrades<'n> {
+    pub(super) node: &'n Node,
+}
+
+impl Upgrades<'_> {
+    pub(crate) async fn planned_changes(self) -> Result<Vec<PlannedChange>> {
+        self.node.confirm_reads().await?;
+        let catalog = self.node.program().catalog.clone();
+        let record_bytes_max = self.node.program().record_bytes_max;
+        let copy = self.node.eventual()?.map(|exchanged| exchanged.records.view());
+        patiently(self.node.view()?, move |view| {
             let mut changes = planned_changes(view, &catalog, record_bytes_max)?;
             for change in &mut changes {
                 let record = RecordId::named(&change.name);
@@ -65,8 +71,8 @@ impl Node {
     }
 
     /// Checks the records against this program. With `finishes`, also ends the trial. Fails if a node runs an older program.
-    pub(crate) async fn upgrade(&self, finishes: bool) -> Result<()> {
-        self.confirm_reads().await?;
+    pub(crate) async fn upgrade(self, finishes: bool) -> Result<()> {
+        self.node.confirm_reads().await?;
         let deadline = time::now() + ANNOUNCEMENT_TIMEOUT;
         while let Err(error) = self.check_all_programs_are_new() {
             if time::now() >= deadline {
@@ -79,7 +85,7 @@ impl Node {
         self.wait_for_upgrade(finishes).await?;
         // That wait also ends if a node returns to the old program.
         self.check_all_programs_are_new()?;
-        let versions = self.replica()?.versions();
+        let versions = self.node.replica()?.versions();
         let has_failed_step = versions.migration().is_some_and(|migration| migration.failure.is_some());
         if finishes || has_failed_step {
             self.wait_for_begun_steps().await?;
@@ -89,32 +95,34 @@ impl Node {
         }
 
         // Until its next greeting, a client writes through `into`, which may drop values.
-        if self.catalog.records().any(|(_, vtable)| !vtable.follows_by_attributes(1)) {
+        if self.node.program().catalog.records().any(|(_, vtable)| !vtable.follows_by_attributes(1)) {
             time::sleep(CLIENTS_DELAY).await;
         }
         Ok(())
     }
 
     /// Fails for a record that the leader's check does not report: an eventually consistent one, or one that a switch has left behind.
-    async fn check_other_records(&self) -> Result<()> {
-        if let Some(exchanged) = self.eventual()? {
-            for (record, vtable) in self.catalog.records().filter(|(_, vtable)| vtable.eventual && !vtable.retired) {
+    async fn check_other_records(self) -> Result<()> {
+        if let Some(exchanged) = self.node.eventual()? {
+            for (record, vtable) in
+                self.node.program().catalog.records().filter(|(_, vtable)| vtable.eventual && !vtable.retired)
+            {
                 if let Some((records, reason)) = stuck_records(&exchanged.records.view(), record)? {
                     return Err(Error::ConversionStuck { record: vtable.name.to_owned(), records, reason });
                 }
             }
         }
-        while awaits_unchecked(&self.view()?, &self.catalog)? {
+        while awaits_unchecked(&self.node.view()?, &self.node.program().catalog)? {
             self.pause().await?;
         }
         Ok(())
     }
 
-    fn check_all_programs_are_new(&self) -> Result<()> {
-        let replica = self.replica()?;
+    fn check_all_programs_are_new(self) -> Result<()> {
+        let replica = self.node.replica()?;
         let roster = replica.roster();
         let versions = replica.versions();
-        let are_all_ready = self.catalog.records().all(|(record, vtable)| {
+        let are_all_ready = self.node.program().catalog.records().all(|(record, vtable)| {
             let active = versions.active(record);
             if vtable.retired {
                 active.is_none() || roster.has_retired(record)
@@ -124,10 +132,10 @@ impl Node {
         });
 
         // The node that was asked may be the old one.
-        let own = roster.member(&member_id(&self.peer_id)).map(|member| &member.reads);
+        let own = roster.member(&member_id(&self.node.peer_id())).map(|member| &member.reads);
         if !are_all_ready
-            || self.catalog.steps().iter().any(|step| roster.readable(step.id()).is_none())
-            || self.local_status().has_other_program
+            || self.node.program().catalog.steps().iter().any(|step| roster.readable(step.id()).is_none())
+            || self.node.local_status().has_other_program
             || roster.members().any(|(_, member)| member.role.is_node() && Some(&member.reads) != own)
         {
             let reason = "the nodes run different programs: start the new one on every node, then retry".to_owned();
@@ -137,13 +145,13 @@ impl Node {
     }
 
     /// Waits for a report that covers all earlier writes. With `finishes`, approves the upgrade, and waits for its switch.
-    pub(super) async fn wait_for_upgrade(&self, finishes: bool) -> Result<()> {
+    pub(super) async fn wait_for_upgrade(self, finishes: bool) -> Result<()> {
         // A report from before the call may be that of another program.
-        let since = self.replica()?.applied() + 1;
+        let since = self.node.replica()?.applied() + 1;
         loop {
-            let versions = self.replica()?.versions();
-            let plan = upgrade_plan(&self.catalog, &*self.replica()?.roster(), &versions);
-            if plan.is_none() || self.local_status().has_other_program {
+            let versions = self.node.replica()?.versions();
+            let plan = upgrade_plan(&self.node.program().catalog, &*self.node.replica()?.roster(), &versions);
+            if plan.is_none() || self.node.local_status().has_other_program {
                 return Ok(());
             }
 
@@ -159,7 +167,7 @@ impl Node {
                 if preparation.requested_round < since || (finishes && !preparation.is_approved) {
                     let request =
                         PrepareCommand { run: preparation.run, step: PrepareStep::Request { approves: finishes } };
-                    Arc::clone(&self.submitter).submit(Action::Prepare(Arc::new(request))).await?;
+                    self.node.submit(Action::Prepare(Arc::new(request))).await?;
                 }
             }
 
@@ -167,9 +175,67 @@ impl Node {
         }
     }
 
-    async fn pause(&self) -> Result<()> {
+    async fn pause(self) -> Result<()> {
         time::sleep(POLL_INTERVAL).await;
         // This ends a wait if the majority is lost.
-        self.confirm_reads().await
+        self.node.confirm_reads().await
+    }
+
+    /// Waits for the rollout, the switch and the steps. The leader runs them (`upgrader`).
+    pub(crate) async fn wait_for_migrations(self) -> Result<()> {
+        while self.wait_for_begun_steps().await? != Stage::Finished {
+            self.pause_while_running().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns [`Stage::Finished`], or [`Stage::BeforeSwitch`] if the steps wait for other nodes or for the end of a trial.
+    pub(super) async fn wait_for_begun_steps(self) -> Result<Stage> {
+        let mut has_retried = false;
+        loop {
+            let versions = self.node.replica()?.versions();
+            match Stage::of(&self.node.program().catalog, &versions) {
+                Stage::Finished => return Ok(Stage::Finished),
+                Stage::BeforeSwitch => return self.check_steps_can_begin().await.map(|()| Stage::BeforeSwitch),
+                Stage::LacksStep(failure) => return Err(failure.to_error()),
+                Stage::Running => {}
+            }
+
+            if let Some(migration) = versions.migration()
+                && let Some(failure) = &migration.failure
+            {
+                if has_retried {
+                    return Err(failure.to_error());
+                }
+                // The failure may be that of a program that was corrected since.
+                let retry = MigrationCommand { changed_round: migration.changed_round, change: MigrationChange::Retry };
+                self.node.submit(Action::Migrate(Arc::new(retry))).await?;
+                has_retried = true;
+            }
+            if let Some(reason) = self.node.submitter().space_error() {
+                return Err(Error::Storage { reason, source: None });
+            }
+            self.pause_while_running().await?;
+        }
+    }
+
+    async fn check_steps_can_begin(self) -> Result<()> {
+        let check = || Stage::check_not_blocked(&self.node.program().catalog, &self.node.replica()?.versions());
+        // A trial exists to find and correct such records.
+        if self.node.program().is_trial || check().is_ok() {
+            return Ok(());
+        }
+        // The last report may be older than a correction.
+        match self.wait_for_upgrade(false).await {
+            Err(Error::ConversionStuck { .. }) => check(),
+            checked => checked,
+        }
+    }
+
+    async fn pause_while_running(self) -> Result<()> {
+        match time::timeout(POLL_INTERVAL, self.node.reason_of_end()).await {
+            Ok(reason) => Err(reason),
+            Err(_) => Ok(()),
+        }
     }
 }

@@ -160,7 +160,7 @@ impl<S: Schema> Cluster<S> {
     /// Admits a peer to the cluster, through any running node.
     pub(crate) async fn admit(&self, peer: PeerId, role: Role) -> Result<()> {
         let node = self.hosts.iter().find_map(|host| host.node.as_ref()).ok_or(Error::ShutDown)?;
-        node.admit(peer, role).await
+        node.membership().admit(peer, role).await
     }
 
     #[cfg(test)]
@@ -236,7 +236,7 @@ impl<S: Schema> Cluster<S> {
     fn cut_power(&mut self, host: usize, unsynced: Unsynced) {
         // The node runs until it is killed, and would report that its disk has failed.
         if let Some(node) = &self.hosts[host].node {
-            node.event_bus.close();
+            node.event_bus().close();
             note(format_args!("node {host} loses its power"));
         }
         self.network.cut(self.peer_id(host));
@@ -307,7 +307,7 @@ impl<S: Schema> Cluster<S> {
         let metadata = NodeMetadata::read(&self.hosts[host].disks.mount())?;
         let round = metadata.map_or(1, |metadata| metadata.quarantine.unwrap_or(metadata.rebuilt + 1));
         self.restart_as(host, Some(round)).await?;
-        self.running(host).rebuilt().await
+        self.running(host).readiness().rebuilt().await
     }
 
     async fn restart_as(&mut self, host: usize, rebuild: Option<u64>) -> Result<()> {
@@ -323,7 +323,7 @@ impl<S: Schema> Cluster<S> {
     fn add_running(&mut self, host: usize, node: Arc<Node>) {
         if World::current().is_some() {
             note(format_args!("node {host} has started"));
-            let mut events = node.event_bus.read();
+            let mut events = node.event_bus().read();
             drop(crate::tasks::spawn(async move {
                 while let Some(item) = std::future::poll_fn(|context| events.poll_next(context)).await {
                     match item {
@@ -375,7 +375,7 @@ impl<S: Schema> Cluster<S> {
         Ok(self.hosts[host].machine.clone().run(async move {
             let node = Node::start(node_parts).await?;
             if let Some(plan) = plan {
-                node.backups.start(plan, BackedUpNode::new(&node)).await?;
+                node.backups().start(plan, BackedUpNode::new(&node)).await?;
             }
             Ok(node)
         }))
@@ -430,7 +430,7 @@ impl<S: Schema> Cluster<S> {
     pub async fn join(&mut self, inviter: usize, role: Role) -> Result<usize> {
         let host = self.join_later(inviter, role).await?;
         self.restart(host).await?;
-        self.running(host).joined(role).await?;
+        self.running(host).readiness().joined(role).await?;
         Ok(host)
     }
 
@@ -439,7 +439,7 @@ impl<S: Schema> Cluster<S> {
     /// # Errors
     /// The error of the invite.
     pub async fn join_later(&mut self, inviter: usize, role: Role) -> Result<usize> {
-        let invite = self.running(inviter).invite(role).await?;
+        let invite = self.running(inviter).membership().invite(role).await?;
         self.hosts.push(NodeHost::new(Some(invite)));
         Ok(self.hosts.len() - 1)
     }

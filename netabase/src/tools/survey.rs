@@ -45,11 +45,11 @@ impl Survey {
     pub(super) async fn of_node(node: &Node) -> Result<Self> {
         node.failure().map_or(Ok(()), Err)?;
         let voters: Vec<PeerId> = node.local_status().voters.iter().copied().collect();
-        let mut nodes = ask_all(&node.network, node.member_addresses()?, &voters, time::now()).await?;
-        if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id) {
+        let mut nodes = ask_all(node.network(), node.membership().member_addresses()?, &voters, time::now()).await?;
+        if let Some(this_node) = nodes.iter_mut().find(|other| other.peer == node.peer_id()) {
             this_node.health = Some(node.health()?);
         }
-        Ok(Survey { cluster: node.cluster, nodes, connections: node.network.connections() })
+        Ok(Survey { cluster: node.cluster(), nodes, connections: node.network().connections() })
     }
 
     pub(super) fn answers(&self) -> impl Iterator<Item = (&SurveyedNode, &Health)> {

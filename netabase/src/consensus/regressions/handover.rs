@@ -156,7 +156,7 @@ async fn a_follower_that_stops_waits_for_its_writes() {
         follower.put_record(item(0)).await.unwrap();
         let writes: Vec<_> = (1..100).map(|id| Pending::spawn(follower.put_record(item(id)))).collect();
         // All writes may have finished before this loop looks.
-        while cluster.running(node).submitter.waiting() == 0 && !writes.iter().all(|write| write.is_finished()) {
+        while cluster.running(node).submitter().waiting() == 0 && !writes.iter().all(|write| write.is_finished()) {
             tokio::task::yield_now().await;
         }
         cluster.stop(node).await.unwrap();

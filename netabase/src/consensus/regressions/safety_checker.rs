@@ -72,7 +72,7 @@ impl Observer {
 
     /// Sets the running nodes, whose messages are compared with their logs.
     fn follow<'n>(&self, nodes: impl IntoIterator<Item = &'n Arc<Node>>) {
-        self.lock().nodes = nodes.into_iter().map(|node| (node.peer_id, Arc::downgrade(node))).collect();
+        self.lock().nodes = nodes.into_iter().map(|node| (node.peer_id(), Arc::downgrade(node))).collect();
     }
 
     /// Starts a write at a random running node.

@@ -75,7 +75,7 @@ impl LocalRecords for MemberBackend {
     }
 
     fn read_timer(&self) -> Option<Timer<'_>> {
-        self.node.reads.timings().reads.start()
+        self.node.reads().timings().reads.start()
     }
 }
 
@@ -100,19 +100,19 @@ impl Backend for MemberBackend {
 
 impl Running for MemberBackend {
     fn network(&self) -> Network {
-        self.node.network.clone()
+        self.node.network().clone()
     }
 
     fn memory(&self) -> &Memory {
-        &self.node.submitter.memory
+        &self.node.submitter().memory
     }
 
     fn event_bus(&self) -> &EventBus<Event> {
-        &self.node.event_bus
+        &self.node.event_bus()
     }
 
     fn record_bytes_max(&self) -> usize {
-        self.node.record_bytes_max
+        self.node.program().record_bytes_max
     }
 
     fn exchanged(&self, _: &'static str) -> Result<ExchangedRecords> {
@@ -145,11 +145,11 @@ impl Running for MemberBackend {
 
 impl InCluster for MemberBackend {
     fn submitter(&self) -> &Arc<Submitter> {
-        &self.node.submitter
+        &self.node.submitter()
     }
 
     fn catalog(&self) -> &Catalog {
-        &self.node.catalog
+        &self.node.program().catalog
     }
 
     fn queues(&self) -> &Queues {

@@ -43,7 +43,7 @@ impl Caller {
     }
 
     pub(crate) fn rules(&self) -> Option<&Arc<Rules>> {
-        self.records.backend.as_member()?.client_rules.as_ref()
+        self.records.backend.as_member()?.program().client_rules.as_ref()
     }
 
     /// Returns the user with this token. Without rules, each token is refused.
@@ -59,7 +59,7 @@ impl Caller {
     fn access_of(&self, token: &str) -> Result<Access, LoginError> {
         let (rules, node) = self.rules().zip(self.records.backend.as_member()).ok_or(LoginError::Refused)?;
         let origin = self.records.origin("http")?;
-        rules.access(token, None, &node.catalog, Arc::new(move || origin.node("with_client_rules")?.view()))
+        rules.access(token, None, &node.program().catalog, Arc::new(move || origin.node("with_client_rules")?.view()))
     }
 
     async fn confirm(&self) -> Result<()> {
@@ -93,7 +93,7 @@ impl Caller {
     pub(crate) async fn wait_until_served(&self, record_type: &str) -> Result<()> {
         let is_eventual = self.records.record_type(record_type).is_ok_and(|known| known.vtable.eventual);
         match self.records.backend.as_member() {
-            Some(node) if is_eventual => node.first_sync.wait_briefly().await,
+            Some(node) if is_eventual => node.first_sync().wait_briefly().await,
             _ => Ok(()),
         }
     }

@@ -296,17 +296,17 @@ pub(super) async fn start_member(options: Options, types: Catalog) -> Result<Arc
     };
     let node = Node::start(node_parts).await.map_err(in_directory)?;
     if options.cluster.rebuild.is_some() {
-        node.rebuilt().await?;
+        node.readiness().rebuilt().await?;
     }
     if !options.cluster.without_waiting {
         if let Some(role) = role {
-            node.joined(role).await?;
+            node.readiness().joined(role).await?;
         }
-        node.caught_up().await?;
-        node.met_founders().await;
+        node.readiness().caught_up().await?;
+        node.readiness().met_founders().await;
     }
     if let Some(plan) = backups {
-        node.backups.start(plan, BackedUpNode::new(&node)).await?;
+        node.backups().start(plan, BackedUpNode::new(&node)).await?;
     }
     Ok(node)
 }

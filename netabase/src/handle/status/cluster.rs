@@ -25,12 +25,12 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     let applied_round = local_status.applied.max(replica.applied());
     let member = |(peer_id, role)| {
         let report = local_status.peers.get(&peer_id).copied();
-        let is_me = peer_id == node.peer_id;
+        let is_me = peer_id == node.peer_id();
         MemberStatus {
             peer_id,
             role,
             connected: is_me || report.is_some(),
-            round_trip: report.and(node.network.round_trip(peer_id)),
+            round_trip: report.and(node.network().round_trip(peer_id)),
             applied_round: if is_me { Some(applied_round) } else { report.flatten().filter(|_| local_status.leads) },
         }
     };
@@ -38,8 +38,8 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
     let eventual = eventual.filter(|_| failure.is_none());
     let role = if local_status.votes { Role::Voter } else { Role::Learner };
     Ok(Status {
-        damage: node.damage.to_vec(),
-        backups: node.backups.status(),
+        damage: node.damage(),
+        backups: node.backups().status(),
         failure: failure.map(|failure| failure.to_string()),
         stalls: local_status.stalls.to_vec(),
         leader: local_status.leader,
@@ -51,17 +51,17 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
         paxos_restarts: local_status.instance_restarts,
         #[allow(deprecated)]
         keeper_restarts: local_status.instance_restarts,
-        recovery: node.recovery.clone(),
+        recovery: node.recovery().cloned(),
         differs: local_status.differs,
-        records: records(&node.catalog, &replica),
-        migrations: migrations(&node.catalog, &replica),
+        records: records(&node.program().catalog, &replica),
+        migrations: migrations(&node.program().catalog, &replica),
         ..of_node(
-            &node.network,
-            node.cluster,
+            node.network(),
+            node.cluster(),
             role,
             replica.versions().level(),
             eventual.as_ref(),
-            &node.submitter.memory,
+            &node.submitter().memory,
         )?
     })
 }

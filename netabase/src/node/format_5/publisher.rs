@@ -5,18 +5,17 @@
 //! shared invite that never expires, which needs no new format, reaches every later node, and is never dropped. It admits
 //! no client, since no private key exists for it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::cluster::Submitter;
+use crate::cluster::{Genesis, Submitter};
 use crate::command::{Action, MemberRole, MembershipChange};
 use crate::consensus::{LocalStatus, Replica};
 use crate::entropy;
 use crate::error::{Error, Result};
 use crate::network::Publisher;
-use crate::node::Node;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -37,14 +36,21 @@ pub(in crate::node) async fn agree_on_publisher(
     }
 }
 
-impl Node {
-    /// Returns the key pair with which the members sign what they publish.
-    pub(crate) fn agreed_publisher(&self) -> Result<&Publisher> {
-        if let Some(publisher) = self.publisher.get() {
+/// Signs what the members publish. Empty until the first use if the genesis configuration has no secret for it.
+#[derive(Debug)]
+pub(in crate::node) struct ClusterPublisher(OnceLock<Publisher>);
+
+impl ClusterPublisher {
+    pub(in crate::node) fn of(genesis: &Genesis) -> Self {
+        ClusterPublisher(genesis.publisher_secret().map(Publisher::from_secret).map(OnceLock::from).unwrap_or_default())
+    }
+
+    pub(in crate::node) fn get(&self, replica: impl FnOnce() -> Result<Arc<Replica>>) -> Result<&Publisher> {
+        if let Some(publisher) = self.0.get() {
             return Ok(publisher);
         }
-        let agreed = *self.replica()?.roster().permanent_invite().ok_or(Error::NoQuorum)?;
+        let agreed = *replica()?.roster().permanent_invite().ok_or(Error::NoQuorum)?;
         let secret = blake3::derive_key("netabase publisher of a migrated cluster v1", &agreed);
-        Ok(self.publisher.get_or_init(|| Publisher::from_secret(secret)))
+        Ok(self.0.get_or_init(|| Publisher::from_secret(secret)))
     }
 }

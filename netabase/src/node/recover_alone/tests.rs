@@ -246,7 +246,7 @@ async fn a_start_completes_an_interrupted_recovery() {
     let (identity, volume) = (survivor.identity.clone(), Arc::new(disks.mount()));
     let node_parts = crate::testing::node_parts(&fabric, catalog(), identity, volume);
     let node = Node::start(node_parts).await.expect("it starts");
-    assert_eq!(node.recovery.as_ref().map(|recovery| recovery.unconfirmed), Some(VOTED - CHOSEN));
+    assert_eq!(node.recovery().map(|recovery| recovery.unconfirmed), Some(VOTED - CHOSEN));
     node.shut_down().await.expect("the disk works");
     drop(node);
     assert_eq!(read_used_metadata(&disks.mount()).expect("node metadata").genesis.voters().len(), 1);

@@ -113,7 +113,7 @@ impl<S: Schema> Cluster<S> {
     /// records do not count.
     #[must_use]
     pub fn watches(&self) -> usize {
-        self.hosts.iter().filter_map(|host| host.node.as_ref()).map(|node| node.hub.watchers()).sum()
+        self.hosts.iter().filter_map(|host| host.node.as_ref()).map(|node| node.watchers()).sum()
     }
 
     async fn connect(&self, role: Role, token: &str) -> Result<Netabase<S>> {
@@ -144,7 +144,7 @@ impl<S: Schema> Cluster<S> {
         }
         let network_source = self.network.network_source(identity.peer_id(), false);
         let cluster =
-            known_cluster.or_else(|| self.hosts.iter().find_map(|host| host.node.as_ref()).map(|node| node.cluster));
+            known_cluster.or_else(|| self.hosts.iter().find_map(|host| host.node.as_ref()).map(|node| node.cluster()));
         let parts = ClientParts {
             catalog,
             identity,

@@ -99,7 +99,7 @@ impl<S: Schema> Cluster<S> {
         let files =
             CopyFiles::on_disk(Arc::new(device.disks.mount()), device.identity.clone())?.with_scopes(is_scoped)?;
         // After `recover_alone`, a device follows the new cluster as soon as no node of the old one runs.
-        let running = || self.hosts.iter().filter_map(|host| host.node.as_ref()).map(|node| node.cluster);
+        let running = || self.hosts.iter().filter_map(|host| host.node.as_ref()).map(|node| node.cluster());
         let files = match running().next().filter(|_| running().all(|cluster| Some(cluster) != files.cluster())) {
             Some(cluster) => files.moving_to(cluster),
             None => files,

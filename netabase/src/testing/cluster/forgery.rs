@@ -27,9 +27,13 @@ impl<S: Schema> Cluster<S> {
         node.confirm_reads().await?;
 
         let (network, _events) = self.fabric().join(peer);
-        let hello =
-            Hello { cluster: node.cluster, schema: Summary::default(), token: token.to_owned(), has_stored_key: false };
-        ask_once(&network, node.peer_id, hello, TIMEOUT).await;
+        let hello = Hello {
+            cluster: node.cluster(),
+            schema: Summary::default(),
+            token: token.to_owned(),
+            has_stored_key: false,
+        };
+        ask_once(&network, node.peer_id(), hello, TIMEOUT).await;
 
         let mut answered = 0;
         for number in [NODE_NUMBER_MIN - 1, u64::MAX] {
@@ -43,7 +47,7 @@ impl<S: Schema> Cluster<S> {
             };
             let commands = sessions.map(|session| execute(session).encode().as_bytes().clone()).collect();
             let submit = Submit { commands, ended_leases: Vec::new() };
-            if let Some(Ok(Submitted { settled, .. })) = ask_once(&network, node.peer_id, submit, TIMEOUT).await {
+            if let Some(Ok(Submitted { settled, .. })) = ask_once(&network, node.peer_id(), submit, TIMEOUT).await {
                 answered += settled.iter().filter(|status| **status != CommandStatus::Unknown).count();
             }
         }

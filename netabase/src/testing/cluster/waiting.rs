@@ -27,7 +27,7 @@ impl<S: Schema> Cluster<S> {
             let follows = |other: &&NodeHost| {
                 let votes = roster.is_voter(&member_id(&other.identity.peer_id()));
                 let leader = other.node.as_ref().and_then(|node| node.local_status().leader);
-                votes && leader == Some(node.peer_id)
+                votes && leader == Some(node.peer_id())
             };
             node.local_status().leads && self.hosts.iter().filter(follows).count() > roster.voters.len() / 2
         };

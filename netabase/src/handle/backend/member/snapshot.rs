@@ -64,10 +64,10 @@ impl Snapshot for LocalSnapshot {
     fn write(&self, write: Write) -> Result<()> {
         let node = &self.node;
         let mut state = lock(&self.state);
-        let written = state.running()?.write(&node.write_rules, &node.catalog, &write)?;
+        let written = state.running()?.write(&node.program().write_rules, &node.program().catalog, &write)?;
         if let Err(RefusedWrite { refusal, blocked_by_expired }) = written {
             let waits = blocked_by_expired && lock(&state.earlier_runs).refusals.awaits_expiry_removal();
-            return Err(if waits { state.run_again() } else { refusal.into_error(&node.catalog) });
+            return Err(if waits { state.run_again() } else { refusal.into_error(&node.program().catalog) });
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ impl Snapshot for LocalSnapshot {
     fn sequel(&self) -> Option<Sequel> {
         let mut state = lock(&self.state);
         let transaction = state.open_transaction.as_mut()?;
-        let existed = transaction.read_existed(&self.node.write_rules).ok()??;
+        let existed = transaction.read_existed(&self.node.program().write_rules).ok()??;
         let rows = transaction.sequel();
         // A task with a clone of the `Tx` must not add a write that these rows lack.
         state.end();
@@ -113,7 +113,7 @@ impl Snapshot for LocalSnapshot {
         vtable: &RecordVtable,
         write: &Write,
     ) -> Result<Option<crate::schema::RecordId>> {
-        access.forbidden(lock(&self.state).running()?, &self.node.write_rules, vtable, write)
+        access.forbidden(lock(&self.state).running()?, &self.node.program().write_rules, vtable, write)
     }
 }
 
