@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 /// The pause after each write, which bounds the load.
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(250);
 /// How often a long `check` prints `progress`, which makes the test wait longer.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The only scope.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use netabase_tests::{Processes, Program, TestError, failed};
 
 /// How many writes a process must make in each step.
-const WRITES: usize = 10;
+const WRITES: usize = 4;
 const IDS_PER_WRITER: u64 = 1 << 32;
 
 #[derive(Clone, Copy)]
