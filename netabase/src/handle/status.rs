@@ -150,10 +150,6 @@ pub struct Status {
     /// How often the consensus engine was restarted from its log since the node started. More than a few restarts
     /// indicate a fault.
     pub paxos_restarts: u64,
-    /// The former name of [`paxos_restarts`](Self::paxos_restarts), with the same value.
-    #[deprecated(note = "use `paxos_restarts`")]
-    #[serde(skip)]
-    pub keeper_restarts: u64,
     /// The result of [`Start::recover_alone`](crate::Start::recover_alone), if this node founded its cluster that
     /// way. Only this node reports it, for as long as its directory exists.
     #[cfg(feature = "paxos")]
@@ -204,8 +200,6 @@ impl Status {
             durable_round: 0,
             refused: Refused::default(),
             paxos_restarts: 0,
-            #[allow(deprecated)]
-            keeper_restarts: 0,
             #[cfg(feature = "paxos")]
             recovery: None,
             differs: None,

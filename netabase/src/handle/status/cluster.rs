@@ -49,8 +49,6 @@ pub(in crate::handle) fn status(node: &Node) -> Result<Status> {
         lag: local_status.leader.map(|_| local_status.known.saturating_sub(applied_round)),
         durable_round: local_status.durable,
         paxos_restarts: local_status.instance_restarts,
-        #[allow(deprecated)]
-        keeper_restarts: local_status.instance_restarts,
         recovery: node.recovery().cloned(),
         differs: local_status.differs,
         records: records(&node.program().catalog, &replica),

@@ -88,7 +88,7 @@ fn of_stall(Stall { node, cause }: Stall) -> Finding {
         }
         StallCause::SlowStore => {
             "Wait, and do not restart it: it continues when the flush ends. If that happens often, give it a disk with more IOPS, use \
-             ascending keys, or lower `Tuning::write_buffer_bytes` for shorter flushes."
+             ascending keys, or lower `memory_bytes` for shorter flushes."
         }
         StallCause::OtherCluster => StallCause::ONE_CLUSTER,
         StallCause::NotCatchingUp | StallCause::NoVotes => {
