@@ -68,7 +68,7 @@ fn convert(path: &Path, conversion: &Conversion) -> Result<Converted> {
     #[cfg(feature = "native")]
     if crate::directory::is_part_of_directory(path) {
         let reason = format!("`{}` belongs to a node or a client: name the directory that contains it", path.display());
-        return Err(Error::DataDirectory { reason });
+        return Err(Error::DataDirectory { reason: reason.into() });
     }
     conversion.convert_file(path)
 }
@@ -76,5 +76,5 @@ fn convert(path: &Path, conversion: &Conversion) -> Result<Converted> {
 #[cfg(all(feature = "native", not(feature = "paxos")))]
 fn close_log(_: &redb::Database, _: crate::storage::journal::JournalFile) -> Result<()> {
     let reason = "it belongs to a cluster: enable the cargo feature `paxos`, or use the command line".into();
-    Err(Error::DataDirectory { reason })
+    Err(Error::DataDirectory { reason: reason.into() })
 }

@@ -236,7 +236,7 @@ pub use crate::migrations::{MigrationTx, Migrations};
 pub use crate::read::{Loaded, Page, PageToken, QueryPlan, Referenced};
 pub use crate::receipt::Receipt;
 pub use crate::storage::StoreKind;
-pub use error::{Error, KeyProblem, OrAbort, Result};
+pub use error::{Cause, Error, KeyProblem, OrAbort, Reason, Result};
 #[cfg(feature = "handle")]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};

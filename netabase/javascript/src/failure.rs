@@ -1,6 +1,6 @@
 //! Turns errors into those of JavaScript, with the `code` that `package/index.d.ts` describes.
 
-use netabase::{Error, KeyProblem};
+use netabase::{Cause, Error, KeyProblem};
 use wasm_bindgen::prelude::*;
 
 pub(crate) fn with_code(code: &str, message: &str) -> JsError {
@@ -82,8 +82,7 @@ fn code_of(error: &Error) -> &'static str {
         Error::UniqueViolation { .. } => "UniqueViolation",
         Error::MissingReference { .. } => "MissingReference",
         Error::StillReferenced { .. } => "StillReferenced",
-        // The members of all releases have this text.
-        Error::NotAuthorized { reason, .. } if reason.contains("the login was refused") => "LoginRefused",
+        Error::NotAuthorized { reason } if reason.cause() == Some(&Cause::LoginRefused) => "LoginRefused",
         Error::NotAuthorized { .. } => "NotAuthorized",
         Error::InvalidInvite { .. } | Error::Removed => "InvalidInvite",
         Error::NoQuorum | Error::Overloaded { .. } | Error::Network { .. } | Error::Conflict => "Unavailable",

@@ -293,6 +293,12 @@ impl Connection {
         self.records.set_token(token).map_err(coded)
     }
 
+    /// Returns whether the members refuse the token.
+    #[wasm_bindgen(js_name = isLoginRefused)]
+    pub fn is_login_refused(&self) -> bool {
+        self.records.is_login_refused()
+    }
+
     /// Replaces the shared invite.
     #[wasm_bindgen(js_name = setInvite)]
     pub async fn set_invite(&self, invite: String) -> Result<(), JsError> {

@@ -12,10 +12,10 @@ use super::connection::{ConnectionState, CurrentMember};
 use super::failure::{ReadFailure, RequestFailure};
 use super::shared::Shared;
 use crate::cluster::ErrorFactory;
-use crate::cluster::client_message::{FIRST_SYNC_PENDING, Request, ServerError, Welcome};
+use crate::cluster::client_message::{Request, ServerError, Welcome};
 use crate::cluster::rpc::{Head, Rpc, decode_answer};
 use crate::entropy;
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::network::{Channel, RequestError};
 use crate::schema::Plan;
 use crate::tasks::time;
@@ -196,7 +196,9 @@ impl Shared {
                 Ok(answer) => return Ok(answer),
                 Err(failure) if self.is_retryable(member, &failure) => match &failure {
                     RequestFailure::ServerError(ServerError::Behind) => ReadFailure::OutdatedMembers,
-                    RequestFailure::ServerError(ServerError::Elsewhere { reason }) if reason == FIRST_SYNC_PENDING => {
+                    RequestFailure::ServerError(ServerError::Elsewhere { reason })
+                        if reason.cause() == Some(&Cause::FirstSyncPending) =>
+                    {
                         ReadFailure::Request(failure)
                     }
                     // The deadline may cut the last attempt short.
@@ -223,7 +225,7 @@ impl Shared {
                         "the members that answer do not have round {}, which this client has already seen: wait for the \
                          others, or connect again if the cluster was restored from an older copy",
                         self.seen()
-                    ),
+                    ).into(),
                 },
                 known => known,
             },
@@ -274,7 +276,7 @@ fn decode<T: DeserializeOwned>(answer: Result<Bytes, RequestError>) -> Result<T,
 pub(super) fn into_error(failure: RequestFailure) -> Error {
     let error = match failure {
         RequestFailure::NotSent | RequestFailure::Lost => return Error::NoQuorum,
-        RequestFailure::Refused(reason) => ServerError::Elsewhere { reason },
+        RequestFailure::Refused(reason) => ServerError::Elsewhere { reason: reason.into() },
         RequestFailure::ServerError(error) => error,
     };
     match error {
@@ -289,7 +291,9 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
         ServerError::InviteExpired => Error::NotAuthorized {
             reason: "the member refused: the shared invite has expired: ask for a new one".into(),
         },
-        ServerError::Elsewhere { reason } => Error::Network { reason: format!("the member cannot serve: {reason}") },
+        ServerError::Elsewhere { reason } => {
+            Error::Network { reason: reason.with_text(format!("the member cannot serve: {reason}")) }
+        }
         ServerError::Compacted { oldest } => Error::Compacted { oldest },
         ServerError::Overloaded { limit } => Error::Overloaded { limit: usize::try_from(limit).unwrap_or(usize::MAX) },
         ServerError::NotAuthorized { reason } => Error::NotAuthorized { reason },
@@ -307,7 +311,7 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
         ServerError::ConversionStuck { record, records, reason } => Error::ConversionStuck { record, records, reason },
         ServerError::MigrationPending { record } => Error::MigrationPending { record },
         ServerError::Malformed { reason } => {
-            Error::Network { reason: format!("the member rejected an invalid request: {reason}") }
+            Error::Network { reason: format!("the member rejected an invalid request: {reason}").into() }
         }
     }
 }

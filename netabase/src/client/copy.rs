@@ -326,7 +326,8 @@ fn is_admitted_key(engine: &Arc<dyn Engine>, identity: &Identity) -> Result<bool
 fn load_or_create_identity(engine: &Arc<dyn Engine>) -> Result<Identity> {
     const META_KEY: &str = "key";
     let damaged = |error: &dyn std::fmt::Display| Error::DataDirectory {
-        reason: format!("the key of the client cannot be read from it ({error}): use another name, and a new invite"),
+        reason: format!("the key of the client cannot be read from it ({error}): use another name, and a new invite")
+            .into(),
     };
     let mut store = Store::open(Arc::clone(engine))?;
     if let Some(key) = store.meta(META_KEY)? {

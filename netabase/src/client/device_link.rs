@@ -84,7 +84,7 @@ impl Shared {
         // The members close the connections of an expired or revoked invite before any answer.
         let target = self.target();
         let expired = target.shared_until_ms.and_then(|until_ms| Invite::check_expiry_now(until_ms).err());
-        let replaced = || self.sign_of_other_cluster().map(|reason| Error::Network { reason });
+        let replaced = || self.sign_of_other_cluster().map(|reason| Error::Network { reason: reason.into() });
         expired.or_else(|| self.submitter().unavailable_error()).or_else(replaced)
     }
 

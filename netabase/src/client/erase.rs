@@ -19,7 +19,7 @@ use crate::storage::opfs;
 #[cfg(feature = "native")]
 pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
     use crate::directory::{Disk as _, wait_until_closed};
-    use crate::error::ErrorInternal as _;
+    use crate::error::{Cause, ErrorInternal as _};
 
     let records = path.join(EVENTUAL);
     if !records.try_exists().map_err(|error| Error::storage(format!("`{}` cannot be read", path.display()), error))? {
@@ -32,7 +32,7 @@ pub(crate) async fn erase_copy(path: &Path) -> Result<()> {
     let lacks_log = ![LOG, REDB].iter().any(|name| path.join(name).exists());
     let opened = check_key(path, &Encryption::OFF).and_then(|()| directory.open_eventual_store());
     let is_copy = match opened.and_then(CopyFiles::is_copy) {
-        Err(Error::DataDirectory { reason }) if reason.contains("is damaged") => lacks_log,
+        Err(Error::DataDirectory { reason }) if reason.cause() == Some(&Cause::Damaged) => lacks_log,
         Err(Error::EncryptionKey { .. }) => lacks_log,
         known => known?,
     };
@@ -74,5 +74,5 @@ fn check_is_copy(path: &Path, is_copy: bool) -> Result<()> {
         return Ok(());
     }
     let reason = format!("`{}` has no copy of a client, so nothing was erased: check the path", path.display());
-    Err(Error::DataDirectory { reason })
+    Err(Error::DataDirectory { reason: reason.into() })
 }

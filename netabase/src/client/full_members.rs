@@ -9,11 +9,9 @@ use libp2p::PeerId;
 use super::failure::RequestFailure;
 use crate::cluster::ErrorFactory;
 use crate::cluster::client_message::ServerError;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::tasks::time::Instant;
 
-/// How a member begins that reason, in every release.
-const LACK_OF_SPACE: &str = "the disk has only";
 const MEMORY: Duration = Duration::from_secs(5);
 
 /// The recent refusals, with the numbers of their connections.
@@ -29,7 +27,10 @@ impl FullMembers {
         failure: &RequestFailure,
     ) -> Option<ErrorFactory> {
         let RequestFailure::ServerError(ServerError::Elsewhere { reason }) = failure else { return None };
-        let reason = format!("on node {peer}, {}", &reason[reason.find(LACK_OF_SPACE)?..]);
+        if reason.cause() != Some(&Cause::LackOfSpace) {
+            return None;
+        }
+        let reason = format!("on node {peer}, {reason}");
 
         self.0.retain(|(_, _, refused_at)| refused_at.elapsed() < MEMORY);
         let Some((_, first_connection, _)) = self.0.iter().find(|(other, ..)| *other == peer) else {

@@ -59,7 +59,7 @@ impl Shared {
         answer.map_err(|failure| match failure {
             RequestFailure::Lost => Error::ConnectionLost,
             RequestFailure::NotSent => {
-                Error::Network { reason: format!("the member {member} is not connected: retry") }
+                Error::Network { reason: format!("the member {member} is not connected: retry").into() }
             }
             failure => into_error(failure),
         })
@@ -78,7 +78,9 @@ pub(crate) async fn ask_health(
     }
     let asked = time::now();
     match ask_node(network, node, Report {}, health_timeout(network, node)).await {
-        Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
+        Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => {
+            Err(Error::NotAuthorized { reason: reason.into() })
+        }
         answer => Ok(answer.ok().map(|health| (health, time::now() - asked))),
     }
 }

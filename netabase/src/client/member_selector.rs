@@ -22,11 +22,11 @@ use super::failure::RequestFailure;
 use super::link::{Link, Renewal};
 use super::shared::Shared;
 use super::stranger::Stranger;
-use crate::cluster::client_message::{LOGIN_FAILED, ServerError, Welcome};
+use crate::cluster::client_message::{ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, Invite, MembersFile, NetworkSource};
 use crate::collections::HashSet;
 use crate::collections::SortedMap;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
 use crate::schema::RecordId;
@@ -251,11 +251,16 @@ impl MemberSelector {
                     self.on_permanent_refusal(peer, Arc::new(|| other_consistency(vtable)));
                 }
                 Err(RequestFailure::Lost) => has_timed_out |= began.elapsed() >= self.hello_timeout,
-                Err(RequestFailure::ServerError(ServerError::Elsewhere { reason })) if reason == LOGIN_FAILED => {
-                    let error = move || Error::Network { reason: reason.clone() };
+                Err(RequestFailure::ServerError(ServerError::Elsewhere { reason }))
+                    if reason.cause() == Some(&Cause::LoginFailed) =>
+                {
+                    let error = move || Error::Network { reason: Cause::LoginFailed.into() };
                     self.shared.submitter().set_unavailable_error(Some(Arc::new(error)));
                 }
-                Err(RequestFailure::NotSent | RequestFailure::ServerError(ServerError::Elsewhere { .. })) => {}
+                Err(RequestFailure::NotSent) => {}
+                // A copy reports a first sync as the reason why it has no member.
+                Err(RequestFailure::ServerError(ServerError::Elsewhere { reason }))
+                    if reason.cause() != Some(&Cause::FirstSyncPending) => {}
                 Err(failure) => {
                     tracing::warn!(%peer, ?failure, "a member refuses this client");
                     self.is_refused = true;

@@ -64,8 +64,6 @@ pub(crate) use self::read::MemberReader;
 pub(crate) use self::run::{EarlierRuns, Run, RunResult, used_after_return};
 pub(crate) use self::shared::Shared;
 pub use self::sync_status::SyncStatus;
-#[cfg(feature = "tools")]
-pub(crate) use self::thread::unreachable_members;
 pub(crate) use self::thread::{Client, ClientParts};
 pub(crate) use self::watch::Watch;
 use crate::cluster::Invite;

@@ -34,7 +34,7 @@ impl Stranger {
                 shared.refuse_calls(Arc::new(move || {
                     // The members also close the connections of an expired invite.
                     let expired = until_ms.and_then(|until_ms| Invite::check_expiry_now(until_ms).err());
-                    expired.unwrap_or_else(|| Error::Network { reason: reason.clone() })
+                    expired.unwrap_or_else(|| Error::Network { reason: reason.clone().into() })
                 }));
                 *self = Stranger::Yes;
             }

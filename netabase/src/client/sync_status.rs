@@ -112,7 +112,7 @@ impl Shared {
                 stuck_for += waited;
                 if stuck_for >= self.timeout() {
                     let reason = format!("the copy has not synced, and keeps its writes: {obstacle}");
-                    return Err(Error::Network { reason });
+                    return Err(Error::Network { reason: reason.into() });
                 }
             }
             time::sleep(WAIT_INTERVAL).await;

@@ -16,7 +16,7 @@ use super::read::MemberReader;
 use super::shared::{GetQueues, Shared};
 use super::{ClientTarget, get_sender};
 use crate::cluster::{Invite, MembersFile, NetworkSource, Role};
-use crate::error::{Error, HandleKind, Result};
+use crate::error::{Cause, Error, HandleKind, Reason, Result};
 use crate::memory::Memory;
 use crate::network::{Identity, Sockets, describe_addresses};
 use crate::schema::Catalog;
@@ -133,7 +133,14 @@ impl Client {
             format!("{peer} ({})", describe_addresses(&connections, *peer, addresses))
         };
         let members: Vec<String> = self.shared.target().members.iter().map(member).collect();
-        Error::Network { reason: format!("{UNREACHABLE}{}{}", members.join(", "), unreachable_advice()) }
+
+        let cause = Cause::Unreachable { members: members.join(", ") };
+        let text = format!(
+            "{cause}: check that one is running and reachable from here, and that the invite was not revoked. If these members are down or \
+             have moved, {}",
+            Invite::ADD_PEERS
+        );
+        Error::Network { reason: Reason::new(cause, text) }
     }
 
     /// Continues with another shared invite. A copy with a key of its own takes only the addresses.
@@ -242,20 +249,4 @@ async fn run(
     }
     shared.close();
     shared.farewell().send(&shared).await;
-}
-
-const UNREACHABLE: &str = "no member of the cluster could be reached, at ";
-
-fn unreachable_advice() -> String {
-    format!(
-        ": check that one is running and reachable from here, and that the invite was not revoked. If these members are down or \
-         have moved, {}",
-        Invite::ADD_PEERS
-    )
-}
-
-/// Returns the members and their failures from the reason why a client could not connect, for a tool with advice of its own.
-#[cfg(feature = "tools")]
-pub(crate) fn unreachable_members(reason: &str) -> &str {
-    reason.trim_start_matches(UNREACHABLE).trim_end_matches(&unreachable_advice())
 }

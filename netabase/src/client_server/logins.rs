@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use crate::cluster::client_message::{LOGIN_REFUSED, Permission, ServerError, TokenHash, token_hash};
+use crate::cluster::client_message::{Permission, ServerError, TokenHash, token_hash};
 use crate::collections::HashMap;
+use crate::error::Cause;
 use crate::rights::{Access, Gate, LoginError};
 use crate::tasks::time::Instant;
 
@@ -31,7 +32,7 @@ impl Logins {
         };
         let access = access.map_err(|error| match error {
             LoginError::Failed(error) => ServerError::from(error),
-            _ => ServerError::NotAuthorized { reason: LOGIN_REFUSED.into() },
+            _ => ServerError::NotAuthorized { reason: Cause::LoginRefused.into() },
         })?;
 
         if self.has_rules {

@@ -24,13 +24,11 @@ use super::transact::Transactions;
 use super::watch::Watches;
 use super::write::EventualWrites;
 use crate::cluster::Invite;
-use crate::cluster::client_message::{
-    FIRST_SYNC_PENDING, Hello, Permission, REQUESTS_MAX, Release, Request, ServerError, Submit, Welcome,
-};
+use crate::cluster::client_message::{Hello, Permission, REQUESTS_MAX, Release, Request, ServerError, Submit, Welcome};
 use crate::cluster::tool_message::{BACKUP_LEASE, ToolRequest};
 use crate::command::MemberRole;
 use crate::consensus::{invite_of, member_id};
-use crate::error::Result;
+use crate::error::{Cause, Result};
 use crate::machine::Roster;
 use crate::machine::{Rehearsals, is_upgrade_pending};
 use crate::network::{Inbound, NetworkEvent, RefusalReason, Reply};
@@ -189,7 +187,7 @@ impl Router {
         let may_have_copy =
             matches!(request, Request::Hello(Hello { has_stored_key: true, .. })) && permission != Permission::Admin;
         if may_have_copy && !self.parts.gate.first_sync().is_complete() {
-            return reply.refuse(FIRST_SYNC_PENDING);
+            return send_error(reply, ServerError::Elsewhere { reason: Cause::FirstSyncPending.into() });
         }
 
         let is_of_tool = matches!(request, Request::Hello(_) | Request::Tool(_));
@@ -254,7 +252,7 @@ impl Router {
                 send_error(reply, ServerError::NotAClient);
             } else {
                 let reason = "the member may lack the admission of this client".to_owned();
-                send_error(reply, ServerError::Elsewhere { reason });
+                send_error(reply, ServerError::Elsewhere { reason: reason.into() });
             }
             drop(in_progress);
         });

@@ -27,6 +27,7 @@ use crate::cluster::{CommandKey, MarkedRemoval, Roots, Round, Writer};
 use crate::collections::HashMap;
 use crate::command::{Command, EncodedCommand, OwnerId, Refusal, SessionId};
 use crate::entropy;
+use crate::error::{Cause, Reason};
 use crate::memory::Part;
 use crate::storage::Ticket;
 
@@ -67,13 +68,13 @@ impl Commands {
     pub(super) async fn submit(&self, client: &Client, commands: Vec<Bytes>) -> Result<Submitted, ServerError> {
         client.permission.check_write()?;
         if let Some(refusal) = self.parts.submitter.refusal() {
-            return Err(ServerError::Elsewhere { reason: refusal.to_string() });
+            return Err(ServerError::Elsewhere { reason: refusal.to_string().into() });
         }
         let stores_records = |bytes: &Bytes| matches!(Command::decode(bytes.clone()), Ok(Command::Execute { action, .. }) if action.stores_records());
         if let Some(reason) = self.parts.submitter.space_error()
             && (self.parts.local_status.borrow().full || commands.iter().any(stores_records))
         {
-            return Err(ServerError::Elsewhere { reason });
+            return Err(ServerError::Elsewhere { reason: Reason::new(Cause::LackOfSpace, reason) });
         }
 
         let open = |bytes| Authorizer { parts: &self.parts, client }.check(bytes);

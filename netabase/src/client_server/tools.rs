@@ -189,8 +189,8 @@ fn check_unlimited(client: &Client) -> Result<(), ServerError> {
     if client.access.is_unlimited() {
         return Ok(());
     }
-    let reason = "the rules of the cluster limit this client: connect with an invite for an admin".into();
-    Err(ServerError::NotAuthorized { reason })
+    let reason = "the rules of the cluster limit this client: connect with an invite for an admin";
+    Err(ServerError::NotAuthorized { reason: reason.into() })
 }
 
 /// Answers for the first values, at least one. The client asks again for the others.

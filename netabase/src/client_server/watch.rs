@@ -179,7 +179,10 @@ impl Watches {
             return Ok(true);
         }
         // With this error, the watch waits for the end of the outage.
-        self.parts.confirm().await.map_err(|_| ServerError::Elsewhere { reason: Error::NoQuorum.to_string() })?;
+        self.parts
+            .confirm()
+            .await
+            .map_err(|_| ServerError::Elsewhere { reason: Error::NoQuorum.to_string().into() })?;
 
         let access = self.current_access(client)?.current()?;
         let mut values =

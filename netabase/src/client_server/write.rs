@@ -92,7 +92,7 @@ impl EventualWrites {
 
     /// No log checks the login of such a write. It may be a repetition, so the error must not say that it was not made.
     async fn with_confirmed_login(&self, client: &Client) -> Result<Client, ServerError> {
-        let elsewhere = |error: Error| ServerError::Elsewhere { reason: error.to_string() };
+        let elsewhere = |error: Error| ServerError::Elsewhere { reason: error.to_string().into() };
         if client.access.login_reads() {
             self.parts.confirm().await.map_err(|_| elsewhere(Error::NoQuorum))?;
         }

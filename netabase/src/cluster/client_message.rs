@@ -48,15 +48,6 @@ pub(crate) const REQUESTS_MAX: usize = 512;
 /// After this time, a member reports the status of commands even if they have no outcome yet.
 pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The login function has returned no user.
-pub(crate) const LOGIN_REFUSED: &str =
-    "the login was refused: connect with a valid `token`, or renew it with `set_token`";
-/// The login function has returned an error. Clients recognise this by its text.
-pub(crate) const LOGIN_FAILED: &str = "the login function has failed: retry later, and see the log of the node";
-/// Why a new node does not serve some requests yet. Clients recognise this by its text, too.
-pub(crate) const FIRST_SYNC_PENDING: &str =
-    "the node has not finished its first sync of the eventually consistent records: use another node, or retry later";
-
 requests! {
     enum Request {
         /// The last variant, so that the others have the same bytes in a web page.

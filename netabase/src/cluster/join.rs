@@ -81,7 +81,7 @@ pub(crate) async fn request_admission(
         record_bytes_max: record_bytes_max.map(|bytes| bytes as u64),
     };
     let payload = codec::encode(&HeartbeatMessage::<()>::JoinRequest(Box::new(join_request)))
-        .map_err(|error| Error::Network { reason: format!("the join request cannot be encoded: {error}") })?;
+        .map_err(|error| Error::Network { reason: format!("the join request cannot be encoded: {error}").into() })?;
     let (payload, invite_holder) = (Bytes::from(payload), invite.invite_holder()?);
     with_network(temporary_network, &invite_holder, invite.members(), async |network, events| {
         ask_members(&network, events, invite, payload).await

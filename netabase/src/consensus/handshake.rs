@@ -219,5 +219,5 @@ pub(crate) fn truncated(mut text: String) -> String {
 /// Returns the error for a vote that this node cannot have cast: the other nodes' guards would have refused its ballot.
 fn impossible_vote(from: PeerId, counted: Ballot) -> ErrorFactory {
     let reason = format!("the node {from} claims a vote of this node under ballot {counted}, which is impossible");
-    Arc::new(move || Error::Network { reason: reason.clone() })
+    Arc::new(move || Error::Network { reason: reason.clone().into() })
 }

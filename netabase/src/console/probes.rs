@@ -7,9 +7,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 
-use crate::cluster::client_message::FIRST_SYNC_PENDING;
 use crate::cluster::{Stall, StallCause};
 use crate::consensus::LocalStatus;
+use crate::error::Cause;
 use crate::node::PrivateNode;
 use crate::tasks::time::timeout;
 use crate::tools::{Inspector, short_id};
@@ -65,7 +65,7 @@ async fn ready(State(inspector): State<Inspector>) -> (StatusCode, String) {
         return unavailable(&stalls);
     }
     if inspector.backend.as_member().is_some_and(|node| !node.first_sync().is_complete()) {
-        return unavailable(&format!("{FIRST_SYNC_PENDING}\n"));
+        return unavailable(&format!("{}\n", Cause::FirstSyncPending));
     }
     if inspector.backend.as_member().is_some_and(|node| node.readiness().awaits_vote()) {
         return unavailable("this node does not vote yet\n");

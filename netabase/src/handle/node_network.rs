@@ -112,7 +112,7 @@ impl NodeNetwork {
             return Err(Error::Network {
                 reason: format!(
                     "{address} has the id of this node: dial another one, or give a copied directory an identity of its own"
-                ),
+                ).into(),
             });
         }
         let mut events = self.0.event_bus().read();
@@ -138,7 +138,7 @@ impl NodeNetwork {
             reason: format!(
                 "no connection to {peer} after {} s, at {failure}: check that the node runs there and belongs to the same network",
                 DIAL_TIMEOUT.as_secs()
-            ),
+            ).into(),
         })
     }
 }

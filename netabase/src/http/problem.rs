@@ -7,9 +7,8 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use crate::cluster::client_message::{FIRST_SYNC_PENDING, LOGIN_FAILED, LOGIN_REFUSED};
+use crate::error::Cause;
 use crate::error::Error;
-use crate::eventual::BEING_REMOVED;
 use crate::handle::Rejection;
 
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
@@ -56,6 +55,12 @@ impl Problem {
             return rejection.into();
         }
         let conflict = |code| (StatusCode::CONFLICT, code);
+        if let Error::Network { reason } = error
+            && let Some(cause @ (Cause::LoginFailed | Cause::FirstSyncPending | Cause::BeingRemoved)) = reason.cause()
+        {
+            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", cause);
+        }
+
         let (status, code) = match error {
             Error::Batch { source, .. } => return Problem::of(source),
             Error::AlreadyExists { .. } => {
@@ -72,9 +77,8 @@ impl Problem {
                 return Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "check_failed", reason);
             }
             Error::InvalidCall { reason, .. } => return Problem::invalid(reason),
-            Error::NotAuthorized { reason } if reason == LOGIN_REFUSED => return Problem::invalid_token(),
-            Error::Network { reason } if reason == LOGIN_FAILED => {
-                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", LOGIN_FAILED);
+            Error::NotAuthorized { reason } if reason.cause() == Some(&Cause::LoginRefused) => {
+                return Problem::invalid_token();
             }
             Error::NotAuthorized { .. } => (StatusCode::FORBIDDEN, "not_allowed"),
             Error::UniqueViolation { .. } => conflict("unique_violation"),
@@ -98,12 +102,6 @@ impl Problem {
             | Error::MigrationPending { .. }
             | Error::Removed
             | Error::ShutDown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-            Error::Network { reason } if reason.ends_with(FIRST_SYNC_PENDING) => {
-                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", FIRST_SYNC_PENDING);
-            }
-            Error::Network { reason } if reason.ends_with(BEING_REMOVED) => {
-                return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", BEING_REMOVED);
-            }
             // These messages have paths and addresses.
             _ => {
                 tracing::error!(%error, "a request of the HTTP API failed");

@@ -172,7 +172,8 @@ impl NodeParts {
                      and remove the old member. If there is no other member, copy the records with `netabase \
                      backup` and `netabase restore`",
                     metadata.peer
-                ),
+                )
+                .into(),
             });
         }
         if let Some(round) =
@@ -193,7 +194,8 @@ impl NodeParts {
                     "it belongs to cluster {}, but the invite is for cluster {}: use another directory",
                     metadata.cluster(),
                     admission.genesis.cluster
-                ),
+                )
+                .into(),
             }),
         }
     }

@@ -159,7 +159,7 @@ impl ClusterSearch<'_> {
         let mut join_request = std::pin::pin!(join_request);
         let question = codec::encode(&HeartbeatMessage::<HeartbeatRequest>::Inquiry(Box::new(self.inquiry.clone())))
             .map_err(|error| Error::Network {
-                reason: format!("the inquiry to the other nodes cannot be encoded: {error}"),
+                reason: format!("the inquiry to the other nodes cannot be encoded: {error}").into(),
             })?;
         let question = Bytes::from(question);
         let mut ask = interval(INQUIRY_INTERVAL);
@@ -328,7 +328,8 @@ impl ClusterSearch<'_> {
                 "these nodes do not answer: {}. Check that they run and can be reached. A new cluster needs all of its \
                  founders, and a running one admits a new node only with an invite (`join`)",
                 silent.join("; ")
-            ),
+            )
+            .into(),
         })
     }
 
@@ -369,7 +370,8 @@ impl ClusterSearch<'_> {
                              member for an \
                              invite and start this node with `join`, or start {peer} with this node in its `founders`",
                             self.me
-                        ),
+                        )
+                        .into(),
                     });
                 }
                 _ => {}

@@ -67,7 +67,7 @@ pub(super) async fn voters_that_answer(
         record_bytes_max: 0,
     };
     let question = codec::encode(&HeartbeatMessage::<()>::Inquiry(Box::new(question)))
-        .map_err(|error| Error::Network { reason: format!("the inquiry cannot be encoded: {error}") })?;
+        .map_err(|error| Error::Network { reason: format!("the inquiry cannot be encoded: {error}").into() })?;
     let question = Bytes::from(question);
     let mut silent: Vec<PeerId> =
         peers.iter().map(|(peer, _)| *peer).filter(|peer| *peer != identity.peer_id()).collect();

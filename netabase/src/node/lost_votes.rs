@@ -105,7 +105,8 @@ impl NodeParts {
                 reason: format!(
                     "{reason}, and its store names no other voter. {}",
                     lost_log_advice(metadata.cluster())
-                ),
+                )
+                .into(),
             });
         }
         damage.report(lost_vote_report(reason));
@@ -144,7 +145,7 @@ pub(super) fn open_log(volume: &dyn Volume, owner: LogOwner) -> Result<Log, Unus
         other => UnusableLog::Failed(other.into_error()),
     })?;
     Log::open(files, owner).map_err(|error| match error {
-        Error::DataDirectory { reason } => UnusableLog::Gone(reason),
+        Error::DataDirectory { reason } => UnusableLog::Gone(reason.into()),
         other => UnusableLog::Failed(other),
     })
 }

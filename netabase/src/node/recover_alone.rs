@@ -169,7 +169,8 @@ pub(crate) async fn recover(
             reason: format!(
                 "it belongs to node {}, but this node is {me}: use the `identity.key` of that node",
                 metadata.peer
-            ),
+            )
+            .into(),
         });
     }
     if let Some(installation) = snapshot_files::resume(&**volume, kind)? {
@@ -227,7 +228,8 @@ pub(super) async fn complete(volume: &dyn Volume, kind: StoreKind) -> Result<boo
                 "`recover_alone` was started in it with `StoreKind::{of}`, but it was opened with \
                  `StoreKind::{kind:?}`: \
                  start it with `StoreKind::{of}`"
-            ),
+            )
+            .into(),
         });
     }
     let metadata = NodeMetadata::decode(&marker.metadata)?;
@@ -313,7 +315,8 @@ impl Survivor {
             return Err(Error::DataDirectory {
                 reason: format!(
                     "its records end at round {stored}, but its consensus log begins later: restore it from a backup"
-                ),
+                )
+                .into(),
             });
         }
         let roster = machine.roster();
@@ -331,7 +334,7 @@ impl Survivor {
         let kept = machine.applied();
         if let Some(reason) = logs.current.damage().filter(|_| self.kind == StoreKind::Memory && kept == 0) {
             return Err(Error::DataDirectory {
-                reason: format!("{reason}, and its records were kept in memory: restore it from a backup"),
+                reason: format!("{reason}, and its records were kept in memory: restore it from a backup").into(),
             });
         }
 

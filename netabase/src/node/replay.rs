@@ -18,7 +18,7 @@ pub(super) async fn replay(replica: &Replica, log: &Log, metadata: &NodeMetadata
         let from = replica.applied() + 1;
         let rows = log.read_chosen(from, STEP_BYTES).map_err(|error| match error {
             Error::DataDirectory { reason } => {
-                Error::DataDirectory { reason: format!("{reason}. {}", lost_log_advice(metadata.cluster())) }
+                Error::DataDirectory { reason: format!("{reason}. {}", lost_log_advice(metadata.cluster())).into() }
             }
             other => other,
         })?;

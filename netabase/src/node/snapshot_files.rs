@@ -317,7 +317,8 @@ pub(super) fn resume(volume: &dyn Volume, kind: StoreKind) -> Result<Option<Inst
             reason: format!(
                 "a snapshot is being installed in its store, of `StoreKind::{of}`, but it was opened with \
                  `StoreKind::{kind:?}`: start it with `StoreKind::{of}`"
-            ),
+            )
+            .into(),
         });
     }
     volume.install_new_store(kind, installation.round, replaced_by(installation))?;

@@ -55,7 +55,7 @@ pub(crate) struct LockedDirectory {
 
 impl LockedDirectory {
     pub(crate) fn open(path: &Path, encryption: Encryption) -> Result<Self> {
-        let refused = |reason: &str| Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()) };
+        let refused = |reason: &str| Error::DataDirectory { reason: format!("`{}`: {reason}", path.display()).into() };
         let is_node = [METADATA_FILE, REDB, EVENTUAL].iter().any(|name| path.join(name).exists());
         if path.is_file() || (!is_node && StoreFile::is_at(path)) {
             return Ok(LockedDirectory {
@@ -235,7 +235,7 @@ impl LockedDirectory {
     }
 
     fn unreadable(&self, name: &str, error: io::Error) -> Error {
-        Error::DataDirectory { reason: format!("`{}` cannot be read: {error}", self.path.join(name).display()) }
+        Error::DataDirectory { reason: format!("`{}` cannot be read: {error}", self.path.join(name).display()).into() }
     }
 }
 

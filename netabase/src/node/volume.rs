@@ -185,7 +185,8 @@ fn check_kind(directory: &Directory, kind: StoreKind) -> Result<()> {
             reason: format!(
                 "its records are in `{name}`, of `StoreKind::{other}`, but it was opened with `StoreKind::{kind}`: \
                  start it with `StoreKind::{other}`"
-            ),
+            )
+            .into(),
         })),
     }
 }

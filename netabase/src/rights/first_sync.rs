@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::cluster::client_message::FIRST_SYNC_PENDING;
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::tasks::time;
 
 /// The first sync of a small database ends within this time.
@@ -33,7 +32,7 @@ impl FirstSync {
     }
 
     pub(super) fn check(&self) -> Result<()> {
-        if self.is_complete() { Ok(()) } else { Err(Error::Network { reason: FIRST_SYNC_PENDING.to_owned() }) }
+        if self.is_complete() { Ok(()) } else { Err(Error::Network { reason: Cause::FirstSyncPending.into() }) }
     }
 
     /// Fails unless the sync is complete soon. For callers that do not try another node by themselves.

@@ -18,9 +18,8 @@ use libp2p::PeerId;
 
 use super::access::{AgreedView, Rules, User};
 use super::write_rule::RuleRecords;
-use crate::cluster::client_message::{LOGIN_FAILED, LOGIN_REFUSED};
 use crate::command::{Login, OwnerId, RangeRead, Read};
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::machine::{OpenTransaction, are_unchanged};
 use crate::schema::Catalog;
 use crate::storage::{Rows, RowsExt, View};
@@ -55,7 +54,7 @@ impl LoginError {
     pub(crate) fn into_error(self) -> Error {
         match self {
             LoginError::Failed(error) => error,
-            _ => Error::NotAuthorized { reason: LOGIN_REFUSED.to_owned() },
+            _ => Error::NotAuthorized { reason: Cause::LoginRefused.into() },
         }
     }
 }
@@ -234,5 +233,5 @@ impl Bearer {
 /// The cause may name records that the caller may not read, so only the log gets it.
 fn failure(cause: &str) -> LoginError {
     tracing::warn!(cause, "the login function for clients failed");
-    LoginError::Failed(Error::Network { reason: LOGIN_FAILED.to_owned() })
+    LoginError::Failed(Error::Network { reason: Cause::LoginFailed.into() })
 }

@@ -10,8 +10,8 @@ pub(super) use self::cluster::{failed_backup, of_cluster};
 pub(super) use self::directory::{damage, of_stopped};
 use super::survey::{CONNECT_WAIT, Survey};
 use super::{Fault, Finding, MemberOverview, connect, overview};
-use crate::client::unreachable_members;
 use crate::cluster::Invite;
+use crate::error::Cause;
 use crate::error::{Error, Result};
 use crate::node::LockedDirectory;
 use crate::schema::Catalog;
@@ -111,8 +111,8 @@ async fn survey(invite: &Invite, timeout: Duration) -> Result<Result<Survey, Fin
     }
     let client = match connect(invite, Catalog::new(&[])?, timeout).await {
         Err(Error::Network { reason }) => {
-            let problem =
-                format!("No node accepts a connection at the known addresses: {}.", unreachable_members(&reason));
+            let Some(Cause::Unreachable { members }) = reason.cause() else { return Err(Error::Network { reason }) };
+            let problem = format!("No node accepts a connection at the known addresses: {members}.");
             let advice = "Check that a node runs there, and that no firewall blocks its port. If these nodes are down or have moved, add the full address of a running one with `--peer`. If the invite was revoked, create a new one.";
             return Ok(Err(Finding::new(Fault::UnreachableAddress, None, problem, advice)));
         }

@@ -232,7 +232,7 @@ impl Inspector {
             matches!(finding.fault, Fault::UnappliedLog | Fault::QuarantinedNode | Fault::DamagedFile)
         };
         if let Some(finding) = doctor::of_stopped(&node).into_iter().find(is_stale) {
-            return Err(Error::DataDirectory { reason: finding.to_string() });
+            return Err(Error::DataDirectory { reason: finding.to_string().into() });
         }
         // The doctor does not report the unapplied rounds of a removed node, or of an old log.
         node.check_log_is_applied()

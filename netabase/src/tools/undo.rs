@@ -59,7 +59,7 @@ impl Inspector {
         }
         let Some((_, history_start, node)) = candidates.into_iter().min() else {
             let is_down = |node| Error::Network {
-                reason: format!("the node {node} does not answer: start it, or use another one"),
+                reason: format!("the node {node} does not answer: start it, or use another one").into(),
             };
             return Err(node.map_or(Error::NoQuorum, is_down));
         };

@@ -4,6 +4,7 @@ mod handle_kind;
 mod internal;
 mod key_problem;
 mod node_failure;
+mod reason;
 mod repair;
 
 use std::error::Error as StdError;
@@ -13,6 +14,7 @@ pub use self::handle_kind::HandleKind;
 pub use self::internal::{ErrorInternal, is_disk_full};
 pub use self::key_problem::{KeyProblem, key_error};
 pub use self::node_failure::NodeFailure;
+pub use self::reason::{Cause, Reason};
 pub use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
 
 /// The result of a Netabase operation.
@@ -224,7 +226,7 @@ pub enum Error {
     #[error("not authorized: {reason}")]
     NotAuthorized {
         /// The node that refused, and its requirement.
-        reason: String,
+        reason: Reason,
     },
 
     /// The invite is damaged, expired, revoked, already used by another node or client, or for another purpose. Get a new one.
@@ -378,7 +380,7 @@ pub enum Error {
     #[error("the data directory cannot be used: {reason}")]
     DataDirectory {
         /// The fault, and how to correct it.
-        reason: String,
+        reason: Reason,
     },
 
     /// The encryption key is missing, or does not fit a file or a backup. That is no damage, and
@@ -417,7 +419,7 @@ pub enum Error {
     #[error("the network failed: {reason}")]
     Network {
         /// The failed operation, and how to continue.
-        reason: String,
+        reason: Reason,
     },
 
     /// This node or client was removed from the cluster. It no longer votes, writes or receives records.

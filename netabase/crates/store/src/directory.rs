@@ -126,7 +126,8 @@ impl Directory {
             reason: format!(
                 "`{}` cannot be created: {source}; choose another directory with `data_dir`",
                 path.display()
-            ),
+            )
+            .into(),
         })?;
         // Another program may have created the directory without a sync.
         system::sync_entry(path).map_err(|error| unsynced(system::directory_of(path), &error))?;
@@ -271,7 +272,7 @@ fn unsynced(path: &Path, error: &std::io::Error) -> Error {
         std::io::ErrorKind::PermissionDenied => "let this user read and write the data directory",
         _ => "use a directory on a local disk",
     };
-    Error::DataDirectory { reason: format!("`{}` cannot be synced: {error}; {remedy}", path.display()) }
+    Error::DataDirectory { reason: format!("`{}` cannot be synced: {error}; {remedy}", path.display()).into() }
 }
 
 /// Adds the path to an error of the data directory.
@@ -279,7 +280,7 @@ pub fn in_directory(path: &Path, error: Error) -> Error {
     let prefix = format!("`{}`: ", path.display());
     match error {
         Error::DataDirectory { reason } if !reason.starts_with(&prefix) => {
-            Error::DataDirectory { reason: prefix + &reason }
+            Error::DataDirectory { reason: reason.with_text(prefix + &reason) }
         }
         other => other,
     }

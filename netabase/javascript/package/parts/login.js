@@ -26,7 +26,7 @@ export class Login {
     #trialMs = TRIAL_MS;
 
     /**
-     * @param {{setToken: (token: string) => void, scopes: () => Promise<{reason?: string}[]>}} connection
+     * @param {{setToken: (token: string) => void, isLoginRefused: () => boolean}} connection
      * @param {import("../candidate.js").Settings} settings
      * @param {AbortSignal} signal Aborts at the end of the ownership.
      */
@@ -37,7 +37,7 @@ export class Login {
 
         if (!settings.scoped) return;
         // A copy syncs without any call that could fail.
-        const timer = setInterval(() => this.#checkScopes(), TRIAL_MS / 3);
+        const timer = setInterval(() => this.#checkRefusal(), TRIAL_MS / 3);
         signal.addEventListener("abort", () => clearInterval(timer));
     }
 
@@ -97,12 +97,8 @@ export class Login {
         return [...new Set([this.#newest, ...this.#tabs.values(), this.#current])].filter(Boolean);
     }
 
-    async #checkScopes() {
-        if (this.#usableTokens().length < 2) return;
-        // The calls of the tabs report a failure of the copy.
-        const scopes = await this.#connection.scopes().catch(() => []);
-        // The members of all releases have this text.
-        if (scopes.some(({ reason }) => reason?.includes("the login was refused"))) this.onRefused();
+    #checkRefusal() {
+        if (this.#usableTokens().length >= 2 && this.#connection.isLoginRefused()) this.onRefused();
     }
 
     /** @param {string} token */

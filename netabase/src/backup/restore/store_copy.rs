@@ -25,7 +25,7 @@ impl StoreCopy {
             return copying::open(store, crate::storage::FjallEngine::open_directory);
         }
         let reason = format!("`{}` needs the cargo feature of its engine: enable `{feature}`", store.path.display());
-        Err(Error::DataDirectory { reason })
+        Err(Error::DataDirectory { reason: reason.into() })
     }
 }
 

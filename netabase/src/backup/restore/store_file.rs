@@ -113,7 +113,7 @@ impl StoreFile {
             Some(_) => "belongs to a node, not to a `Store`: name the directory that contains it",
             None => "was not written by a `Store`: correct the path",
         };
-        Err(Error::DataDirectory { reason: format!("`{}` {problem}", path.display()) })
+        Err(Error::DataDirectory { reason: format!("`{}` {problem}", path.display()).into() })
     }
 
     /// Writes to this engine never reach the files of the store. Drop it before `self`.

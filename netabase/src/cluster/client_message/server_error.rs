@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FIRST_SYNC_PENDING, LOGIN_FAILED, LOGIN_REFUSED};
-use crate::error::Error;
+use crate::error::{Cause, Error, Reason};
 use crate::network::ClusterId;
 
 /// Why a request failed.
@@ -13,7 +12,7 @@ pub(crate) enum ServerError {
     Behind,
     /// The member is stopping, or cannot serve. Another member may.
     Elsewhere {
-        reason: String,
+        reason: Reason,
     },
     /// The lease has ended, or never existed.
     NoLease,
@@ -30,7 +29,7 @@ pub(crate) enum ServerError {
         limit: u64,
     },
     NotAuthorized {
-        reason: String,
+        reason: Reason,
     },
     /// The member belongs to this other cluster.
     OtherCluster {
@@ -104,13 +103,16 @@ impl From<Error> for ServerError {
                 ServerError::ConversionStuck { record, records, reason }
             }
             // Only the answer to a greeting refuses a token. A watch then waits for a new one, and does not end.
-            Error::NotAuthorized { reason } if reason == LOGIN_REFUSED => ServerError::Elsewhere { reason },
-            Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },
-            Error::MigrationPending { record } => ServerError::MigrationPending { record },
-            Error::Network { reason } if reason == FIRST_SYNC_PENDING || reason == LOGIN_FAILED => {
+            Error::NotAuthorized { reason } if reason.cause() == Some(&Cause::LoginRefused) => {
                 ServerError::Elsewhere { reason }
             }
-            other => ServerError::Elsewhere { reason: other.to_string() },
+            Error::NotAuthorized { reason } => ServerError::NotAuthorized { reason },
+            Error::MigrationPending { record } => ServerError::MigrationPending { record },
+            Error::Network { reason } if reason.cause().is_some() => ServerError::Elsewhere { reason },
+            Error::Storage { reason, source: Some(source) } if source.downcast_ref() == Some(&Cause::LackOfSpace) => {
+                ServerError::Elsewhere { reason: Reason::new(Cause::LackOfSpace, reason) }
+            }
+            other => ServerError::Elsewhere { reason: other.to_string().into() },
         }
     }
 }

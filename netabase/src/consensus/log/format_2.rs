@@ -7,6 +7,7 @@ use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::layout::{JournalRecord, META_JOURNAL};
+use super::open::old_copy;
 use super::open::{self, LogOwner, damaged};
 use super::tables;
 use crate::error::{Error, ErrorInternal as _, Result};
@@ -38,7 +39,7 @@ struct Group<'f> {
 pub(super) fn upgrade(database: &Database, journal: &JournalFile, owner: LogOwner) -> Result<()> {
     let ring = open::read_journal(journal)?;
     if Ring::new(journal, &ring, owner.of_journal()).is_used() {
-        return Err(damaged("`log.redb` is older than `log.journal`"));
+        return Err(old_copy("`log.redb` is older than `log.journal`"));
     }
 
     let mut records = Vec::new();
@@ -55,11 +56,11 @@ pub(super) fn read_records(database: &Database, ring: &[u8], records: &mut Vec<J
     for at in (0..ring.len()).step_by(BLOCK_BYTES) {
         let Some(group) = group_at(ring, at, &mark.id) else { continue };
         if group.generation > mark.generation {
-            return Err(damaged("`log.redb` is older than `log.journal`"));
+            return Err(old_copy("`log.redb` is older than `log.journal`"));
         }
         if group.generation < mark.generation {
             if at == 0 && group.generation + 1 < mark.generation {
-                return Err(damaged("`log.journal` is older than `log.redb`"));
+                return Err(old_copy("`log.journal` is older than `log.redb`"));
             }
             continue;
         }

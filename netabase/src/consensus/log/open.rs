@@ -15,6 +15,7 @@ use super::layout::{
 use super::mirror::{ChosenRows, Mirror};
 use super::{format_2, tables};
 use crate::consensus::id::{Incarnation, Round};
+use crate::error::{Cause, Reason};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::machine::ROUND_MAX;
 use crate::network::ClusterId;
@@ -73,7 +74,9 @@ pub(super) fn open_existing(database: &Database, journal: JournalFile, owner: Lo
     }
     let (mirror, journal) = recover(database, journal, last_epoch(database)?)?;
     if journal.mark().generation < owner.generation_min {
-        return Err(foreign("its consensus log is older than its last start".into()));
+        return Err(Error::DataDirectory {
+            reason: Reason::new(Cause::OldCopy, "its consensus log is older than its last start".into()),
+        });
     }
     Ok((mirror, journal))
 }
@@ -112,6 +115,7 @@ pub(super) fn recover(database: &Database, journal: JournalFile, epoch: u64) -> 
     let opened = Journal::open::<JournalGroup>(journal, owner, required_meta(database, META_JOURNAL)?);
     let (journal, groups) = opened.map_err(|error| match error {
         StoreError::Damaged(what) => damaged(what),
+        StoreError::OldCopy(what) => old_copy(what),
         StoreError::Io(source) => Error::storage("cannot open the journal of the consensus log", source),
         other => other.into_error(),
     })?;
@@ -259,11 +263,15 @@ pub(super) fn first_round(database: &Database) -> Result<Option<Round>> {
 }
 
 pub(super) fn damaged(what: impl std::fmt::Display) -> Error {
-    Error::DataDirectory { reason: format!("its consensus log is damaged: {what}") }
+    Error::DataDirectory { reason: format!("its consensus log is damaged: {what}").into() }
+}
+
+pub(super) fn old_copy(what: impl std::fmt::Display) -> Error {
+    Error::DataDirectory { reason: Reason::new(Cause::OldCopy, format!("its consensus log is damaged: {what}")) }
 }
 
 fn foreign(reason: String) -> Error {
-    Error::DataDirectory { reason }
+    Error::DataDirectory { reason: reason.into() }
 }
 
 /// Begins a read transaction and converts its error.

@@ -15,6 +15,7 @@ use super::mirror::Mirror;
 use super::open::{self, LogOwner, damaged};
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
+use crate::error::Reason;
 use crate::error::{Error, Result};
 use crate::machine::RandomAccessFile;
 use crate::sealing::Encryption;
@@ -24,7 +25,7 @@ use crate::storage::{ReadOnlyFile, StoreError, UncheckedDatabase, catch_panic, o
 /// The valid parts of the two files of a log.
 #[derive(Debug, Default)]
 pub(crate) struct SalvagedLog {
-    damage: Option<String>,
+    damage: Option<Reason>,
     database: Option<UncheckedDatabase>,
     has_intact_pages: bool,
     /// The entries of the journal, by epoch and round.
@@ -94,8 +95,8 @@ impl SalvagedLog {
     }
 
     /// Returns why a node must not vote with this log. `None` if it is intact.
-    pub(crate) fn damage(&self) -> Option<&str> {
-        self.damage.as_deref()
+    pub(crate) fn damage(&self) -> Option<&Reason> {
+        self.damage.as_ref()
     }
 
     /// Returns the state of an intact log.

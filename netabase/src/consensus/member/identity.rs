@@ -112,7 +112,8 @@ impl VoteIdentity {
                     "another running node uses a copy of it and the same key ({by} sees both): stop that node, then \
                      start this one again. The other machine can join with an empty directory, a key of its own and a \
                      new invite"
-                ),
+                )
+                .into(),
             });
         }
         if !is_known {

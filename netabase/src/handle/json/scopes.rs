@@ -69,6 +69,13 @@ impl JsonRecords {
         self.backend.set_token(token.into())
     }
 
+    /// Returns whether a member has refused the token of this client, and none has accepted one since.
+    #[doc(hidden)]
+    pub fn is_login_refused(&self) -> bool {
+        let error = self.backend.as_client().and_then(|client| client.shared.submitter().unavailable_error());
+        matches!(error, Some(crate::Error::NotAuthorized { reason }) if reason.cause() == Some(&crate::Cause::LoginRefused))
+    }
+
     /// Replaces the shared invite of this client, as [`Netabase::set_invite`](crate::Netabase::set_invite) does.
     ///
     /// # Cancel safety

@@ -28,7 +28,7 @@ impl StoppedNode {
         if has_later_rounds && self.has_next_round()? && self.has_later_writes()? {
             let applied = self.applied();
             let reason = format!("the writes after round {applied} are only in its log. {}", Self::APPLY_LOG);
-            return Err(Error::DataDirectory { reason });
+            return Err(Error::DataDirectory { reason: reason.into() });
         }
         Ok(())
     }
@@ -51,7 +51,7 @@ impl StoppedNode {
         }
 
         let reason = format!("a backup may lack acknowledged writes: {}. {ACCEPT_LOSS}", causes.join("; "));
-        Err(Error::DataDirectory { reason })
+        Err(Error::DataDirectory { reason: reason.into() })
     }
 
     /// Returns why later writes cannot be applied, if there may be any.
@@ -59,7 +59,7 @@ impl StoppedNode {
         let Some(metadata) = &self.metadata else { return Ok(None) };
         let Some(mirror) = self.log().and_then(SalvagedLog::mirror) else {
             let damage = self.log().and_then(SalvagedLog::damage);
-            return Ok(Some(damage.unwrap_or("its consensus log cannot be read").to_owned()));
+            return Ok(Some(damage.map_or("its consensus log cannot be read", |reason| reason.as_str()).to_owned()));
         };
         if self.has_next_round()? {
             return Ok(None);

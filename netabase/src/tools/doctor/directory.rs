@@ -6,6 +6,7 @@ use libp2p::PeerId;
 
 use super::cluster::{full_disk, stuck_conversion};
 use crate::directory::LOW_WATER_BYTES;
+use crate::error::{Cause, Reason};
 use crate::error::{Error, REPAIR_EVENTUAL, Result, repair_advice};
 use crate::node::{EVENTUAL_IS_OLDER, LockedDirectory, REFETCH_EVENTUAL, StoppedNode};
 use crate::tools::finding::{Fault, Finding, short_id};
@@ -146,8 +147,10 @@ fn of_log(node: &StoppedNode) -> Option<Finding> {
         metadata.cluster()
     );
     let Some((log, mirror)) = node.log().and_then(|log| Some((log, log.mirror()?))) else {
-        let reason = node.log().and_then(|log| log.damage()).unwrap_or("the disk cannot read them");
-        let fault = if reason.contains("is older than") { Fault::OldCopy } else { Fault::DamagedFile };
+        let damage = node.log().and_then(|log| log.damage());
+        let fault =
+            if damage.and_then(Reason::cause) == Some(&Cause::OldCopy) { Fault::OldCopy } else { Fault::DamagedFile };
+        let reason = damage.map_or("the disk cannot read them", Reason::as_str);
         return finding(fault, format!("The node cannot use `log.redb` and `log.journal`: {reason}."), &repair_log);
     };
 

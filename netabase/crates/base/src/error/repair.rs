@@ -1,6 +1,6 @@
 //! The advice for a data directory whose files are damaged. All errors and the doctor give the same one.
 
-use super::Error;
+use super::{Cause, Error, Reason};
 
 /// How a member gets all records again. In an empty directory, the first node of a cluster would have a new key and
 /// found a second cluster. With only its key, it would do so while the others are unreachable. `peers` prevents both.
@@ -18,7 +18,7 @@ pub fn repair_advice() -> String {
 
 /// Returns the error for a directory whose files are damaged.
 pub fn damaged_directory(problem: &str) -> Error {
-    Error::DataDirectory { reason: format!("{problem}. {}", repair_advice()) }
+    Error::DataDirectory { reason: Reason::new(Cause::Damaged, format!("{problem}. {}", repair_advice())) }
 }
 
 /// Returns what to do with a damaged store.

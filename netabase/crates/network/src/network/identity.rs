@@ -295,7 +295,7 @@ fn load(path: &Path, file: File, encryption: &Encryption) -> Result<Identity, Er
 }
 
 fn unusable(path: &Path, what: String) -> Error {
-    Error::DataDirectory { reason: format!("the identity file {} {what}", path.display()) }
+    Error::DataDirectory { reason: format!("the identity file {} {what}", path.display()).into() }
 }
 
 #[cfg(test)]

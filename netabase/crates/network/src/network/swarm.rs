@@ -78,7 +78,7 @@ pub(super) fn build(
     let limits = directory.limits;
     let me = keypair.public().to_peer_id();
     let noise = noise::Config::new(keypair).map_err(|error| Error::Network {
-        reason: format!("the identity key of this node does not work with noise: {error}"),
+        reason: format!("the identity key of this node does not work with noise: {error}").into(),
     })?;
     let noise = match key {
         Some(key) => noise.with_prologue(key.prologue()),

@@ -227,7 +227,7 @@ impl Refusal {
             },
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
-                reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)),
+                reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)).into(),
             },
         }
     }

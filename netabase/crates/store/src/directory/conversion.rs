@@ -40,7 +40,7 @@ pub(super) fn check_not_converting(directory: &Path) -> Result<()> {
         return Ok(());
     }
     let reason = "its encryption or decryption was interrupted: repeat that call or command".to_owned();
-    Err(in_directory(directory, Error::DataDirectory { reason }))
+    Err(in_directory(directory, Error::DataDirectory { reason: reason.into() }))
 }
 
 /// Removes the copies of a conversion that has ended before its renames. They may be plain. The directory must be locked.
@@ -215,5 +215,5 @@ fn target_of(file: &OwnFile) -> Target {
 }
 
 fn refused(directory: &Path, reason: &str) -> Error {
-    in_directory(directory, Error::DataDirectory { reason: reason.to_owned() })
+    in_directory(directory, Error::DataDirectory { reason: reason.into() })
 }

@@ -85,5 +85,5 @@ pub(super) fn check(active: Level) -> Result<(), Error> {
     }
     let program = Level::NEWEST;
     let reason = format!("its cluster uses {active}, and this program has {program}: build it with a later Netabase");
-    Err(Error::DataDirectory { reason })
+    Err(Error::DataDirectory { reason: reason.into() })
 }

@@ -220,7 +220,7 @@ fn is_stored(own_row: &[u8]) -> bool {
 fn of_store_below(error: Error) -> StoreError {
     match error {
         Error::ShutDown => StoreError::Closed,
-        Error::DataDirectory { reason } => StoreError::Explained(reason),
+        Error::DataDirectory { reason } => StoreError::Explained(reason.into()),
         other => StoreError::Explained(other.to_string()),
     }
 }

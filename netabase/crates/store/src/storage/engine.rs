@@ -15,6 +15,7 @@ use super::cursor::{BoxedCursor, cursor_of};
 use super::disk_full::FailedSync;
 use super::layout::SPACE_SESSION;
 use super::sealed::WrongTag;
+use crate::error::{Cause, Reason};
 use crate::error::{Error, ErrorInternal as _, KeyProblem, REPAIR_EVENTUAL, damaged_directory, store_advice};
 use crate::memory::STEP_BYTES;
 
@@ -167,6 +168,9 @@ pub enum StoreError {
     Locked,
     #[error("the database is damaged: {0}")]
     Damaged(String),
+    /// A journal and its database are not of the same time.
+    #[error("the database is damaged: {0}")]
+    OldCopy(String),
     /// Damage, with the name of the file and the remedy.
     #[error("{0}")]
     Explained(String),
@@ -199,7 +203,7 @@ impl StoreError {
     /// Only a node writes the files of its directory, so one that redb does not recognise is damaged.
     pub(crate) fn of_own_file(self) -> Self {
         match self {
-            StoreError::Foreign(what) => StoreError::Damaged(what),
+            StoreError::Foreign(what) | StoreError::OldCopy(what) => StoreError::Damaged(what),
             other => other,
         }
     }
@@ -216,9 +220,9 @@ impl StoreError {
 
     fn with_advice(self, name: &str, advice: &str) -> Error {
         match self {
-            StoreError::Damaged(what) => {
-                Error::DataDirectory { reason: format!("{name} is damaged ({what}). {advice}") }
-            }
+            StoreError::Damaged(what) => Error::DataDirectory {
+                reason: Reason::new(Cause::Damaged, format!("{name} is damaged ({what}). {advice}")),
+            },
             other => other.into_error(),
         }
     }
@@ -236,14 +240,17 @@ impl StoreError {
                 reason:
                     "another process, or another node in this process, has this directory open: stop it, or give this \
                          node its own directory"
-                        .to_owned(),
+                        .into(),
             },
-            StoreError::Damaged(what) => damaged_directory(&format!("the store is damaged ({what})")),
+            StoreError::Damaged(what) | StoreError::OldCopy(what) => {
+                damaged_directory(&format!("the store is damaged ({what})"))
+            }
             StoreError::Foreign(what) => Error::DataDirectory {
                 reason: format!(
                     "the data was not written by this version of Netabase ({what}): correct the path, or open it \
                      with the program that wrote it"
-                ),
+                )
+                .into(),
             },
             StoreError::Io(error) => {
                 let advice = match error.kind() {
@@ -262,7 +269,7 @@ impl StoreError {
                 };
                 Error::storage(format!("{advice} ({error})"), error)
             }
-            StoreError::Explained(reason) => Error::DataDirectory { reason },
+            StoreError::Explained(text) => Error::DataDirectory { reason: Reason::new(Cause::Damaged, text) },
             StoreError::Key(problem) => Error::EncryptionKey { problem, reason: problem.to_string() },
             StoreError::Closed => Error::ShutDown,
             StoreError::Failed(reason) => Error::Storage {

@@ -87,7 +87,8 @@ impl JournaledEngine {
     pub fn open_without_commit(engine: Arc<dyn Engine>, file: JournalFile) -> Result<Self, StoreError> {
         let mut state = State::Direct(0);
         if let Some((mark, format)) = stored_mark(&*engine)? {
-            let (_, groups) = Journal::open::<Vec<NewRow>>(file.clone(), OWNER, mark)?;
+            let (_, groups) =
+                Journal::open::<Vec<NewRow>>(file.clone(), OWNER, mark).map_err(StoreError::of_own_file)?;
             let mut recent = RecentRows::default();
             recent.add([(format_key(), format)].into_iter().chain(groups.into_iter().flatten()).collect());
             state = State::Replayed(recent);

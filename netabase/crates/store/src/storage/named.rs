@@ -34,7 +34,7 @@ impl NamedFile {
             StoreError::Locked => Error::DataDirectory {
                 reason: format!(
                     "`{path}` is open in another process, or in this one: close it there. Within a process, clone the `Store`"
-                ),
+                ).into(),
             },
             StoreError::Io(error) => {
                 let advice = match error.kind() {
@@ -53,10 +53,11 @@ impl NamedFile {
 
     /// Names the file in an error about it, and replaces the advice for a damaged node by that for this file.
     pub fn add_path(&self, mut error: Error) -> Error {
-        if let Error::DataDirectory { reason } | Error::Storage { reason, .. } | Error::EncryptionKey { reason, .. } =
-            &mut error
-        {
-            *reason = format!("`{}`: {}", self.path.display(), reason.replace(&repair_advice(), &self.advice));
+        let named = |text: &str| format!("`{}`: {}", self.path.display(), text.replace(&repair_advice(), &self.advice));
+        match &mut error {
+            Error::DataDirectory { reason } => *reason = reason.with_text(named(reason)),
+            Error::Storage { reason, .. } | Error::EncryptionKey { reason, .. } => *reason = named(reason),
+            _ => {}
         }
         error
     }

@@ -115,7 +115,7 @@ async fn private_directory() -> Result<FileSystemDirectoryHandle> {
             "the browser refuses to store files for this page ({}): open it in a normal window, not in a private one, and \
              allow it to store data",
             shown(&error)
-        ),
+        ).into(),
     })
 }
 
@@ -136,7 +136,7 @@ async fn lock(directory: &FileSystemDirectoryHandle, name: &str) -> Result<OpfsF
         }
     }
     Err(Error::DataDirectory {
-        reason: format!("another tab or worker has the store `{name}` open: close it, or use it from there"),
+        reason: format!("another tab or worker has the store `{name}` open: close it, or use it from there").into(),
     })
 }
 
@@ -242,7 +242,7 @@ fn failed(error: io::Error) -> Error {
 }
 
 fn unusable(error: &JsValue) -> Error {
-    Error::DataDirectory { reason: format!("the browser cannot open the file: {}", shown(error)) }
+    Error::DataDirectory { reason: format!("the browser cannot open the file: {}", shown(error)).into() }
 }
 
 /// Returns the name of an exception, such as `QuotaExceededError`.

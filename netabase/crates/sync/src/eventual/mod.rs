@@ -88,7 +88,6 @@ pub use self::scopes::{Device, DeviceUser, MemberLink, Refused, ScopeAccess, Sco
 pub use self::store::{EventualParts, EventualStore, ExchangedRecords, MESSAGE_BYTES_MAX, StopOnDrop};
 pub use self::sync_goal::SyncGoal;
 pub use self::texts::{RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved, TextStock};
-pub use self::write_pauses::BEING_REMOVED;
 pub use self::write_refusal::WriteRefusal;
 
 /// The messages between a device and a member, for tests that play a device against a real cluster.

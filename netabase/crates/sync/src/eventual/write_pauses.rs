@@ -8,12 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::tasks::time::Instant;
-
-/// The reason of the refusal. The HTTP API recognises it by its text.
-pub const BEING_REMOVED: &str =
-    "the node is being removed from its cluster, and takes no eventually consistent writes: use another node";
 
 /// The end of each pause, by the id of its removal.
 #[derive(Debug, Default)]
@@ -29,7 +25,7 @@ impl WritePauses {
     }
 
     pub(super) fn check(&self) -> Result<()> {
-        if self.is_paused() { Err(Error::Network { reason: BEING_REMOVED.to_owned() }) } else { Ok(()) }
+        if self.is_paused() { Err(Error::Network { reason: Cause::BeingRemoved.into() }) } else { Ok(()) }
     }
 
     fn current(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {

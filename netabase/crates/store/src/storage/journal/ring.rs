@@ -110,7 +110,11 @@ impl<'f> Ring<'f> {
 
     /// Returns why [`read`](Self::read) would fail.
     pub(in crate::storage) fn damage<G: DeserializeOwned>(&self, mark: JournalMark) -> Option<String> {
-        if let Err(StoreError::Damaged(what)) = self.read::<G>(mark) { Some(what) } else { None }
+        if let Err(StoreError::Damaged(what) | StoreError::OldCopy(what)) = self.read::<G>(mark) {
+            Some(what)
+        } else {
+            None
+        }
     }
 
     /// Checks that both files are of the same time. Returns the generation that the head confirms.
@@ -125,13 +129,13 @@ impl<'f> Ring<'f> {
         let head = self.sectors(0..BLOCK_BYTES).find_map(Head::decode);
         let confirmed = head.map_or(0, |head| head.confirmed);
         if confirmed > mark.generation || self.labels(0..usize::MAX).any(|label| label.generation > mark.generation) {
-            return damaged(format!("`{database}` is older than `{journal}`"));
+            return Err(StoreError::OldCopy(format!("`{database}` is older than `{journal}`")));
         }
         match head {
             _ if !mark.is_open => Ok(confirmed),
             None => damaged(format!("`{journal}` is missing, or its first block does not match its checksum")),
             Some(head) if head.announced < mark.generation => {
-                damaged(format!("`{journal}` is older than `{database}`"))
+                Err(StoreError::OldCopy(format!("`{journal}` is older than `{database}`")))
             }
             Some(_) => Ok(confirmed),
         }

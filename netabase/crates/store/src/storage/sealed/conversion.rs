@@ -139,7 +139,7 @@ impl Conversion {
             StoreError::Damaged(what) | StoreError::Foreign(what) => Error::DataDirectory {
                 reason: format!(
                     "`{name}` is damaged ({what}), so nothing was converted: repair it first, as `netabase doctor` advises"
-                ),
+                ).into(),
             },
             StoreError::Io(error) => {
                 let remedy = if is_disk_full(&error) {

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pruner::Pruner;
 use super::unsent::Unsent;
+use crate::error::Cause;
 use crate::error::{Error, Result};
 use crate::eventual::local_copy::{Batch, LocalCopy, tombstones_kept};
 use crate::eventual::row::Row;
@@ -157,7 +158,10 @@ impl CommitterThread {
                     RequestKind::Read => false,
                 };
                 for request in requests.extract_if(.., needs_room) {
-                    (request.apply)(Err(Error::Storage { reason: reason.clone(), source: None }))?(None);
+                    (request.apply)(Err(Error::Storage {
+                        reason: reason.clone(),
+                        source: Some(Box::new(Cause::LackOfSpace)),
+                    }))?(None);
                 }
                 if requests.is_empty() {
                     continue;

@@ -120,7 +120,7 @@ impl<'d> Downloads<'d> {
         };
         match self.records.change(store_all).await? {
             Some(refused) => {
-                Err(Error::Network { reason: format!("a record of the member cannot be stored: {refused}") })
+                Err(Error::Network { reason: format!("a record of the member cannot be stored: {refused}").into() })
             }
             None => Ok(()),
         }

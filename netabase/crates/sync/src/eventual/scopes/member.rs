@@ -112,6 +112,6 @@ impl<'l, L: MemberLink> Member<'l, L> {
 
 pub(super) fn invalid() -> Error {
     Error::Network {
-        reason: "a message about scopes is invalid: run the same release on the device and the nodes".to_owned(),
+        reason: "a message about scopes is invalid: run the same release on the device and the nodes".into(),
     }
 }

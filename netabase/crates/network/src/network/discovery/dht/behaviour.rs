@@ -46,7 +46,7 @@ pub(super) struct Behaviour {
 pub(super) fn build_swarm(keypair: &Keypair, listens: bool) -> Result<Swarm<Behaviour>, Error> {
     let me = keypair.public().to_peer_id();
     let noise = noise::Config::new(keypair).map_err(|error| Error::Network {
-        reason: format!("the key of the DHT node does not work with noise: {error}"),
+        reason: format!("the key of the DHT node does not work with noise: {error}").into(),
     })?;
     let tcp = Tcp::default()
         .map(|stream, _| ReadLimit::new(stream, CONNECTION_BYTES_MAX))

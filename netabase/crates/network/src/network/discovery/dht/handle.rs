@@ -175,7 +175,7 @@ impl DhtHandle {
             return Err(unreachable());
         }
         let reason = format!("the DHT has returned no record within {timeout:?}: retry, or set a longer timeout");
-        Err(Error::Network { reason })
+        Err(Error::Network { reason: reason.into() })
     }
 
     /// Announces this node as a provider of a record. Returns `false` if it provides too many records.

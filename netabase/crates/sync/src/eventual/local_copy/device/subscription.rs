@@ -157,7 +157,7 @@ pub(in crate::eventual::local_copy) fn scope_error(
     let name = program.catalog().record(write.record()).map_or("?", |vtable| vtable.name);
     Ok(match Subscription::load(draft.rows(), scope)?.filter(|subscription| !subscription.is_leaving) {
         Some(subscription) if subscription.is_denied => Some(Error::NotAuthorized {
-            reason: format!("the rules of the cluster deny this user the scope of this `{name}`"),
+            reason: format!("the rules of the cluster deny this user the scope of this `{name}`").into(),
         }),
         Some(_) => None,
         None => Some(Error::InvalidCall {
