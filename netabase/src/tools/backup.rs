@@ -2,7 +2,7 @@
 
 mod store_types;
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -186,33 +186,7 @@ pub async fn restore_as(backup: impl AsRef<Path>, data_dir: impl AsRef<Path>, id
     restore_with(Restore::file(backup).identity(identity), data_dir).await.map(drop)
 }
 
-/// Like [`restore`], but from a reader, as [`Netabase::restore_from`](crate::Netabase::restore_from) does it.
-///
-/// # Cancel safety
-/// As for [`restore`]. A reader that blocks delays the end.
-///
-/// # Errors
-/// Those of that call.
-pub async fn restore_from(backup: impl Read + Send + 'static, data_dir: impl AsRef<Path>) -> Result<()> {
-    restore_with(Restore::reader(backup), data_dir).await.map(drop)
-}
-
-/// Like [`restore_as`], but from a reader.
-///
-/// # Cancel safety
-/// As for [`restore_from`].
-///
-/// # Errors
-/// Those of [`restore_from`].
-pub async fn restore_from_as(
-    backup: impl Read + Send + 'static,
-    data_dir: impl AsRef<Path>,
-    identity: Identity,
-) -> Result<()> {
-    restore_with(Restore::reader(backup).identity(identity), data_dir).await.map(drop)
-}
-
-/// Like [`restore`], with a time, or the keys of an encrypted backup or directory. Returns what it has restored.
+/// Like [`restore`], with a reader, a time, or the keys of an encrypted backup or directory. Returns what it has restored.
 ///
 /// # Cancel safety
 /// As for [`restore`].

@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-pub use self::backup::{restore, restore_as, restore_from, restore_from_as, restore_with};
+pub use self::backup::{restore, restore_as, restore_with};
 pub use self::backup_points::{BackupSeries, BackupSpan, list_backups};
 #[cfg(feature = "encryption")]
 pub use self::doctor::examine_encrypted;

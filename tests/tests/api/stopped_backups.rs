@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use netabase::tools::{Inspector, restore, restore_from};
+use netabase::tools::{Inspector, restore, restore_with};
 use netabase::{Error, Netabase, Role, Start, StoreKind};
 use netabase_tests::{DEADLINE, Memo, Note, NoteV2, Records};
 use tempfile::TempDir;
@@ -98,7 +98,7 @@ async fn assert_restores(inspector: &Inspector, notes: u64, memos: u64) -> Resul
     inspector.backup(&file, |_| ()).await?;
     restore(&file, &of_file).await?;
     let (_, stream) = inspector.backup_to(Vec::new(), |_| ()).await?;
-    restore_from(Cursor::new(stream), &of_stream).await?;
+    restore_with(netabase::Restore::reader(Cursor::new(stream)), &of_stream).await?;
 
     for dir in [of_file, of_stream] {
         let db = start(dir).await?;
