@@ -27,7 +27,7 @@ fn accepted_rows(log: &Log) -> Vec<Accepted> {
 
 fn refusal(disk: &ForgetfulDisk, owner: LogOwner) -> String {
     match Log::open(crate::testing::open_log(disk, &Encryption::OFF).unwrap(), owner) {
-        Err(Error::DataDirectory { reason }) => reason,
+        Err(Error::DataDirectory { reason }) => reason.into(),
         other => panic!("not refused: {other:?}"),
     }
 }

@@ -304,7 +304,7 @@ mod tests {
 
     fn reason(result: Result<Identity, Error>) -> String {
         match result {
-            Err(Error::DataDirectory { reason }) => reason,
+            Err(Error::DataDirectory { reason }) => reason.into(),
             other => panic!("{other:?}"),
         }
     }
