@@ -12,9 +12,10 @@
 //! | `synced` | `synced ok` or `synced <error>` |
 //! | `status` | `status <the status of a node>` |
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use netabase::{Counter, Netabase, NetabaseSchema, NetworkKey, Record, RecordOf, Result, Role, Schema, Set, Text};
 use netabase_tests::{Note, apply_environment, words};
@@ -24,8 +25,8 @@ use tokio::task::JoinHandle;
 
 /// The pause after each write, which bounds the load.
 const PAUSE: Duration = Duration::from_millis(250);
-/// How often a long `check` prints `progress`, which makes the test wait longer.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// How many ids in a row go to one board. A board that grew with each write would slow the writes down.
+const IDS_PER_BOARD: u32 = 2;
 /// The only scope.
 const TEAM: u64 = 7;
 
@@ -38,7 +39,7 @@ struct Mark {
     id: u64,
 }
 
-/// All processes add their ids to the same one.
+/// Each process adds its first ids to board 0, its next ones to board 1, and so on.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, NetabaseSchema)]
 #[netabase(consistency = "eventual")]
 struct Board {
@@ -120,13 +121,15 @@ impl Handle {
         }
     }
 
-    async fn has(&self, records: &str, id: u64) -> Result<bool> {
+    /// Returns the ids of the `notes` or the `marks` that are stored whole.
+    async fn stored_ids(&self, records: &str) -> Result<BTreeSet<u64>> {
         if records == "notes" {
-            return Ok(self.in_cluster().get_record::<Note>(id).await? == Some(Note::of(id)));
+            let notes = self.in_cluster().query(Note::all()).await?;
+            return Ok(notes.into_iter().filter(|note| *note == Note::of(note.id)).map(|note| note.id).collect());
         }
         match self {
-            Handle::Connected(db) | Handle::WithCopy(db) => has_mark(db, id).await,
-            Handle::Private(db) => has_mark(db, id).await,
+            Handle::Connected(db) | Handle::WithCopy(db) => marked_ids(db).await,
+            Handle::Private(db) => marked_ids(db).await,
         }
     }
 
@@ -151,7 +154,9 @@ where
     Board: RecordOf<S>,
 {
     db.put_record(Mark { team: TEAM, id }).await?;
-    db.put_record(Board { team: TEAM, ..Board::default() }).await?;
+    // The upper half of an id names its writer.
+    let board_id = u64::from(id as u32 / IDS_PER_BOARD);
+    db.put_record(Board { team: TEAM, id: board_id, ..Board::default() }).await?;
 
     let add = move |board: &mut Board| {
         board.count.add(1);
@@ -162,18 +167,24 @@ where
         }
         board.lines.push_str(&format!("[this is the line of the write with the id {id}]?"));
     };
-    db.update_record::<Board>((TEAM, 0), add).await.map(drop)
+    db.update_record::<Board>((TEAM, board_id), add).await.map(drop)
 }
 
-async fn has_mark<S: Schema>(db: &Netabase<S>, id: u64) -> Result<bool>
+/// Returns the ids that have a mark, and are once in each field of a board.
+async fn marked_ids<S: Schema>(db: &Netabase<S>) -> Result<BTreeSet<u64>>
 where
     Mark: RecordOf<S>,
     Board: RecordOf<S>,
 {
-    let Board { count, ids, lines, .. } = db.get_record::<Board>((TEAM, 0)).await?.unwrap_or_default();
-    let is_counted = ids.contains(&id) && count.value() == ids.len() as i64;
-    let has_one_line = lines.matches(&format!(" id {id}]")).count() == 1;
-    Ok(is_counted && has_one_line && db.get_record::<Mark>((TEAM, id)).await?.is_some())
+    let mut on_boards = BTreeSet::new();
+    for Board { count, ids, lines, .. } in db.query(Board::all()).await? {
+        if count.value() == ids.len() as i64 {
+            on_boards.extend(ids.iter().copied().filter(|id| lines.matches(&format!(" id {id}]")).count() == 1));
+        }
+    }
+
+    let marks = db.query(Mark::all()).await?;
+    Ok(marks.into_iter().map(|mark| mark.id).filter(|id| on_boards.contains(id)).collect())
 }
 
 #[tokio::main]
@@ -233,17 +244,10 @@ async fn answer(db: &Netabase<App>, question: &str) -> Result<String> {
 async fn count_missing(handle: &Handle, arguments: &str) -> Result<usize> {
     let (records, file) = words::split(arguments);
     let ids = std::fs::read_to_string(file).expect("the test has written the file");
+    let ids = ids.lines().map(|id| id.parse().expect("each line is an id"));
 
-    let mut missing = 0;
-    let mut reported_at = Instant::now();
-    for id in ids.lines().map(|id| id.parse().expect("each line is an id")) {
-        missing += usize::from(!handle.has(records, id).await?);
-        if reported_at.elapsed() >= PROGRESS_INTERVAL {
-            println!("progress {id}");
-            reported_at = Instant::now();
-        }
-    }
-    Ok(missing)
+    let stored = handle.stored_ids(records).await?;
+    Ok(ids.filter(|id| !stored.contains(id)).count())
 }
 
 /// Writes the ids from `first` on, until the sender is dropped.

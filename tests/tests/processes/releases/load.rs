@@ -70,10 +70,14 @@ impl Load {
         Ok(ranges.into_iter().flat_map(|ids| acknowledged.range(ids).copied()).collect())
     }
 
+    /// Waits until each of these processes has made further writes since this call.
     pub(super) fn wait_for_writes(&self, processes: &[usize]) -> Result<(), TestError> {
+        let before = self.processes.acknowledged();
         for &process in processes {
             let writer = self.writers.iter().rfind(|writer| writer.process == process).expect("the process writes");
-            self.processes.wait_for_writes_of(writer.ids.clone(), WRITES)?;
+            let goal = before.range(writer.ids.clone()).count() + WRITES;
+            let made = self.processes.acknowledged().range(writer.ids.clone()).count();
+            self.processes.wait_for_writes_of(writer.ids.clone(), goal.saturating_sub(made))?;
         }
         Ok(())
     }
