@@ -8,6 +8,7 @@
 //! - The file also has the last known members. So a later start needs neither a connection nor a valid invite.
 //! - A member has admitted the client before the first write. So every stored write belongs to a client that may exchange it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +19,6 @@ use super::device_link::DeviceLink;
 use super::{ClientTarget, Shared};
 use crate::cluster::Invite;
 use crate::cluster::client_message::Welcome;
-use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
 use crate::directory::{Directory, Disk, wait_until_unlocked};
@@ -68,7 +68,7 @@ pub(super) struct KnownCluster {
     pub(super) members: Vec<(PeerId, Vec<Multiaddr>)>,
     pub(super) record_bytes_max: u64,
     /// The version in which each record type is written.
-    pub(super) active: SortedMap<RecordId, u8>,
+    pub(super) active: BTreeMap<RecordId, u8>,
     /// Has a row of its own, since earlier releases read this one.
     #[serde(skip)]
     consistencies: Consistencies,

@@ -8,6 +8,7 @@
 //!   accepted it for the timeout of a call.
 //! - This module does not decide about requests that were in progress at a member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,6 @@ use super::stranger::Stranger;
 use crate::cluster::client_message::{ServerError, Welcome};
 use crate::cluster::{ErrorFactory, Event, Invite, MembersFile, NetworkSource};
 use crate::collections::HashSet;
-use crate::collections::SortedMap;
 use crate::error::{Cause, Error};
 use crate::machine::{other_consistency, with_other_consistency};
 use crate::network::{NetworkEvent, RestrictedPeers};
@@ -56,7 +56,7 @@ pub(super) struct MemberSelector {
     /// The members and their addresses, as last received.
     known_members: Vec<(PeerId, Vec<Multiaddr>)>,
     /// A copy stores these, so that it starts offline with the versions after a switch.
-    known_versions: SortedMap<RecordId, u8>,
+    known_versions: BTreeMap<RecordId, u8>,
     members_file: Option<MembersFile>,
     leader: Option<PeerId>,
     hello_timeout: Duration,
@@ -92,7 +92,7 @@ impl MemberSelector {
             last_used: None,
             connection_count: 0,
             known_members: Vec::new(),
-            known_versions: SortedMap::new(),
+            known_versions: BTreeMap::new(),
             members_file,
             leader: None,
             hello_timeout: HELLO_TIMEOUT_MIN,

@@ -7,6 +7,7 @@
 //! | has other keys | reads all records, and selects among them |
 //! | does not exist | fails with `IndexNotReady` |
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -16,7 +17,6 @@ use super::failure::RequestFailure;
 use super::key_check::KeyCheck;
 use super::shared::Shared;
 use crate::cluster::client_message::{NewestVersion, Request, ServerError, Watch};
-use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::Start;
 use crate::schema::{After, Condition, IndexId, KeyChange, Plan, RecordId, RecordVtable, Selector};
@@ -30,8 +30,8 @@ pub(super) const SCANNED_RECORDS_MAX: usize = 250_000;
 #[derive(Default)]
 pub(super) struct OlderMembers {
     /// The newest version of each record type, at the last member that was asked for it.
-    versions: Mutex<SortedMap<RecordId, (CurrentMember, u8)>>,
-    key_checks: Mutex<SortedMap<(RecordId, u8), Arc<KeyCheck>>>,
+    versions: Mutex<BTreeMap<RecordId, (CurrentMember, u8)>>,
+    key_checks: Mutex<BTreeMap<(RecordId, u8), Arc<KeyCheck>>>,
 }
 
 impl Shared {
@@ -180,7 +180,7 @@ impl Shared {
 
     fn key_check(&self, record: RecordId, ours: &'static RecordVtable, version: u8) -> Arc<KeyCheck> {
         let new = || Arc::new(KeyCheck::new(record, ours, version));
-        Arc::clone(lock(&self.older_members().key_checks).get_or_insert_with((record, version), new))
+        Arc::clone(lock(&self.older_members().key_checks).entry((record, version)).or_insert_with(new))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state that the handle and the client's thread share: the current member, and what the client has seen.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -23,7 +24,6 @@ use super::token::Token;
 use super::write_slots::WriteSlots;
 use crate::cluster::client_message::{AtRound, Hello, Permission, TokenHash, Welcome};
 use crate::cluster::{ErrorFactory, Event, Round, Submitter};
-use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::event::EventBus;
 use crate::eventual::EventualStore;
@@ -69,9 +69,9 @@ struct MemberReport {
     /// Whether no rule can hide a record from this client.
     is_unlimited: bool,
     /// The version in which each record type is written.
-    active: SortedMap<RecordId, u8>,
+    active: BTreeMap<RecordId, u8>,
     /// The version in which the member returns each type of eventually consistent records.
-    eventual: SortedMap<RecordId, u8>,
+    eventual: BTreeMap<RecordId, u8>,
 }
 
 impl Shared {

@@ -8,7 +8,7 @@
 //! - An agreed record without a form in the version of the client makes the call fail. An eventually consistent one counts as missing.
 //! - A client that has not greeted this member gets no record of a type with several versions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::client::Client;
 use super::parts::ClientServerParts;
 use super::vtables::record_vtable;
 use crate::cluster::client_message::{Request, ServerError, ValueHash};
-use crate::collections::{HashMap, SortedMap};
+use crate::collections::HashMap;
 use crate::command::Write;
 use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::evolution::for_reader;
@@ -32,7 +32,7 @@ const KEPT_TIME: Duration = Duration::from_secs(60);
 const CONVERTED_MAX: usize = 1_024;
 
 /// The record types of which a client has an earlier version than this member, with that version.
-pub(super) type OlderVersions = Arc<SortedMap<RecordId, u8>>;
+pub(super) type OlderVersions = Arc<BTreeMap<RecordId, u8>>;
 
 #[derive(Default)]
 pub(super) struct OlderClients {
@@ -51,7 +51,7 @@ impl OlderClients {
         }
 
         let older = versioned.filter_map(|(record, vtable)| Some((record, vtable.older_version_in(theirs)?)));
-        let older = Arc::new(older.collect::<SortedMap<_, _>>());
+        let older = Arc::new(older.collect::<BTreeMap<_, _>>());
         self.versions.insert(client, (Arc::clone(&older), now + KEPT_TIME));
         older
     }

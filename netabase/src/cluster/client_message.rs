@@ -4,6 +4,7 @@
 
 mod server_error;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,6 @@ pub(crate) use self::server_error::ServerError;
 use super::removal_message::{MarkedRemoval, Roots};
 use super::rpc::requests;
 use crate::cluster::Round;
-use crate::collections::SortedMap;
 use crate::command::{Call, MemberRole, Outcome, RecordKey, Refusal, RequestId, SessionId, Write};
 use crate::event::Start;
 use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave};
@@ -269,9 +269,9 @@ pub(crate) struct Welcome {
     /// The greatest round that the member knows of.
     pub(crate) known: Round,
     /// The version in which each record type is written.
-    pub(crate) active: SortedMap<RecordId, u8>,
+    pub(crate) active: BTreeMap<RecordId, u8>,
     /// The version in which this member returns each type of eventually consistent records: that of its program.
-    pub(crate) eventual: SortedMap<RecordId, u8>,
+    pub(crate) eventual: BTreeMap<RecordId, u8>,
     /// How many requests of this client had to wait for its rate limit so far.
     pub(crate) delayed_requests: u64,
 }

@@ -1,10 +1,11 @@
 //! The genesis configuration of a cluster, and the answer to a node that was admitted.
 
+use std::collections::BTreeMap;
+
 use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 
 use super::id::{Incarnation, Round};
-use crate::collections::SortedMap;
 use crate::machine::with_level;
 use crate::network::ClusterId;
 use crate::schema::{Catalog, RecordId};
@@ -17,7 +18,7 @@ pub(crate) struct Genesis {
     /// The voters of the first epoch.
     pub(crate) founders: Vec<Founder>,
     /// The record types of the founders, each with its version, and the protocol level. Some clusters of 0.1 lack that.
-    pub(crate) records: SortedMap<RecordId, u8>,
+    pub(crate) records: BTreeMap<RecordId, u8>,
 }
 
 /// A founder. It votes only with the data directory that it had when the cluster was founded.

@@ -11,13 +11,13 @@
 //! - A voter that cannot use proposals gets none, so the queue to it stays short. It fetches the rounds at its own pace.
 //! - No safety rule depends on this module. A withheld message is the same as a lost one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::guard::ROUNDS_AHEAD;
 use super::id::Round;
-use crate::collections::SortedMap;
 use crate::command::EntryId;
 use crate::tasks::time::Instant;
 
@@ -26,9 +26,9 @@ const LAG_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
-    voters: SortedMap<PeerId, Voter>,
+    voters: BTreeMap<PeerId, Voter>,
     /// The entries that were proposed in this term, and not committed yet.
-    proposed: SortedMap<Round, EntryId>,
+    proposed: BTreeMap<Round, EntryId>,
     /// The voters whose disks hang.
     hung: Vec<PeerId>,
 }
@@ -50,7 +50,7 @@ struct Voter {
 impl Deliveries {
     /// Each voter gets the proposals of a new term at first.
     pub(super) fn on_campaign(&mut self, now: Instant, round: Round) {
-        self.proposed = SortedMap::new();
+        self.proposed = BTreeMap::new();
         for voter in self.voters.values_mut() {
             voter.complete_from = None;
             voter.current_at = now;
@@ -84,7 +84,7 @@ impl Deliveries {
 
     /// Records a proposal or a commit. [`on_ended`](Self::on_ended) must follow.
     pub(super) fn on_sent(&mut self, now: Instant, peer: PeerId, round: Round) {
-        let voter = self.voters.get_or_insert_with(peer, || Voter {
+        let voter = self.voters.entry(peer).or_insert_with(|| Voter {
             complete_from: None,
             unanswered: 0,
             ended_at: now,

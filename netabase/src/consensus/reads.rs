@@ -21,13 +21,13 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 pub(crate) use self::queue::{PendingRead, ReadInbox, ReadQueue};
 use super::id::{Ballot, Round};
-use crate::collections::SortedMap;
 use crate::tasks::time::Instant;
 
 /// The maximum number of readers in progress. Further ones get an error.
@@ -56,7 +56,7 @@ pub(crate) struct IndexedReaders<R> {
 pub(crate) struct Reads<R> {
     waiting: Vec<R>,
     request: Option<IndexRequest<R>>,
-    indexed: SortedMap<Round, Vec<R>>,
+    indexed: BTreeMap<Round, Vec<R>>,
     /// The number of the last request, so that a late answer does not count for a later request.
     number: u64,
     paused_until: Option<Instant>,
@@ -76,7 +76,7 @@ struct IndexRequest<R> {
 
 impl<R> Default for Reads<R> {
     fn default() -> Self {
-        Reads { waiting: Vec::new(), request: None, indexed: SortedMap::new(), number: 0, paused_until: None }
+        Reads { waiting: Vec::new(), request: None, indexed: BTreeMap::new(), number: 0, paused_until: None }
     }
 }
 
@@ -210,14 +210,14 @@ impl<R> Reads<R> {
 
     /// Keeps these readers until their read index is applied.
     pub(crate) fn wait_for_index(&mut self, indexed: IndexedReaders<R>) {
-        self.indexed.get_or_insert_with(indexed.index, Vec::new).extend(indexed.readers);
+        self.indexed.entry(indexed.index).or_default().extend(indexed.readers);
     }
 
     /// Removes and returns the readers that may read now.
     pub(crate) fn on_applied(&mut self, applied: Round) -> impl Iterator<Item = R> + use<R> {
         let later = match applied.checked_add(1) {
             Some(next) if !self.indexed.is_empty() => self.indexed.split_off(&next),
-            _ => SortedMap::new(),
+            _ => BTreeMap::new(),
         };
         std::mem::replace(&mut self.indexed, later).into_values().flatten()
     }

@@ -3,6 +3,7 @@
 //! The fields of paxakos' `Snapshot` are private, but it implements serde. So this module serializes a struct of the
 //! same shape and deserializes it as a `Snapshot`. A test compares the two encodings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use super::id::Ballot;
 use super::log::Mirror;
 use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, FrozenStateStub, StateStub};
-use crate::collections::{HashSet, SortedMap};
+use crate::collections::HashSet;
 use crate::schema::codec::{self, CodecError};
 
 pub(crate) type Snapshot = paxakos::node::Snapshot<StateStub, u64, u64>;
@@ -29,8 +30,8 @@ struct SnapshotMirror {
     greatest_observed_round_num: Option<u64>,
     greatest_observed_coord_num: Ballot,
     participation: ParticipationMirror,
-    promises: SortedMap<u64, Ballot>,
-    accepted_entries: SortedMap<u64, (Ballot, Arc<PaxosEntry>)>,
+    promises: BTreeMap<u64, Ballot>,
+    accepted_entries: BTreeMap<u64, (Ballot, Arc<PaxosEntry>)>,
 }
 
 /// This module only writes `Active`, because the passive mode of paxakos is not used (D9).
@@ -43,7 +44,7 @@ enum ParticipationMirror {
 
 /// Returns the snapshot for a Paxos instance that starts at `base`, the last applied round.
 pub(crate) fn from_log(log: &Mirror, base: BaseRound, voters: usize) -> Result<Snapshot, CodecError> {
-    let accepted: SortedMap<u64, (Ballot, Arc<PaxosEntry>)> = log
+    let accepted: BTreeMap<u64, (Ballot, Arc<PaxosEntry>)> = log
         .accepted_from(base.0 + 1)
         .filter_map(|row| base.local(row.round).map(|local| (local, (row.ballot, Arc::new(PaxosEntry(row.entry))))))
         .collect();
@@ -57,7 +58,7 @@ pub(crate) fn from_log(log: &Mirror, base: BaseRound, voters: usize) -> Result<S
         participation: ParticipationMirror::Active,
         // D5: one promise covers the whole epoch. paxakos panics if the map is empty, and answers polls if the ballot
         // is 0.
-        promises: SortedMap::from([(0, log.ballot().max(1))]),
+        promises: BTreeMap::from([(0, log.ballot().max(1))]),
         accepted_entries: accepted,
     };
     let bytes = codec::encode(&VersionedMirror::V1(mirror))?;

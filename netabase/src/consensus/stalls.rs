@@ -4,13 +4,13 @@
 //! then keep waiting (`cluster::patience`). Work that does not advance for several seconds, and for much longer than a round takes,
 //! is a [`Stall`]. So is such a flush, although calls wait for it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::id::Round;
 use crate::cluster::{Stall, StallCause};
-use crate::collections::SortedMap;
 use crate::tasks::time::Instant;
 
 /// Work is stuck after this time and so many steps. An election needs about eight steps until it applies a round.
@@ -61,7 +61,7 @@ pub(super) struct StallDetector {
     /// The last time at which this node advanced, or had no calls.
     advanced_at: Instant,
     /// The stalls that each observation has suggested since this time.
-    suspected: SortedMap<Stall, Instant>,
+    suspected: BTreeMap<Stall, Instant>,
 }
 
 /// The result of an observation.
@@ -74,7 +74,7 @@ pub(super) struct Verdict {
 
 impl StallDetector {
     pub(super) fn new(now: Instant, me: PeerId) -> Self {
-        StallDetector { me, applied: 0, advanced_at: now, suspected: SortedMap::new() }
+        StallDetector { me, applied: 0, advanced_at: now, suspected: BTreeMap::new() }
     }
 
     /// Returns whether the last observation had another applied round.

@@ -24,7 +24,6 @@ use crate::backup::RowObservers;
 use crate::cluster::{
     Epoch, Founder, Genesis, Incarnation, NetworkSource, Recall, Round, Submitter, TemporaryNetworks,
 };
-use crate::collections::SortedMap;
 use crate::command::{EntryIds, MemberId, VoteLogId, owned_entry_bytes_max};
 use crate::consensus::{
     Addresses, ConsensusTask, ConsensusTaskParts, EpochConfig, EpochContext, IdentityStore, Installation, Log,
@@ -402,7 +401,7 @@ pub(super) fn founding_roster(metadata: &NodeMetadata) -> Roster {
         let is_known = founder.incarnation != Incarnation::UNKNOWN;
         (member_id(&founder.peer), is_known.then_some(VoteLogId { incarnation: founder.incarnation.0, resets: 0 }))
     };
-    let vote_logs: SortedMap<MemberId, Option<VoteLogId>> = metadata.genesis.founders.iter().map(vote_log).collect();
+    let vote_logs: BTreeMap<MemberId, Option<VoteLogId>> = metadata.genesis.founders.iter().map(vote_log).collect();
     Roster::founded(vote_logs.keys().cloned(), metadata.genesis.records.clone())
         .with_vote_logs(|id| *vote_logs.get(id)?)
 }

@@ -14,6 +14,7 @@
 //!
 //! All of this runs on the node's thread, before the log and the store are opened.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use super::metadata::{StoredMetadata, partly_restored};
 use crate::cluster::{
     Admission, Founder, Genesis, HeartbeatMessage, Incarnation, Inquiry, InquiryAnswer, NetworkSource, join_request,
 };
-use crate::collections::{HashSet, SortedMap};
+use crate::collections::HashSet;
 use crate::consensus::{HeartbeatAnswer, HeartbeatRequest, limits_that_differ};
 use crate::error::{Error, Result};
 use crate::network::{Access, Channel, IdentityInternal as _, Inbound, Network, NetworkEvent, RestrictedPeers};
@@ -115,7 +116,7 @@ impl NodeParts {
                 schema: self.catalog.summary().without_exact(),
                 record_bytes_max: self.limits.record_bytes() as u64,
             },
-            answers: SortedMap::new(),
+            answers: BTreeMap::new(),
             newcomers: HashSet::default(),
             other_admission: None,
             pending_error: None,
@@ -140,7 +141,7 @@ struct ClusterSearch<'a> {
     bootstrap_options: &'a BootstrapOptions,
     inquiry: Inquiry,
     /// The last answer of each peer.
-    answers: SortedMap<PeerId, InquiryAnswer>,
+    answers: BTreeMap<PeerId, InquiryAnswer>,
     /// The nodes that have ever said that they are new.
     newcomers: HashSet<PeerId>,
     /// An admission to a cluster that has this node as a member, but is not the cluster of its invite.

@@ -19,13 +19,14 @@
 //!   kill leaves a valid directory in one of the two formats.
 //! - The rows of the store and of the consensus log are not converted.
 
+use std::collections::BTreeMap;
+
 use libp2p::PeerId;
 use serde::Deserialize;
 
 use super::metadata::{NodeMetadata, Recovery};
 use super::volume::Volume;
 use crate::cluster::{Epoch, Founder, Genesis, Incarnation, Round};
-use crate::collections::SortedMap;
 use crate::consensus::Installation;
 use crate::error::Result;
 use crate::network::{ClusterId, Identity, IdentityInternal as _};
@@ -48,7 +49,7 @@ struct Metadata {
     /// The cluster id was derived from the founders and these two.
     _salt: [u8; 16],
     _schema: Fingerprint,
-    records: SortedMap<RecordId, u8>,
+    records: BTreeMap<RecordId, u8>,
     cluster: ClusterId,
     incarnation: Incarnation,
     peer: String,

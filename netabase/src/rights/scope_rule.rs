@@ -1,10 +1,10 @@
 //! The rule of an application that says what a user may do in a scope.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::access::User;
 use super::write_rule::RuleRecords;
-use crate::collections::SortedMap;
 use crate::error::{Error, Result};
 use crate::eventual::ScopeAccess;
 use crate::schema::{RecordId, RecordVtable, ScopeVtable};
@@ -16,7 +16,7 @@ pub(crate) struct ScopeRule {
     /// The type of the scopes that the rule takes.
     pub(crate) scope: ScopeVtable,
     /// The record types with a scope.
-    pub(crate) records: SortedMap<RecordId, &'static RecordVtable>,
+    pub(crate) records: BTreeMap<RecordId, &'static RecordVtable>,
     pub(crate) rule: Rule,
 }
 

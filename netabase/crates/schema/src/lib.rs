@@ -13,7 +13,7 @@
 pub mod __private;
 pub mod schema;
 
-use netabase_base::{collections, entropy, error, sync};
+use netabase_base::{entropy, error, sync};
 #[cfg(test)]
 use {
     netabase_base::testing,

@@ -1,12 +1,13 @@
 //! The part of the acceptor log that is kept in memory. It changes only after a commit, so everything in it is durable
 //! (D4).
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use libp2p::PeerId;
 
 use super::layout::{Accepted, CountedVotes, LastSeen, LastSeenUpdate, RowFormat};
-use crate::collections::{HashMap, SortedMap};
+use crate::collections::HashMap;
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Epoch, Round};
 
@@ -14,7 +15,7 @@ use crate::consensus::id::{Ballot, Epoch, Round};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mirror {
     /// The earlier epochs that have rows, each with the round of its seal.
-    pub(super) sealed: SortedMap<u64, Round>,
+    pub(super) sealed: BTreeMap<u64, Round>,
     pub(super) epoch: u64,
     /// The greatest ballot that was promised or accepted.
     pub(super) ballot: Ballot,
@@ -23,7 +24,7 @@ pub(crate) struct Mirror {
     /// The last chosen rows, which only the journal has.
     pub(super) journaled: Vec<Accepted>,
     /// The accepted entries after `chosen`.
-    pub(super) accepted: SortedMap<Round, (Ballot, Entry)>,
+    pub(super) accepted: BTreeMap<Round, (Ballot, Entry)>,
     /// The peers whose votes were counted.
     pub(super) peers: HashMap<PeerId, CountedVotes>,
     /// The last known progress of each peer.
@@ -85,13 +86,13 @@ impl Mirror {
 
     /// The size of the accepted entries of these rounds.
     pub(crate) fn accepted_bytes(&self, rounds: RangeInclusive<Round>) -> usize {
-        let accepted = self.accepted.range_from(rounds.start()).take_while(|(round, _)| rounds.contains(round));
+        let accepted = self.accepted.range(rounds.start()..).take_while(|(round, _)| rounds.contains(round));
         accepted.map(|(_, (_, entry))| entry.body.len()).sum()
     }
 
     /// The entries from `round` on that this node accepted and that may not be chosen.
     pub(crate) fn accepted_from(&self, round: Round) -> impl Iterator<Item = Accepted> + '_ {
-        self.accepted.range_from(&round).map(|(&round, (ballot, entry))| Accepted {
+        self.accepted.range(round..).map(|(&round, (ballot, entry))| Accepted {
             round,
             ballot: *ballot,
             entry: entry.clone(),

@@ -18,6 +18,7 @@
 //!
 //! **Large removals**: the leader finishes a decided one, and gives up one whose caller has gone before the decision.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,6 @@ use futures::future::try_join_all;
 
 use super::peers::{NodeProgress, Peers};
 use super::report::{Report, Reporter};
-use crate::collections::SortedMap;
 use crate::command::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, Action, MembershipChange, VoteLogId};
 use crate::consensus::addresses::{Addresses, member_id};
 use crate::consensus::context::EpochContext;
@@ -79,8 +79,8 @@ pub(super) struct Chores {
     upgrade: Chore,
     /// Earliest time to convert the rows of each recently activated version; and below, to retry the rows that could
     /// not be converted.
-    convert_after: SortedMap<RecordId, Instant>,
-    retry_after: SortedMap<RecordId, Instant>,
+    convert_after: BTreeMap<RecordId, Instant>,
+    retry_after: BTreeMap<RecordId, Instant>,
     expiry: Chore,
     /// Whether the last step of the expiry succeeded, but removed nothing.
     is_expiry_stuck: bool,
@@ -100,8 +100,8 @@ impl Chores {
         Chores {
             announcement: Chore::Ready,
             upgrade: Chore::Ready,
-            convert_after: SortedMap::new(),
-            retry_after: SortedMap::new(),
+            convert_after: BTreeMap::new(),
+            retry_after: BTreeMap::new(),
             expiry: Chore::Ready,
             is_expiry_stuck: false,
             has_warned_of_clock: false,
@@ -169,7 +169,7 @@ impl Chores {
                 DueUpgrade::Stuck => (&mut self.retry_after, STUCK_PAUSE),
                 DueUpgrade::Rows => (&mut self.convert_after, ACTIVATED_PAUSE),
             };
-            *pauses.get_or_insert_with(record, || now + pause) <= now
+            *pauses.entry(record).or_insert_with(|| now + pause) <= now
         };
         let Some((record, due)) = machine.due_upgrade(may) else { return };
         let Some(action) = action_of(record, machine.expires(record), agreed_ms) else { return };

@@ -12,10 +12,12 @@
 //! - A node that is rebuilding its records reports no checksums, serves no rows and runs no Paxos instance until it has
 //!   finished.
 
+use std::collections::BTreeMap;
+
 use libp2p::PeerId;
 
 use super::peers::Peers;
-use crate::collections::{HashMap, SortedMap};
+use crate::collections::HashMap;
 use crate::consensus::checkpoint::{CHECKPOINTS_MAX, Checkpoint, CheckpointComparison, compare};
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
@@ -29,7 +31,7 @@ pub(super) struct Integrity {
     /// The result of the comparison, which this leader sends with its heartbeats.
     comparison: Option<CheckpointComparison>,
     /// The checksums on which a majority of the voters agreed, also for rounds that this node has not reached yet.
-    agreed: SortedMap<Round, Sum>,
+    agreed: BTreeMap<Round, Sum>,
     /// The round at which the voters differ without a majority; `None` if they do not.
     differs: Option<Round>,
     /// Whether this node is replacing all its records.

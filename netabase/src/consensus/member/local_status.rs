@@ -1,12 +1,12 @@
 //! The requests of the node to its consensus task, and the status that the task publishes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use libp2p::PeerId;
 use tokio::sync::oneshot;
 
 use crate::cluster::Stall;
-use crate::collections::SortedMap;
 use crate::consensus::id::{Epoch, Round, Voters};
 use crate::consensus::message::ForwardAnswer;
 use crate::error::{Error, Result};
@@ -65,7 +65,7 @@ pub(crate) struct LocalStatus {
     pub(crate) epoch: Epoch,
     pub(crate) voters: Voters,
     /// The connected nodes, each with the last applied round that it reported to this leader.
-    pub(crate) peers: Arc<SortedMap<PeerId, Option<Round>>>,
+    pub(crate) peers: Arc<BTreeMap<PeerId, Option<Round>>>,
     /// The members with a copy of the data that have not exchanged greetings with this node.
     pub(crate) missing: Arc<[PeerId]>,
     /// Whether another node defines a pending version in another way. No upgrade switches meanwhile.

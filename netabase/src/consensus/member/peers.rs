@@ -1,5 +1,6 @@
 //! The other nodes: their connections, greetings, heartbeats and pre-votes, and the progress that they report.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use libp2p::PeerId;
 use super::membership::heartbeat_receivers;
 use super::report::{Report, Reporter};
 use super::wire::{answer_heartbeat, decode_heartbeat, encode_heartbeat};
-use crate::collections::{HashMap, HashSet, SortedMap};
+use crate::collections::{HashMap, HashSet};
 use crate::consensus::addresses::peer_of;
 use crate::consensus::context::EpochContext;
 use crate::consensus::handshake::{self, HandshakeOutcome, Handshakes};
@@ -41,7 +42,7 @@ pub(super) struct Peers {
     schema: Summary,
     timing: Timing,
     /// The connected nodes, each with the last applied round that it reported.
-    connected: Arc<SortedMap<PeerId, Option<Round>>>,
+    connected: Arc<BTreeMap<PeerId, Option<Round>>>,
     handshakes: Handshakes,
     /// The request of each greeting that is under way holds the other end.
     greetings: HashMap<PeerId, Weak<()>>,
@@ -86,7 +87,7 @@ impl Peers {
         &self.schema
     }
 
-    pub(super) fn connected(&self) -> &Arc<SortedMap<PeerId, Option<Round>>> {
+    pub(super) fn connected(&self) -> &Arc<BTreeMap<PeerId, Option<Round>>> {
         &self.connected
     }
 

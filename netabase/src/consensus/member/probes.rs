@@ -1,11 +1,11 @@
 //! Each node probes the voters once a second. That measures the links without heartbeats, and spreads the condition of each node.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 use crate::cluster::Stall;
-use crate::collections::SortedMap;
 use crate::command::VOTERS_MAX;
 use crate::consensus::context::EpochContext;
 use crate::consensus::message::{Activity, Condition};
@@ -38,7 +38,7 @@ pub(super) struct Pace {
 
 pub(super) struct Probes {
     own: Condition,
-    reports: SortedMap<PeerId, Reported>,
+    reports: BTreeMap<PeerId, Reported>,
     due: Instant,
     ticked_at: Instant,
     resumed_at: Instant,
@@ -51,7 +51,7 @@ struct Reported {
 
 impl Probes {
     pub(super) fn new(now: Instant) -> Self {
-        Probes { own: Condition::default(), reports: SortedMap::new(), due: now, ticked_at: now, resumed_at: now }
+        Probes { own: Condition::default(), reports: BTreeMap::new(), due: now, ticked_at: now, resumed_at: now }
     }
 
     /// Drops the reports of nodes that are gone or silent.

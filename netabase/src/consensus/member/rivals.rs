@@ -2,12 +2,12 @@
 //!
 //! Invariant: a node that has met a listed founder of another cluster takes no writes, unless its own cluster has most founders.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use libp2p::PeerId;
 
 use crate::cluster::{Stall, StallCause};
-use crate::collections::SortedMap;
 use crate::consensus::addresses::Addresses;
 use crate::consensus::context::EpochContext;
 use crate::consensus::member_id;
@@ -17,7 +17,7 @@ use crate::network::ClusterId;
 
 /// The listed founders that belong to another cluster. One that has stopped stays here, since it may have accepted writes.
 #[derive(Default)]
-pub(super) struct Rivals(SortedMap<PeerId, ClusterId>);
+pub(super) struct Rivals(BTreeMap<PeerId, ClusterId>);
 
 impl Rivals {
     pub(super) fn on_greeting(

@@ -30,8 +30,8 @@ fn the_mirror_is_encoded_like_the_paxakos_snapshot() {
         greatest_observed_round_num: None,
         greatest_observed_coord_num: 1,
         participation: ParticipationMirror::Active,
-        promises: SortedMap::from([(0, 1)]),
-        accepted_entries: SortedMap::new(),
+        promises: BTreeMap::from([(0, 1)]),
+        accepted_entries: BTreeMap::new(),
     });
     assert_eq!(codec::encode(&ours).unwrap(), theirs);
     // The other kinds of participation are never written. Comparing one still detects a changed order of the variants.
@@ -44,15 +44,14 @@ fn the_mirror_is_encoded_like_the_paxakos_snapshot() {
 
 #[test]
 fn accepted_entries_survive_a_round_trip() {
-    let accepted =
-        SortedMap::from([(3, (7, Arc::new(PaxosEntry(entry(1))))), (9, (8, Arc::new(PaxosEntry(entry(2)))))]);
+    let accepted = BTreeMap::from([(3, (7, Arc::new(PaxosEntry(entry(1))))), (9, (8, Arc::new(PaxosEntry(entry(2)))))]);
     let ours = VersionedMirror::V1(SnapshotMirror {
         round: 2,
         state: None,
         greatest_observed_round_num: Some(9),
         greatest_observed_coord_num: 8,
         participation: ParticipationMirror::PartiallyActive(4),
-        promises: SortedMap::from([(0, 2), (4, 8)]),
+        promises: BTreeMap::from([(0, 2), (4, 8)]),
         accepted_entries: accepted,
     });
     let bytes = codec::encode(&ours).unwrap();
@@ -65,7 +64,7 @@ fn accepted_entries_survive_a_round_trip() {
 #[tokio::test]
 async fn an_empty_log_promises_ballot_1() {
     let mirror = snapshot_fields(&open_log(&ForgetfulDisk::new()), 0);
-    assert_eq!(mirror.promises, SortedMap::from([(0, 1)]));
+    assert_eq!(mirror.promises, BTreeMap::from([(0, 1)]));
     assert_eq!(mirror.greatest_observed_coord_num, 1);
     assert_eq!(mirror.greatest_observed_round_num, Some(0));
     assert!(mirror.accepted_entries.is_empty());
@@ -79,7 +78,7 @@ async fn the_greatest_ballot_is_promised_and_never_reused() {
     log.accept(1, 8, entry(1)).await.unwrap();
     log.promise(3).await.unwrap();
     let mirror = snapshot_fields(&log, 0);
-    assert_eq!(mirror.promises, SortedMap::from([(0, 8)]));
+    assert_eq!(mirror.promises, BTreeMap::from([(0, 8)]));
     assert_eq!(mirror.greatest_observed_coord_num, 9);
 }
 

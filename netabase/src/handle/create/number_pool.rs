@@ -2,12 +2,12 @@
 //!
 //! The rest of a block is given back when they pause, and at a shutdown. After a crash, it is a gap.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::NumberBlock;
 use crate::cluster::Submitter;
-use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::handle::Origin;
 use crate::schema::RecordId;
@@ -22,7 +22,7 @@ const BLOCK_MAX: u16 = 1_024;
 
 #[derive(Debug, Default)]
 pub(crate) struct NumberPool {
-    series: Mutex<SortedMap<RecordId, Series>>,
+    series: Mutex<BTreeMap<RecordId, Series>>,
     reserving: tokio::sync::Mutex<()>,
 }
 
@@ -91,7 +91,7 @@ impl NumberPool {
     }
 
     fn with<T>(&self, record: RecordId, access: impl FnOnce(&mut Series) -> T) -> T {
-        access(lock(&self.series).get_or_insert_with(record, || Series {
+        access(lock(&self.series).entry(record).or_insert_with(|| Series {
             length: 0,
             last_use: time::now(),
             block: None,

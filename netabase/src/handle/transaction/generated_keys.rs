@@ -3,13 +3,12 @@
 //! Each run uses the same keys again, so that a conflict uses none up. Numbers come in growing blocks of
 //! 1, 16, 256 and so on, and the commit gives the rest back.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures::future::join_all;
 
 use crate::cluster::Submitter;
-use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::handle::Origin;
 use crate::handle::create::{NumberBlock, new_key};
@@ -21,7 +20,7 @@ const BLOCK_GROWTH: usize = 15;
 
 #[derive(Default)]
 pub(in crate::handle) struct GeneratedKeys {
-    of_type: std::sync::Mutex<SortedMap<RecordId, Keys>>,
+    of_type: std::sync::Mutex<BTreeMap<RecordId, Keys>>,
     /// Concurrent calls in one closure share a block.
     taking: tokio::sync::Mutex<()>,
 }
@@ -84,6 +83,6 @@ impl GeneratedKeys {
     }
 
     fn with<T>(&self, record: RecordId, access: impl FnOnce(&mut Keys) -> T) -> T {
-        access(lock(&self.of_type).get_or_insert_with(record, Keys::default))
+        access(lock(&self.of_type).entry(record).or_default())
     }
 }

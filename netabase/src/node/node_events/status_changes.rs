@@ -6,13 +6,13 @@
 //!
 //! Runs on the node's thread, next to the member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use libp2p::PeerId;
 use tokio::sync::watch;
 
 use crate::cluster::Event;
-use crate::collections::SortedMap;
 use crate::consensus::LocalStatus;
 use crate::event::EventBus;
 
@@ -40,7 +40,7 @@ struct ReportedStatus {
     leader: Option<PeerId>,
     epoch: u64,
     /// The connected nodes, as in `LocalStatus::peers`.
-    connected: Arc<SortedMap<PeerId, Option<u64>>>,
+    connected: Arc<BTreeMap<PeerId, Option<u64>>>,
     lags: bool,
     full: bool,
     differs: bool,

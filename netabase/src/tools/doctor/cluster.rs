@@ -1,10 +1,11 @@
 //! Finds faults in the reports of the nodes. It is pure.
 
+use std::collections::BTreeMap;
+
 use libp2p::PeerId;
 
 use crate::cluster::tool_message::{Health, StuckRecords};
 use crate::cluster::{BackupStatus, Stall, StallCause};
-use crate::collections::SortedMap;
 use crate::directory::LOW_WATER_BYTES;
 use crate::network::{Reach, describe_addresses};
 use crate::node::SAVE_RECORDS;
@@ -190,7 +191,7 @@ fn conversions(survey: &Survey) -> Vec<Finding> {
     let mut nodes: Vec<_> = survey.answers().collect();
     nodes.sort_by_key(|(_, health)| health.applied);
 
-    let mut newest = SortedMap::new();
+    let mut newest = BTreeMap::new();
     for stuck in nodes.into_iter().flat_map(|(_, health)| health.stuck.iter().flatten()) {
         newest.insert(&stuck.name, stuck);
     }

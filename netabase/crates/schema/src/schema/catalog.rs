@@ -4,6 +4,7 @@ mod clients;
 #[cfg(feature = "json")]
 mod described;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,7 +17,6 @@ use super::reference::Reference;
 use super::schema_type::Schema;
 use super::scope::ScopeVtable;
 use super::summary::Summary;
-use crate::collections::SortedMap;
 use crate::error::Error;
 
 /// The most record types that a schema may have: every greeting lists them, and each node stores the list of every
@@ -33,7 +33,7 @@ pub struct Catalog {
 
 #[derive(Clone)]
 struct Inner {
-    records: SortedMap<RecordId, &'static RecordVtable>,
+    records: BTreeMap<RecordId, &'static RecordVtable>,
     descriptor: Descriptor,
     has_types: bool,
     steps: Vec<StepDeclaration>,
@@ -62,14 +62,14 @@ impl Catalog {
             let reason = "all its record types are retired: keep at least one".into();
             return Err(Error::Configuration { option: "schema", reason });
         }
-        let mut records = SortedMap::new();
+        let mut records = BTreeMap::new();
         let mut descriptors = Vec::with_capacity(vtables.len());
         for vtable in vtables {
             if let Some(other) = records.insert(RecordId::named(vtable.name), vtable) {
                 return Err(name_conflict("record", vtable.name, other.name));
             }
             for vtable in vtable.versions() {
-                let mut indexes = SortedMap::new();
+                let mut indexes = BTreeMap::new();
                 for index in vtable.indexes.iter().chain(vtable.filters) {
                     if let Some(other) = indexes.insert(IndexId::named(index.name), index.name) {
                         return Err(name_conflict("index", index.name, other));
@@ -89,7 +89,7 @@ impl Catalog {
 
     /// Sets the migration steps of the program, and the position of the first one that a new database runs.
     pub fn with_steps(mut self, steps: Vec<StepDeclaration>, first_seed: Option<usize>) -> Result<Catalog, Error> {
-        let mut names: SortedMap<RecordId, &str> = self.records().map(|(id, vtable)| (id, vtable.name)).collect();
+        let mut names: BTreeMap<RecordId, &str> = self.records().map(|(id, vtable)| (id, vtable.name)).collect();
         for step in &steps {
             let name = &step.name;
             let reason = if !(1..=STEP_NAME_BYTES_MAX).contains(&name.len()) {
@@ -121,16 +121,16 @@ impl Catalog {
     }
 
     /// Returns [`newest`](Self::newest), with an entry for each migration step.
-    pub fn newest_and_steps(&self) -> SortedMap<RecordId, u8> {
+    pub fn newest_and_steps(&self) -> BTreeMap<RecordId, u8> {
         self.newest_with(self.steps())
     }
 
     /// The same with only those steps that a new database counts as done.
-    pub fn founding_versions(&self) -> SortedMap<RecordId, u8> {
+    pub fn founding_versions(&self) -> BTreeMap<RecordId, u8> {
         self.newest_with(&self.steps()[..self.inner.first_seed.unwrap_or(self.steps().len())])
     }
 
-    fn newest_with(&self, steps: &[StepDeclaration]) -> SortedMap<RecordId, u8> {
+    fn newest_with(&self, steps: &[StepDeclaration]) -> BTreeMap<RecordId, u8> {
         let mut versions = self.newest();
         versions.extend(steps.iter().map(|step| (step.id(), StepDeclaration::VERSION)));
         versions
@@ -149,7 +149,7 @@ impl Catalog {
 
     /// Returns the eventually consistent record types. `None` if there are none.
     pub fn only_eventual(&self) -> Result<Option<Catalog>, Error> {
-        let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| vtable.eventual).collect();
+        let records: BTreeMap<_, _> = self.records().filter(|(_, vtable)| vtable.eventual).collect();
         for vtable in records.values() {
             let reason = if vtable.expires() {
                 "has `consistency = \"eventual\"` and `ttl`, which nodes do not support together yet: remove one of \
@@ -174,7 +174,7 @@ impl Catalog {
 
     /// Returns the record types for which `is_wanted` returns `true`. `None` if there are none.
     pub fn only(&self, is_wanted: impl Fn(&RecordVtable) -> bool) -> Option<Catalog> {
-        let records: SortedMap<_, _> = self.records().filter(|(_, vtable)| is_wanted(vtable)).collect();
+        let records: BTreeMap<_, _> = self.records().filter(|(_, vtable)| is_wanted(vtable)).collect();
         let descriptors = self.descriptor().records().iter();
         let is_kept = |name: &str| records.contains_key(&RecordId::named(name));
         let descriptor = Descriptor::new(descriptors.filter(|record| is_kept(&record.name)).cloned().collect());
@@ -269,7 +269,7 @@ impl Catalog {
     }
 
     /// Returns the newest version of each record type that is not retired.
-    pub fn newest(&self) -> SortedMap<RecordId, u8> {
+    pub fn newest(&self) -> BTreeMap<RecordId, u8> {
         self.records().filter(|(_, vtable)| !vtable.retired).map(|(id, vtable)| (id, vtable.version)).collect()
     }
 

@@ -3,12 +3,13 @@
 //! If two programs support the same version of a record type, its hash must be equal in both. A version that only one
 //! of them supports is not a conflict. `first_unsupported` checks whether a program can read what the cluster stores.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::descriptor::{Descriptor, RecordDescriptor, are_same, missing_version_remedy};
 use super::ids::RecordId;
 use super::{Fingerprint, RecordVtable, codec};
-use crate::collections::SortedMap;
 
 /// In the place of this version, which no record type has, stand the exact hashes that differ from the others, such as
 /// `1:0123456789ab 2:…`.
@@ -19,7 +20,7 @@ const PENDING: &str = " (pending)";
 
 /// The versions of each record type, by name, with a short hash of each version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Summary(SortedMap<String, SortedMap<u8, String>>);
+pub struct Summary(BTreeMap<String, BTreeMap<u8, String>>);
 
 impl Summary {
     /// Creates a summary from names, versions and hashes.
@@ -27,7 +28,7 @@ impl Summary {
     pub fn from_versions(known: &[(&str, u8, &str)]) -> Summary {
         let mut summary = Summary::default();
         for (name, version, hash) in known {
-            summary.0.get_or_insert_with((*name).to_owned(), SortedMap::new).insert(*version, (*hash).to_owned());
+            summary.0.entry((*name).to_owned()).or_default().insert(*version, (*hash).to_owned());
         }
         summary
     }
@@ -89,7 +90,7 @@ impl Summary {
 
     /// Returns the first record type that differs in any way: ours and theirs, for the error message.
     pub fn first_difference(&self, theirs: &Summary) -> Option<(String, String)> {
-        let show = |name: &str, known: Option<&SortedMap<u8, String>>| match known {
+        let show = |name: &str, known: Option<&BTreeMap<u8, String>>| match known {
             None => format!("no `{name}`"),
             Some(known) => {
                 let show = |version| Some(format!("{version} ({})", known.get(&version)?));
@@ -105,7 +106,7 @@ impl Summary {
 
     /// Returns the summary that a release up to ad177f5b has for the same record types.
     pub fn without_exact(&self) -> Summary {
-        let hashes = |known: &SortedMap<u8, String>| {
+        let hashes = |known: &BTreeMap<u8, String>| {
             known
                 .iter()
                 .filter(|(version, _)| **version != EXACT)
@@ -120,7 +121,7 @@ impl Summary {
     pub fn first_unsupported(
         &self,
         theirs: &Summary,
-        stored: &SortedMap<RecordId, (u8, u8)>,
+        stored: &BTreeMap<RecordId, (u8, u8)>,
     ) -> Option<(String, String)> {
         self.0.keys().find_map(|name| {
             let (oldest, newest) = stored.get(&RecordId::named(name))?;
@@ -151,14 +152,14 @@ impl Summary {
     }
 }
 
-fn versions(known: &SortedMap<u8, String>) -> impl Iterator<Item = u8> + '_ {
+fn versions(known: &BTreeMap<u8, String>) -> impl Iterator<Item = u8> + '_ {
     known.keys().copied().filter(|version| *version != EXACT)
 }
 
 /// The hash of a version, and its exact one if the program has sent that.
 type Hashes<'s> = (&'s str, Option<&'s str>);
 
-fn hashes(known: &SortedMap<u8, String>, version: u8) -> Option<Hashes<'_>> {
+fn hashes(known: &BTreeMap<u8, String>, version: u8) -> Option<Hashes<'_>> {
     let (hash, label) = (known.get(&version)?.as_str(), format!("{version}:"));
     let exact =
         known.get(&EXACT).map(|all| all.split(' ').find_map(|entry| entry.strip_prefix(&label)).unwrap_or(hash));

@@ -4,6 +4,7 @@
 //! is the only command of its entry and names the voters of the next epoch. Both are rare and small, so the codec
 //! encodes them. All sizes are bounded, since the bytes come from peers.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::owner::UserTag;
 use super::wire::Undecodable;
-use crate::collections::SortedMap;
 use crate::schema::{RECORD_TYPES_MAX, RecordId, codec};
 
 /// The most bytes of a peer id.
@@ -85,7 +85,7 @@ pub enum MembershipChange {
     Remove { member: MemberId },
     /// A member announces its vote log, its addresses, and the newest version that it can read of each record type. It
     /// votes with this vote log from the next seal on.
-    Announce { member: MemberId, vote_log: VoteLogId, addresses: Vec<String>, reads: SortedMap<RecordId, u8> },
+    Announce { member: MemberId, vote_log: VoteLogId, addresses: Vec<String>, reads: BTreeMap<RecordId, u8> },
     /// Admits a voter because a member was started with a list of founders that names it. Has no effect on a voter, and
     /// is refused if the node was removed before.
     AdmitFounder { member: MemberId },
@@ -225,7 +225,7 @@ mod tests {
     fn addresses_are_bounded() {
         let vote_log = VoteLogId { incarnation: [1; 16], resets: 0 };
         let present = |addresses: Vec<String>| {
-            let membership = MembershipChange::Announce { member: id(1), vote_log, addresses, reads: SortedMap::new() };
+            let membership = MembershipChange::Announce { member: id(1), vote_log, addresses, reads: BTreeMap::new() };
             decode::<MembershipChange>(&Bytes::from(encode(&membership)))
         };
         assert!(present(vec!["/ip4/127.0.0.1/tcp/1".into(); ADDRESSES_MAX]).is_ok());
@@ -238,7 +238,7 @@ mod tests {
     fn version_zero_is_refused() {
         let vote_log = VoteLogId { incarnation: [1; 16], resets: 0 };
         let present = |version: u8| {
-            let reads = SortedMap::from([(RecordId(7), version)]);
+            let reads = BTreeMap::from([(RecordId(7), version)]);
             let membership = MembershipChange::Announce { member: id(1), vote_log, addresses: Vec::new(), reads };
             decode::<MembershipChange>(&Bytes::from(encode(&membership)))
         };

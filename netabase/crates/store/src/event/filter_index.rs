@@ -6,10 +6,11 @@
 //! The interval tree is our own, because the crates that support unbounded ranges do not fit: `store-interval-tree` is
 //! not `Send`, and `unbounded-interval-tree` cannot store a value (here the watcher) with a range.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::filter::Filter;
-use crate::collections::{HashMap, SortedMap};
+use crate::collections::HashMap;
 use crate::schema::{Bounds, LazyKeys, Lookup, RecordId, RecordVtable, lower_rank, upper_rank};
 use crate::storage::Change;
 
@@ -30,7 +31,7 @@ pub(super) struct FilterIndex {
 struct RecordFilters {
     vtable: RecordVtable,
     keys: KeyFilters,
-    indexes: SortedMap<Lookup, KeyFilters>,
+    indexes: BTreeMap<Lookup, KeyFilters>,
 }
 
 impl FilterIndex {
@@ -39,13 +40,11 @@ impl FilterIndex {
             self.with_conditions.insert(id, filter.clone());
         }
         let new =
-            || RecordFilters { vtable: filter.selector.vtable, keys: KeyFilters::default(), indexes: SortedMap::new() };
+            || RecordFilters { vtable: filter.selector.vtable, keys: KeyFilters::default(), indexes: BTreeMap::new() };
         let record_filters = self.records.entry(filter.record).or_insert_with(new);
         match filter.selector.index {
             None => record_filters.keys.add(id, &filter.selector.bounds),
-            Some(index) => {
-                record_filters.indexes.get_or_insert_with(index, KeyFilters::default).add(id, &filter.selector.bounds)
-            }
+            Some(index) => record_filters.indexes.entry(index).or_default().add(id, &filter.selector.bounds),
         }
     }
 

@@ -5,6 +5,8 @@
 //! - No type is dropped if the program is refused for the definition of another one.
 //! - Dropping a definition hides the history that was written in it, so no value is read with another one.
 
+use std::collections::BTreeMap;
+
 use super::identity::{Consistencies, has_records, stored_consistencies};
 use super::machine::Machine;
 use super::roster::Roster;
@@ -12,7 +14,6 @@ use super::schema::{bind_schema, check_program, encoded, stored_descriptor};
 use super::sessions::SessionLimits;
 use super::versions::{RoundSource, Versions};
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::command::Entry;
 use crate::schema::{Catalog, Descriptor, RecordDescriptor, RecordId};
 use crate::storage::history;
@@ -133,7 +134,7 @@ fn flush(machine: &mut Machine) -> Result<(), Error> {
 pub fn bind_standalone(
     store: &mut Store,
     catalog: &Catalog,
-    founding: &SortedMap<RecordId, u8>,
+    founding: &BTreeMap<RecordId, u8>,
 ) -> Result<Versions, Error> {
     let refusal = match bind_schema(store, catalog, RoundSource::Standalone, founding) {
         Err(refusal @ Error::SchemaMismatch { .. }) => refusal,

@@ -1,15 +1,16 @@
 //! A record type keeps its name and its consistency. Both decide where its rows are, so a program that changes one of them
 //! would start with an empty type, and the old records would seem lost.
 
+use std::collections::BTreeMap;
+
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::schema::{Catalog, Descriptor, RecordId, RecordVtable, codec};
 use crate::storage::{Rows, Store, StoreError, layout};
 
 use super::versions::{RoundSource, Versions};
 
 /// Whether each record type is eventually consistent.
-pub type Consistencies = SortedMap<RecordId, bool>;
+pub type Consistencies = BTreeMap<RecordId, bool>;
 
 /// Returns an error if the program seems to have renamed a record type: it lacks one with records, and has one that the store has
 /// never had. Either alone is normal, since a program may use only some record types of a store.

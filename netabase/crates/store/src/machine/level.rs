@@ -6,12 +6,12 @@
 //! ```
 //! A program refuses a store with a higher level than its own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::roster::Roster;
 use super::versions::{StoredVersions, Versions};
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::command::Refusal;
 use crate::level::Level;
 use crate::schema::{RecordId, RecordVtable};
@@ -20,7 +20,7 @@ use crate::storage::{Draft, Rows, layout};
 const LOG_TARGET: &str = "netabase::machine::level";
 
 /// Adds the level of this program to a list of versions, as a new cluster or an announcement has it.
-pub fn with_level(mut versions: SortedMap<RecordId, u8>) -> SortedMap<RecordId, u8> {
+pub fn with_level(mut versions: BTreeMap<RecordId, u8>) -> BTreeMap<RecordId, u8> {
     versions.insert(RecordId::LEVEL, Level::NEWEST.number());
     versions
 }

@@ -6,6 +6,7 @@
 //! - After an error in `apply`, the machine accepts nothing more, since its sessions may be ahead of its rows. It must
 //!   be reopened.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -22,7 +23,6 @@ use super::versions::{RoundSource, Versions};
 use super::write_rules::WriteRules;
 use super::{convert, level, removal};
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::command::{
     Action, Batch, Command, Conversion, Entry, RecordKey, Refusal, RemovalCommand, SessionId, Transaction,
 };
@@ -157,7 +157,7 @@ impl Machine {
     }
 
     /// Returns what this program announces in the log: the newest version of each record type, its migration steps, and its level.
-    pub fn announcement(&self) -> SortedMap<RecordId, u8> {
+    pub fn announcement(&self) -> BTreeMap<RecordId, u8> {
         level::with_level(self.catalog.newest_and_steps())
     }
 

@@ -1,11 +1,11 @@
 //! Tests that the shared tables keep users apart.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::requests::{REQUESTS_MAX, Requests, recorded};
 use super::roster::Roster;
 use super::sessions::{Admission, LogPosition, SESSIONS_MAX, Sessions};
-use crate::collections::SortedMap;
 use crate::command::{
     Applied, IdempotentRequest, KeptClient, Login, MemberId, MemberRole, MembershipChange, OwnerId, Refusal, RequestId,
     RequestOwner, SessionId, Transaction,
@@ -86,7 +86,7 @@ fn page_loads_replace_no_client_and_no_invite_in_use() {
     let invite = |number| MembershipChange::Invite { hash: hash(number), role: MemberRole::Client, expires_at_ms: 1 };
     let [unused, earlier, backend, device, first_page, second_invite] = [0, 1, 2, 3, 4, 9_999];
 
-    let mut roster = Roster::founded([], SortedMap::new());
+    let mut roster = Roster::founded([], BTreeMap::new());
     let mut rounds = 1..;
     let mut apply = |roster: &mut Roster, change| {
         roster.change_membership(&change, at(rounds.next().unwrap()), Level::FOURTH).unwrap()

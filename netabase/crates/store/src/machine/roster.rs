@@ -16,7 +16,7 @@ mod ord_map;
 mod room;
 mod rows;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,6 @@ use serde::{Deserialize, Serialize};
 use self::ord_map::differing_keys;
 use super::prepare::Programs;
 use super::sessions::LogPosition;
-use crate::collections::SortedMap;
 use crate::command::{
     InviteHash, MemberId, MemberRole, MembershipChange, MembershipRefusal, Seal, UserTag, VOTERS_MAX, VoteLogId,
 };
@@ -45,7 +44,7 @@ pub struct MemberInfo {
     /// The vote log that it last announced.
     pub vote_log: Option<VoteLogId>,
     /// The newest version that it can read, per record type, and its protocol level.
-    pub reads: SortedMap<RecordId, u8>,
+    pub reads: BTreeMap<RecordId, u8>,
     /// For a client, the last report that it is in use.
     admitted: LogPosition,
 }
@@ -94,7 +93,7 @@ pub struct Roster {
     #[serde(with = "ord_map")]
     departed: OrdMap<MemberId, LogPosition>,
     /// The record types and versions with which the cluster was founded.
-    founded: SortedMap<RecordId, u8>,
+    founded: BTreeMap<RecordId, u8>,
     #[serde(skip)]
     fourth_level: FourthLevel,
     /// The members that are nodes.
@@ -111,12 +110,12 @@ struct FourthLevel {
     /// The clients that have stored their keys, with their users.
     #[serde(with = "ord_map")]
     lasting: OrdMap<MemberId, Option<UserTag>>,
-    recall_secrets: SortedMap<MemberId, [u8; 32]>,
+    recall_secrets: BTreeMap<MemberId, [u8; 32]>,
 }
 
 impl Roster {
     /// Returns the roster of the founders, before any log entry. All of them have the given record types and versions.
-    pub fn founded(voters: impl IntoIterator<Item = MemberId>, founded: SortedMap<RecordId, u8>) -> Self {
+    pub fn founded(voters: impl IntoIterator<Item = MemberId>, founded: BTreeMap<RecordId, u8>) -> Self {
         let beginning = LogPosition { round: 0, position: 0 };
         let (role, reads) = (MemberRole::Voter, &founded);
         let founder =
@@ -190,7 +189,7 @@ impl Roster {
     }
 
     /// Returns the record types and versions with which the cluster was founded.
-    pub fn founding_versions(&self) -> &SortedMap<RecordId, u8> {
+    pub fn founding_versions(&self) -> &BTreeMap<RecordId, u8> {
         &self.founded
     }
 
@@ -378,7 +377,7 @@ impl Roster {
                 if known.role.is_node() && !(known.role == MemberRole::Learner && role == MemberRole::Voter) => {}
             Some(known) => known.role = role,
             None => {
-                let (addresses, reads) = (Vec::new(), SortedMap::new());
+                let (addresses, reads) = (Vec::new(), BTreeMap::new());
                 let member_to_be = MemberInfo { role, addresses, vote_log: None, reads, admitted: log_position };
                 self.members.insert(member.clone(), member_to_be);
             }

@@ -4,13 +4,14 @@
 //! - Records are never read under a schema that is incompatible with the one they were written with.
 //! - A store whose rounds come from consensus is only written by a node, and any other store never is.
 
+use std::collections::BTreeMap;
+
 use super::identity::{
     Consistencies, check_names, consistencies, other_consistency, stored_consistencies, with_other_consistency,
 };
 use super::recheck::check_records;
 use super::versions::{RoundSource, Versions};
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::schema::{Catalog, Descriptor, RecordId, codec};
 use crate::storage::{Rows, Store, StoreError, layout};
 
@@ -23,7 +24,7 @@ pub fn bind_schema(
     store: &mut Store,
     catalog: &Catalog,
     round_source: RoundSource,
-    founding: &SortedMap<RecordId, u8>,
+    founding: &BTreeMap<RecordId, u8>,
 ) -> Result<Versions, Error> {
     catalog.check_references()?;
     match store.meta(layout::META_ROUND_SOURCE)? {

@@ -1,8 +1,9 @@
 //! Checks a store: whether records and indexes agree, and whether the rows match their checksum. It only reads.
 
+use std::collections::BTreeMap;
+
 use super::versions::Versions;
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::schema::{Catalog, IndexId, IndexVtable, RecordId, RecordVtable, expiry_of_key};
 use crate::storage::{Rows, RowsExt, StoreError, Sum, View, layout};
 
@@ -43,7 +44,7 @@ fn consistent(rows: &dyn Rows, catalog: &Catalog, is_wanted: &dyn Fn() -> bool) 
             records(rows, catalog, (record, vtable, is_checked.then_some(stored.active)), &mut verified, is_wanted)?;
         // A row has the indexes of its own version, so check those of all versions in use.
         let in_use = || vtable.versions().filter(|vtable| (stored.floor..=stored.active).contains(&vtable.version));
-        let indexes: SortedMap<IndexId, &IndexVtable> =
+        let indexes: BTreeMap<IndexId, &IndexVtable> =
             in_use().flat_map(|vtable| vtable.indexes).map(|index| (IndexId::named(index.name), index)).collect();
         for (&id, index) in &indexes {
             let unique = is_checked
@@ -72,8 +73,8 @@ fn records(
     (record, vtable, checked_version): (RecordId, &RecordVtable, Option<u8>),
     verified: &mut Verified,
     is_wanted: &dyn Fn() -> bool,
-) -> Result<SortedMap<IndexId, u64>, Error> {
-    let mut expected = SortedMap::new();
+) -> Result<BTreeMap<IndexId, u64>, Error> {
+    let mut expected = BTreeMap::new();
     let (clock_ms, is_retired) = (rows.clock_ms()?, vtable.retired);
     let wrong = |what: String| damaged(format!("one `{}` {what}", vtable.name));
     for row in rows.scan_prefix(&layout::record_prefix(record))?.take_while(|_| is_wanted()) {
@@ -106,7 +107,7 @@ fn records(
             {
                 return Err(wrong("has expired, but was not removed".into()));
             }
-            *expected.get_or_insert_with(id, || 0) += 1;
+            *expected.entry(id).or_insert(0) += 1;
         }
         verified.records += 1;
     }

@@ -10,13 +10,13 @@
 //! - A row has exactly the index rows of the version in which it is stored. That version is its first byte.
 //! - A record type that is missing here is not written.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::migration::{Migration, MigrationProgress};
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::level::Level;
 use crate::schema::{Catalog, Descriptor, IndexId, RecordId, RecordVtable, missing_version_remedy};
 use crate::storage::{ConversionPass, Preparation, Rows, StepFailure, StoreError, UpgradePhase, WriteSet, layout};
@@ -24,9 +24,9 @@ use crate::storage::{ConversionPass, Preparation, Rows, StepFailure, StoreError,
 /// The versions of every record type that may be written, and the active protocol level once it is above the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    of: SortedMap<RecordId, StoredVersions>,
+    of: BTreeMap<RecordId, StoredVersions>,
     preparation: Option<Arc<Preparation>>,
-    quiet_periods: SortedMap<RecordId, QuietPeriod>,
+    quiet_periods: BTreeMap<RecordId, QuietPeriod>,
     migration_progress: Arc<MigrationProgress>,
 }
 
@@ -125,7 +125,7 @@ pub(super) fn without_reason(row: Bytes) -> Result<Bytes, Error> {
 
 impl Versions {
     /// Returns the versions of a new cluster or store.
-    pub fn founded(records: &SortedMap<RecordId, u8>) -> Versions {
+    pub fn founded(records: &BTreeMap<RecordId, u8>) -> Versions {
         Versions {
             of: records.iter().map(|(&record, &version)| (record, StoredVersions::new(version))).collect(),
             ..Versions::default()
@@ -163,9 +163,9 @@ impl Versions {
 
     /// Loads the versions from the store.
     pub fn load(rows: &dyn Rows) -> Result<Versions, Error> {
-        let mut of = SortedMap::new();
+        let mut of = BTreeMap::new();
         let mut preparation = None;
-        let mut quiet_periods = SortedMap::new();
+        let mut quiet_periods = BTreeMap::new();
         let mut migration_progress = Arc::default();
         for row in rows.scan_prefix(&layout::version_prefix())? {
             let (key, row) = row?;
@@ -240,7 +240,7 @@ impl Versions {
 
     /// Changes only this copy, for writes that are never stored.
     pub(super) fn assume_active(&mut self, record: RecordId, version: u8) {
-        self.of.get_or_insert_with(record, || StoredVersions::new(version)).active = version;
+        self.of.entry(record).or_insert_with(|| StoredVersions::new(version)).active = version;
     }
 
     pub(super) fn quiet_period(&self, record: RecordId) -> Option<QuietPeriod> {
@@ -364,12 +364,12 @@ impl Versions {
     }
 
     /// Returns the version in which each record type is written, and the level.
-    pub fn all_active(&self) -> SortedMap<RecordId, u8> {
+    pub fn all_active(&self) -> BTreeMap<RecordId, u8> {
         self.of.iter().map(|(&record, stored)| (record, stored.active)).collect()
     }
 
     /// Returns the lowest and the highest version that stored rows may have, per record type.
-    pub fn stored(&self) -> SortedMap<RecordId, (u8, u8)> {
+    pub fn stored(&self) -> BTreeMap<RecordId, (u8, u8)> {
         self.records().map(|(record, stored)| (record, (stored.floor, stored.active))).collect()
     }
 

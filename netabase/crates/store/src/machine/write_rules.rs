@@ -10,6 +10,8 @@ mod cascade;
 mod record_type;
 mod references;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use self::cascade::Walk;
@@ -20,7 +22,6 @@ use self::references::References;
 use super::versions::{StoredVersions, Versions};
 use super::{claims, level};
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::command::{Applied, Outcome, RecordKey, Refusal, Write, truncate_reason};
 use crate::schema::{Catalog, Descriptor, IndexId, KeyForm, OnRemoval, RecordId, RecordVtable, ValueVersion, shown};
 use crate::storage::{PendingRemoval, RemovalPhase, Rows, RowsExt, WriteSet};
@@ -28,7 +29,7 @@ use crate::storage::{PendingRemoval, RemovalPhase, Rows, RowsExt, WriteSet};
 /// The write rules of one schema, with the ids of its record types and indexes precomputed.
 #[derive(Debug)]
 pub struct WriteRules {
-    records: SortedMap<RecordId, RecordType>,
+    records: BTreeMap<RecordId, RecordType>,
     references: References,
 }
 

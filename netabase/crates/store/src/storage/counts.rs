@@ -6,6 +6,7 @@
 //! Each flush stores the counts together with the checksum of the rows. If a store has none for its checksum, an earlier release or a
 //! snapshot has written it. The first reader that needs a count then scans that type, once.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -14,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use super::engine::{Snapshot, StoreError};
 use super::layout;
 use super::sum::Sum;
-use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::schema::{RecordId, codec};
 use crate::sync::lock;
@@ -24,14 +24,14 @@ use crate::sync::lock;
 pub struct CountChanges {
     /// Most writes concern one type, and then need no allocation.
     first: Option<(RecordId, i64)>,
-    others: SortedMap<RecordId, i64>,
+    others: BTreeMap<RecordId, i64>,
 }
 
 impl CountChanges {
     pub(super) fn add(&mut self, record: RecordId, records: i64) {
         match self.first.get_or_insert((record, 0)) {
             (first, count) if *first == record => *count += records,
-            _ => *self.others.get_or_insert_with(record, || 0) += records,
+            _ => *self.others.entry(record).or_default() += records,
         }
     }
 
@@ -54,7 +54,7 @@ impl CountChanges {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Known {
-    counts: SortedMap<RecordId, u64>,
+    counts: BTreeMap<RecordId, u64>,
     /// Whether the other types have no records. Otherwise their counts are unknown.
     is_complete: bool,
 }

@@ -3,6 +3,8 @@
 //! This holds for every key of eight bytes. Programs with the same stored schema may differ in `generated`, but all nodes must
 //! write the same rows.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::change::Change;
@@ -10,7 +12,6 @@ use super::draft::WriteSet;
 use super::layout;
 use super::view::Rows;
 use crate::Error;
-use crate::collections::SortedMap;
 use crate::schema::RecordId;
 
 /// Greater keys are forgotten with their records. Otherwise one record with `u64::MAX` would use up all numbers for good.
@@ -35,14 +36,14 @@ pub(crate) fn raise_counter(rows: &dyn Rows, record: RecordId, number: u64) -> R
 
 /// The greatest key of each record type that a round has removed.
 #[derive(Default)]
-pub(super) struct RemovedNumbers(SortedMap<RecordId, u64>);
+pub(super) struct RemovedNumbers(BTreeMap<RecordId, u64>);
 
 impl RemovedNumbers {
     pub(super) fn note(&mut self, change: &Change) {
         if change.after.is_none()
             && let Some(number @ ..=KEPT_NUMBER_MAX) = as_number(&change.key)
         {
-            let greatest = self.0.get_or_insert_with(change.record, || number);
+            let greatest = self.0.entry(change.record).or_insert(number);
             *greatest = number.max(*greatest);
         }
     }

@@ -1,11 +1,11 @@
 //! When each plain field of a record with `merge_fields` was last changed, and which program has edited a record of a newer one.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
 use super::row::HybridTime;
-use crate::collections::SortedMap;
 
 /// The first bytes of a hash of the name that a field had first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,13 +30,13 @@ impl FieldId {
 pub struct FieldTimes {
     /// The time of all other fields, also of those that this program lacks.
     rest: HybridTime,
-    changed: SortedMap<FieldId, HybridTime>,
+    changed: BTreeMap<FieldId, HybridTime>,
 }
 
 impl FieldTimes {
     /// Returns the times of a write that has set all fields.
     pub(super) fn all(time: HybridTime) -> Self {
-        FieldTimes { rest: time, changed: SortedMap::new() }
+        FieldTimes { rest: time, changed: BTreeMap::new() }
     }
 
     /// For the tombstone of a move. Its first entry has the first bytes of the `record_hash` of the new key. The other entries and `rest`

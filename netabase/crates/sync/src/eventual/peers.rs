@@ -13,7 +13,6 @@ use libp2p::PeerId;
 use super::full_copy::FullCopy;
 use super::gossip::Gossip;
 use super::row::Vector;
-use crate::collections::SortedMap;
 use crate::network::Network;
 use crate::sync::lock;
 use crate::tasks::time::Instant;
@@ -170,7 +169,7 @@ impl Peers {
 
     /// Returns the peers, and for each one how many of the writes in `own` it lacked when it last fetched. `None` if it
     /// has not fetched since this node started.
-    pub(super) fn missing(&self, own_vector: &Vector, network: &Network) -> SortedMap<PeerId, Option<u64>> {
+    pub(super) fn missing(&self, own_vector: &Vector, network: &Network) -> BTreeMap<PeerId, Option<u64>> {
         let (received, writes) = (self.received(), own_vector.count());
         let known: Vec<PeerId> = match &self.cluster {
             Some(cluster) => cluster.list(),

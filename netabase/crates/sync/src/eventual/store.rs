@@ -4,7 +4,7 @@
 //! open ─▶ running ── stop ─▶ readable ── release ─▶ closed
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -19,7 +19,6 @@ use super::peers::Peers;
 use super::progress::{Progress, SyncProgress};
 use super::row::Row;
 use super::scopes::{Device, MemberLink, States};
-use crate::collections::SortedMap;
 use crate::command::RECORD_BYTES_CEILING;
 #[cfg(feature = "native")]
 use crate::directory::{Disk, wait_until_closed, write_refusal};
@@ -109,7 +108,7 @@ pub struct ExchangedRecords {
 impl ExchangedRecords {
     /// Returns the nodes with which this one exchanges records, and for each one how many writes of this copy it lacked
     /// when it last asked. `None` if it has not asked yet, or if only an audit can tell.
-    pub fn missing_writes(&self, network: &Network) -> Result<SortedMap<PeerId, Option<u64>>> {
+    pub fn missing_writes(&self, network: &Network) -> Result<BTreeMap<PeerId, Option<u64>>> {
         let view = self.records.durable_view();
         let (missing, (_, last_return)) = (self.peers.missing(&load_vector(&view)?, network), returned_records(&view)?);
         let is_known = |peer| self.audited_returns.covers(peer, last_return);

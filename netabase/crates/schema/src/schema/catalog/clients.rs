@@ -1,7 +1,8 @@
 //! Decides whether a node can serve a client with another program. Its admission and each greeting ask the same question.
 
+use std::collections::BTreeMap;
+
 use super::Catalog;
-use crate::collections::SortedMap;
 use crate::schema::{RecordId, RecordVtable, Summary};
 
 impl RecordVtable {
@@ -15,7 +16,7 @@ impl Catalog {
     /// Returns what a client cannot read: ours and theirs, for the error message. It may lack whole record types.
     ///
     /// `stored` has the oldest and the active version of each type.
-    pub fn unreadable_for(&self, client: &Summary, stored: &SortedMap<RecordId, (u8, u8)>) -> Option<(String, String)> {
+    pub fn unreadable_for(&self, client: &Summary, stored: &BTreeMap<RecordId, (u8, u8)>) -> Option<(String, String)> {
         let returned = |record, newest: &RecordVtable| {
             let older = newest.older_version_in(client);
             if newest.eventual {

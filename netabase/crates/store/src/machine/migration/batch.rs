@@ -1,5 +1,6 @@
 //! The reads and writes of one step for some records: a view, with the writes so far on top.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,7 +8,6 @@ use bytes::Bytes;
 use super::changes_of;
 use super::progress::Migration;
 use super::release::{ChangedReference, Presence, RuleOfStep, StepRelease, how_to_state};
-use crate::collections::SortedMap;
 use crate::command::{NoteKind, Refusal, StepWrite, Write};
 use crate::error::{Error, Result};
 use crate::machine::numbers::last_number;
@@ -43,7 +43,7 @@ pub struct StepBatch {
     release: StepRelease,
     changed_references: Vec<ChangedReference>,
     /// The types of which a new `ttl` hides records from the step, each with the version that has brought it.
-    hidden: SortedMap<RecordId, u8>,
+    hidden: BTreeMap<RecordId, u8>,
     rows: TransactionView,
     /// The key of the record that the step is visiting.
     current_key: Bytes,
@@ -55,7 +55,7 @@ pub struct StepBatch {
     /// The number of queries, and of records in cascades. They take more time than their bytes show.
     pub(super) slow_calls: usize,
     /// The types that must be paused, each with the version to activate. With any of them, the batch is void.
-    pub(super) unpaused: SortedMap<RecordId, u8>,
+    pub(super) unpaused: BTreeMap<RecordId, u8>,
     /// Why the closure has failed, even if it ignores the error of its call.
     pub(super) failure: Option<String>,
     /// About the last write, if it was refused. They may help if the closure then fails.
@@ -79,14 +79,14 @@ impl StepBatch {
             source: step.source(),
             release: release.clone(),
             changed_references: release.changed_references(&program.catalog, versions),
-            hidden: SortedMap::new(),
+            hidden: BTreeMap::new(),
             rows: TransactionView::new(view.clone()),
             current_key: Bytes::new(),
             has_written_ahead: false,
             writes: Vec::new(),
             bytes: 0,
             slow_calls: 0,
-            unpaused: SortedMap::new(),
+            unpaused: BTreeMap::new(),
             failure: None,
             hints: Vec::new(),
         }

@@ -10,12 +10,13 @@
 //! the program states nothing:             any of the three
 //! ```
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
 use crate::Error;
-use crate::collections::{HashSet, SortedMap};
+use crate::collections::HashSet;
 use crate::machine::versions::{StoredVersions, Versions};
 use crate::schema::{Catalog, IndexId, IndexVtable, OnRemoval, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Rows, RowsExt, WriteSet, layout};
@@ -23,7 +24,7 @@ use crate::storage::{Rows, RowsExt, WriteSet, layout};
 /// What a program has stated about the release of a step.
 #[derive(Clone, Debug, Default)]
 pub struct StepRelease {
-    versions: SortedMap<RecordId, RangeInclusive<u8>>,
+    versions: BTreeMap<RecordId, RangeInclusive<u8>>,
     /// Such a database begins with the newest versions, which say nothing about the step.
     pub runs_in_new_database: bool,
 }

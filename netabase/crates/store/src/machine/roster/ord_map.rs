@@ -3,11 +3,11 @@
 //! Readers keep the roster of their round, so each change clones it. Clones of an `OrdMap` share the parts that they have not
 //! changed, and a comparison skips those.
 
+use std::collections::BTreeMap;
+
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::collections::SortedMap;
 
 /// Returns the keys that only one map has, or whose values differ, in ascending order.
 pub(super) fn differing_keys<'a, K: Ord, V: PartialEq>(one: &'a OrdMap<K, V>, other: &'a OrdMap<K, V>) -> Vec<&'a K> {
@@ -24,20 +24,18 @@ pub(super) fn serialize<K: Ord + Serialize, V: Serialize, S: Serializer>(
     serializer.collect_map(map)
 }
 
-/// The decoder of imbl would accept keys in any order, and allocate whatever length a damaged row states.
+/// The decoder of imbl would allocate whatever length a damaged row states.
 pub(super) fn deserialize<'de, K, V, D>(deserializer: D) -> Result<OrdMap<K, V>, D::Error>
 where
     K: Deserialize<'de> + Clone + Ord,
     V: Deserialize<'de> + Clone,
     D: Deserializer<'de>,
 {
-    Ok(SortedMap::<K, V>::deserialize(deserializer)?.into_iter().collect())
+    Ok(BTreeMap::<K, V>::deserialize(deserializer)?.into_iter().collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::schema::codec;
 

@@ -131,10 +131,10 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use super::*;
-    use crate::collections::SortedMap;
     use crate::command::{KeptClient, MemberId, MemberRole, MembershipChange};
     use crate::machine::sessions::LogPosition;
     use crate::storage::{MemoryEngine, Store};
@@ -159,7 +159,7 @@ mod tests {
         ];
 
         let mut store = Store::open(Arc::new(MemoryEngine::default())).unwrap();
-        let mut roster = Roster::founded([id(1)], SortedMap::new());
+        let mut roster = Roster::founded([id(1)], BTreeMap::new());
         for (round, (change, level, written_rows)) in (1..).zip(steps) {
             let before = roster.clone();
             roster.change_membership(&change, LogPosition { round, position: 0 }, level).unwrap();

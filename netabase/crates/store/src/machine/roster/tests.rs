@@ -28,7 +28,7 @@ fn ids(voters: &[Voter]) -> Vec<MemberId> {
 }
 
 fn founded(voters: u8) -> Roster {
-    Roster::founded((1..=voters).map(id), SortedMap::new())
+    Roster::founded((1..=voters).map(id), BTreeMap::new())
 }
 
 /// Issues an invite and admits the member, in the rounds 2n and 2n + 1.
@@ -118,7 +118,7 @@ fn a_new_vote_log_counts_from_the_next_seal_on() {
                 member: id(2),
                 vote_log,
                 addresses: vec!["/dns/b/tcp/1".into()],
-                reads: SortedMap::new(),
+                reads: BTreeMap::new(),
             },
             at(4),
         )
@@ -140,7 +140,7 @@ fn a_new_vote_log_counts_from_the_next_seal_on() {
         member: id(9),
         vote_log: vote_log(1, 0),
         addresses: vec![],
-        reads: SortedMap::new(),
+        reads: BTreeMap::new(),
     };
     assert_eq!(roster.apply(&stranger, at(9)), Err(MembershipRefusal::NotAMember));
 }
@@ -191,11 +191,11 @@ fn everything_is_bounded_and_the_oldest_goes_first() {
 fn a_record_type_is_retired_when_no_node_announces_it() {
     let (kept, retired) = (RecordId(1), RecordId(2));
     let nodes = [1, 2].map(|byte| MemberId::new(vec![byte]));
-    let mut roster = Roster::founded(nodes.clone(), SortedMap::from([(kept, 1), (retired, 1)]));
+    let mut roster = Roster::founded(nodes.clone(), BTreeMap::from([(kept, 1), (retired, 1)]));
     let position = LogPosition { round: 1, position: 0 };
     for member in nodes {
         assert!(!roster.has_retired(retired));
-        let (vote_log, reads) = (VoteLogId { incarnation: [1; 16], resets: 0 }, SortedMap::from([(kept, 1)]));
+        let (vote_log, reads) = (VoteLogId { incarnation: [1; 16], resets: 0 }, BTreeMap::from([(kept, 1)]));
         let announce = MembershipChange::Announce { member, vote_log, addresses: Vec::new(), reads };
         roster.apply(&announce, position).unwrap();
     }

@@ -2,6 +2,8 @@
 //!
 //! Every removal uses this walk: in `apply` and in a transaction with a budget, in a `Store` and for a large removal without one.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::super::versions::Versions;
@@ -9,7 +11,7 @@ use super::record_type::RecordType;
 use super::references::{References, Referrer};
 use crate::Error;
 use crate::batch_size::batch_size;
-use crate::collections::{HashSet, SortedMap};
+use crate::collections::HashSet;
 use crate::command::{RecordKey, Refusal};
 use crate::schema::{OnRemoval, RecordId};
 use crate::storage::{Doomed, Mark, Rows, RowsExt, layout};
@@ -102,7 +104,7 @@ impl Cascade {
 
 /// The search for a [`Cascade`].
 pub(super) struct Walk<'w> {
-    records: &'w SortedMap<RecordId, RecordType>,
+    records: &'w BTreeMap<RecordId, RecordType>,
     references: &'w References,
     rows: &'w dyn Rows,
     versions: &'w Versions,
@@ -115,7 +117,7 @@ pub(super) struct Walk<'w> {
 
 impl<'w> Walk<'w> {
     pub(super) fn new(
-        records: &'w SortedMap<RecordId, RecordType>,
+        records: &'w BTreeMap<RecordId, RecordType>,
         references: &'w References,
         rows: &'w dyn Rows,
         versions: &'w Versions,

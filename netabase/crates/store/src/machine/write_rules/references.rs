@@ -3,18 +3,20 @@
 //! Invariant: after every write, each reference in the active version of a stored record leads to a stored record. Doomed records
 //! (`storage::marks`) count as missing on both sides.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::super::versions::Versions;
 use crate::Error;
-use crate::collections::{HashSet, SortedMap};
+use crate::collections::HashSet;
 use crate::command::RecordKey;
 use crate::schema::{Catalog, Descriptor, IndexId, OnRemoval, RecordId, ValueVersion};
 use crate::storage::{Doomed, Rows, RowsExt, layout};
 
 /// For each record type, the references that lead to it.
 #[derive(Debug)]
-pub(super) struct References(SortedMap<RecordId, Vec<Referrer>>);
+pub(super) struct References(BTreeMap<RecordId, Vec<Referrer>>);
 
 /// An index with a reference, in one version of its record type.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +33,7 @@ pub(super) struct Referrer {
 
 impl References {
     pub(super) fn new(catalog: &Catalog) -> References {
-        let mut referrers = SortedMap::new();
+        let mut referrers: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (record, newest) in catalog.records() {
             for (version, index) in newest.versions().flat_map(|it| it.indexes.iter().map(|index| (it.version, index)))
             {
@@ -47,7 +49,7 @@ impl References {
                     rule: reference.rule,
                     is_converting: false,
                 };
-                referrers.get_or_insert_with(target, Vec::new).push(referrer);
+                referrers.entry(target).or_default().push(referrer);
             }
         }
         References(referrers)
@@ -65,7 +67,7 @@ impl References {
                 let index = IndexId::named(&index.name);
                 let referrer =
                     Referrer { record, version, index, rows: index, rule: OnRemoval::Restrict, is_converting: false };
-                self.0.get_or_insert_with(target, Vec::new).push(referrer);
+                self.0.entry(target).or_default().push(referrer);
             }
         }
     }

@@ -1,7 +1,8 @@
 //! When a protocol level becomes active, in an old log and with the entries of this program.
 
+use std::collections::BTreeMap;
+
 use super::*;
-use crate::collections::SortedMap;
 use crate::command::{BatchBuilder, Entry, EntryIds};
 use crate::level::Level;
 use crate::schema::RECORD_TYPES_MAX;
@@ -68,9 +69,9 @@ fn an_older_program_does_not_open_a_store_with_a_higher_level() {
 #[test]
 fn the_level_does_not_count_as_one_of_the_record_types() {
     let types = |count: usize| (0..count).map(|number| (RecordId::named(&format!("type {number}")), 1));
-    let with_level = |count| types(count).chain([(RecordId::LEVEL, 7)]).collect::<SortedMap<_, _>>();
+    let with_level = |count| types(count).chain([(RecordId::LEVEL, 7)]).collect::<BTreeMap<_, _>>();
     let mut node = Node::new::<one::Account>();
-    let mut is_stored = |reads: SortedMap<RecordId, u8>| {
+    let mut is_stored = |reads: BTreeMap<RecordId, u8>| {
         let vote_log = VoteLogId { incarnation: [1; 16], resets: 0 };
         let action = MembershipChange::Announce { member: member(1), vote_log, addresses: Vec::new(), reads }.into();
         node.number += 1;

@@ -12,14 +12,13 @@
 //! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::pages::scope_vector;
 use super::preview::{Accepted, NotStored, Stored, invalid, preview_with_waiting};
 use super::sizes::{REMOVED_FACTOR, Room};
-use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::field_times::FieldTimes;
@@ -52,9 +51,9 @@ pub struct UploadRules {
     pub record_bytes_max: usize,
     pub scope_bytes_max: Option<u64>,
     /// The newest version of each record type that the member takes now. A later one waits on the device.
-    pub accepted_versions: SortedMap<RecordId, u8>,
+    pub accepted_versions: BTreeMap<RecordId, u8>,
     /// The versions of the device that are earlier than those of the member.
-    pub older_versions: SortedMap<RecordId, u8>,
+    pub older_versions: BTreeMap<RecordId, u8>,
 }
 
 /// Decides about the first records of the uploads in one request, as many as the limit for its work allows.

@@ -8,11 +8,13 @@
 //!   starts again, whatever program is started next.
 //! - No value is lost: an older program also keeps what it cannot read.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::old_edits::completion_at_start;
 use super::unread::count_unread;
-use crate::collections::{HashSet, SortedMap};
+use crate::collections::HashSet;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::device::later_writes::change_program;
@@ -42,7 +44,7 @@ impl Conversion {
     /// Finds the record types whose stored version is not the one of this program. Logs the changes that need a guess.
     pub(crate) fn plan(rows: &dyn Rows, catalog: &Catalog, stored: &Versions) -> Result<Self> {
         let before = stored.stored();
-        let newest: SortedMap<RecordId, (u8, u8)> =
+        let newest: BTreeMap<RecordId, (u8, u8)> =
             catalog.records().map(|(record, vtable)| (record, (vtable.version, vtable.version))).collect();
         let mut changed: HashSet<RecordId> = before.keys().chain(newest.keys()).copied().collect();
         changed.retain(|record| before.get(record) != newest.get(record));

@@ -3,9 +3,9 @@
 //! A copy shows its records in the version of its program from the first start on, but keeps them as they were written. So a node
 //! can convert them again, and does that at each start before the switch.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::collections::SortedMap;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
@@ -22,7 +22,7 @@ pub fn reset_pending_versions(
     is_trial: bool,
 ) -> Result<()> {
     let active = |(record, newest)| Some((record, cluster.active(record).filter(|active| *active < newest)?));
-    let pending: SortedMap<RecordId, u8> =
+    let pending: BTreeMap<RecordId, u8> =
         catalog.records().map(|(record, vtable)| (record, vtable.version)).filter_map(active).collect();
     if pending.is_empty() {
         return Ok(());
