@@ -7,18 +7,14 @@ use serde_json::{Map, Value};
 use super::{JsonQuery, Referrers};
 use crate::schema::GroupOrder;
 
-/// Reads take `null` for an open end or for no list, as released programs expect. Removals refuse it.
+/// Reads take `null` for an open end or for no list. Removals refuse it.
 const OPEN: [&str; 5] = ["from", "above", "below", "through", "or"];
 const SELECTING: [&str; 6] = ["referred_by", "equals", "any_of", "starts_with", "leading", "matching"];
-/// The releases up to 0.1.3 write all of these for each query, with `null` for those that it lacks.
-const ALWAYS_WRITTEN: [&str; 8] = ["index", "equals", "starts_with", "from", "below", "reverse", "limit", "after"];
 
 impl<'de> Deserialize<'de> for JsonQuery {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let options = Map::deserialize(deserializer)?;
-        let is_released = ALWAYS_WRITTEN.iter().all(|name| options.contains_key(*name));
-        let is_null =
-            |name: &&str| options.get(*name) == Some(&Value::Null) && !(is_released && ALWAYS_WRITTEN.contains(name));
+        let is_null = |name: &&str| options.get(*name) == Some(&Value::Null);
         if let Some(name) = SELECTING.into_iter().find(is_null) {
             return Err(D::Error::custom(format!(
                 "`{name}` is null: give it a value or leave it out. `\"missing\": true` selects the records that an index lacks"

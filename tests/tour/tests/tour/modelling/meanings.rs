@@ -68,11 +68,6 @@ async fn json_means_what_rust_means(kind: HandleKind) -> Result<()> {
     let open_end = read(json!({"and": [{"index": "project", "below": null}]})).expect("a query");
     assert_refused(records.remove_records("issue", &open_end).await, "`below` is null");
     assert_eq!(records.count("issue", &open_end).await?, 12);
-
-    let as_released = json!({
-        "index": "project", "equals": null, "starts_with": null, "from": 2, "below": null, "reverse": false, "limit": null, "after": null
-    });
-    assert_eq!(count(as_released).await?, 6);
     cluster.shutdown().await
 }
 
