@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use netabase::TextEdit;
 use netabase_tests::{Random, TestError};
 use serde_json::json;
 
@@ -74,11 +75,12 @@ impl Editor {
     /// Like `receive`, where a comparison of both texts could find other edits.
     async fn receive_edits(&mut self, edits: &[(Range<usize>, &str)], expected: &str) -> Result<(), TestError> {
         let records = self.site.member.json().map_err(failed)?;
-        let post = records.get_record("post", &json!(1)).await.map_err(failed)?.unwrap_or_default();
-        let before = post["body"].as_str().unwrap_or_default();
+        let read = records.read_open_text("post", &json!(1), "body", None).await.map_err(failed)?;
+        let characters = read.expect("the post exists").characters;
 
-        let edits = Vec::from_iter(edits.iter().map(|(range, text)| (range.clone(), text.to_string())));
-        records.edit_text("post", &json!(1), "body", before, &edits, None, false).await.map_err(failed)?;
+        let edit = |(range, text): &(Range<usize>, &str)| TextEdit { range: range.clone(), text: (*text).to_owned() };
+        let edits = Vec::from_iter(edits.iter().map(edit));
+        records.save_open_text("post", &json!(1), "body", &characters, &edits, false).await.map_err(failed)?;
         self.expect(expected)
     }
 

@@ -1,7 +1,5 @@
 //! Writes of records in JSON.
 
-#[cfg(any(target_family = "wasm", feature = "testing"))]
-mod bound_text;
 mod check;
 mod earlier_fields;
 mod edits;

@@ -16,11 +16,10 @@ enum Call {
     JsonPut,
     JsonPutChangedText,
     JsonPutChangedOwner,
-    BoundText,
 }
 
 /// The owner and the text after each call. Since Ada's read of "a", Bob has become the owner and has appended "b".
-const RESULTS: [(Call, &str, Option<&str>); 9] = [
+const RESULTS: [(Call, &str, Option<&str>); 8] = [
     // The call, its result, and its result after a removal.
     (Call::Update, "bob: xab", None),
     (Call::SaveChanges, "bob: xab", Some("bob: xab")),
@@ -30,7 +29,6 @@ const RESULTS: [(Call, &str, Option<&str>); 9] = [
     (Call::JsonPut, "ada: xa", Some("ada: xa")),
     (Call::JsonPutChangedText, "bob: xab", None),
     (Call::JsonPutChangedOwner, "eve: ab", Some("eve: ab")),
-    (Call::BoundText, "bob: xab", None),
 ];
 
 async fn make(db: &Netabase<Note>, call: Call, before: &Note) -> Result<()> {
@@ -49,7 +47,6 @@ async fn make(db: &Netabase<Note>, call: Call, before: &Note) -> Result<()> {
         Call::JsonPut => records.put_record("note", &json!(after)).await.map(drop),
         Call::JsonPutChangedText => records.put_changed_record("note", &json!(before), &json!(after)).await.map(drop),
         Call::JsonPutChangedOwner => records.put_changed_record("note", &json!(before), &renamed).await.map(drop),
-        Call::BoundText => records.edit_text("note", &key, "body", "a", &[(0..0, "x".into())], None, false).await,
     }
 }
 

@@ -144,32 +144,23 @@ fn a_put_copies_the_record_of_another_database() {
 }
 
 #[test]
-fn late_puts_and_bound_texts_stay_out_of_the_record_of_another_owner() {
+fn late_puts_stay_out_of_the_record_of_another_owner() {
     simulate(async |_| {
         for text in ["diary", ""] {
             let cluster = private_notes().await?;
             let node = &cluster.node(0);
-            let page = cluster.tool().await?;
-            let key = json!(KEY);
             let kept = note("ada", text);
             node.put_record(kept.clone()).await?;
-            let (_, stamp) = page.get_with_stamp("note", &key).await?.expect("the note exists");
             node.remove_record::<Note>(KEY).await?;
             node.put_record(note("bob", "plans")).await?;
 
-            let edits = [(0..0, "my ".to_owned())];
-            assert_refused(page.edit_text("note", &key, "body", text, &edits, Some(&stamp), false).await, REUSED);
             assert_refused(node.put_record(typed(&through_json(&kept), "secret")).await, REUSED);
             if !text.is_empty() {
                 let postponed = Note { due: None, ..kept };
                 assert_refused(node.put_record(typed(&through_json(&postponed), "secret")).await, REUSED);
                 assert_refused(node.put_record(postponed).await, REUSED);
             }
-
-            let (_, stamp) = page.get_with_stamp("note", &key).await?.expect("the note exists");
-            node.put_record(Note { due: None, ..typed(&read(node).await?, "plans!") }).await?;
-            page.edit_text("note", &key, "body", "plans", &edits, Some(&stamp), false).await?;
-            assert_eq!(read(node).await?, Note { due: None, ..note("bob", "my plans!") });
+            assert_eq!(read(node).await?, note("bob", "plans"));
         }
         Ok(())
     });

@@ -77,8 +77,6 @@ pub enum StampSource {
     Unstamped(UnstampedRead),
     /// The record with the marks, which another copy of this database may have. The write must not store it a second time.
     ThisDatabase,
-    /// The record with the marks. The write only edits the stored record, and brings nothing back.
-    Binding,
     /// A record that had these plain fields.
     Plain(Bytes),
     /// The record with the marks, which another member has stored. The write stores a copy only if all nodes have lost it.

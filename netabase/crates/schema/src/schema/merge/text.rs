@@ -112,10 +112,10 @@ pub struct Text {
 }
 
 /// Whether an earlier write may have had the same edits. An encoded text states that with empty edits around the others. They change
-/// nothing, so nodes of all releases accept them.
+/// nothing.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Attempt {
-    /// The text is JSON, or comes from a client of ad177f5b.
+    /// The text comes from JSON.
     #[default]
     Unknown,
     /// One empty edit at the start.
@@ -170,12 +170,6 @@ impl Text {
         for Edit { range, text } in edits.into_iter().rev() {
             self.replace(range, &text);
         }
-    }
-
-    /// States that the edits build on the last save of their editor. An earlier version may have the same text, but other characters.
-    #[doc(hidden)]
-    pub fn __follow_save(&mut self) {
-        self.attempt = Attempt::AfterSave;
     }
 
     pub(in crate::schema) fn unchanged(text: String) -> Self {

@@ -20,7 +20,7 @@ use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::local_copy::versions::{count_unread, name_program, refuse_unread, stuck_mark};
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
 use crate::schema::ValueVersion;
-use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange, StampSource};
+use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange};
 
 /// Applies a write of this node that stores a record with merged fields. An update does not write plain fields that
 /// it has not changed.
@@ -34,9 +34,8 @@ pub(crate) fn write_merged(
     let sent_stamp = Stamp::of(write.payload());
     // The basis says what the writer has read under this key. It is `Nothing` for a record that the app has built.
     let is_update = matches!(basis, Basis::Stored(_));
-    let may_bring_back = *basis != Basis::Nothing && *sent_stamp.source() != StampSource::Binding;
     // An update has a stamp only if its merged fields come from an earlier read.
-    let stamp = (may_bring_back && sent_stamp.last().is_some()).then_some(&sent_stamp);
+    let stamp = (*basis != Basis::Nothing && sent_stamp.last().is_some()).then_some(&sent_stamp);
     let was_read_here = basis.may_undo_removal() || stamp.is_some();
     if (was_read_here || !is_update) && matches!(write, Write::Put { .. }) {
         restore_erased(parts, fields, write, stamp)?;
