@@ -80,7 +80,7 @@ impl Receipt {
 
     /// Returns whether an earlier call under the same request id has made this write. This call has then changed nothing.
     ///
-    /// Always `false` for eventually consistent records, and until all nodes run Netabase 0.1.5 or later.
+    /// Always `false` for eventually consistent records.
     #[must_use]
     pub fn is_repetition(&self) -> bool {
         self.is_repetition

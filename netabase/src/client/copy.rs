@@ -69,7 +69,7 @@ pub(super) struct KnownCluster {
     pub(super) record_bytes_max: u64,
     /// The version in which each record type is written.
     pub(super) active: BTreeMap<RecordId, u8>,
-    /// Has a row of its own, since earlier releases read this one.
+    /// Has a row of its own, since the copies of earlier releases lack it.
     #[serde(skip)]
     consistencies: Consistencies,
 }

@@ -27,7 +27,7 @@ pub(crate) enum PaxosRequest {
     Prepare { round: Round, ballot: Ballot },
     /// Phase 2a.
     Propose { round: Round, ballot: Ballot, entry: Entry },
-    /// The entry is chosen. Only releases up to 0.1.4 send this.
+    /// The entry is chosen. A leader sends `CommitById` instead. Tests use this to commit an entry that was not proposed.
     Commit { round: Round, ballot: Ballot, entry: Entry },
     /// The entry, which was proposed to the receiver, is chosen.
     CommitById { round: Round, ballot: Ballot, id: EntryId },

@@ -41,9 +41,9 @@ pub struct MemberOverview {
     pub role: Role,
     /// The addresses that it has announced.
     pub addresses: Vec<Multiaddr>,
-    /// Its connections to the other nodes. Empty if it does not answer, if it runs 0.1.2 or earlier, and in a directory.
+    /// Its connections to the other nodes. Empty if it does not answer, and in a directory.
     pub connections: Vec<PeerConnection>,
-    /// Its measured round trips to the connected nodes. Empty if it runs 0.1.4 or earlier.
+    /// Its measured round trips to the connected nodes.
     pub round_trips: BTreeMap<PeerId, Duration>,
     /// Its scheduled backups. `None` if it has no schedule or does not answer, and in a directory.
     pub backups: Option<BackupStatus>,

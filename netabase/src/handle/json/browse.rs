@@ -281,8 +281,8 @@ impl JsonRecords {
     }
 
     /// Returns the round at which the [`history`](Self::history) of this record type begins. If that is greater than 1, the history
-    /// was cut, and lacks the earlier writes. It can be cut at any time, so call this after you have read it. `None` if the node has
-    /// an earlier release of Netabase, which does not tell.
+    /// was cut, and lacks the earlier writes. It can be cut at any time, so call this after you have read it. The result is always
+    /// `Some`.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.

@@ -157,7 +157,7 @@ impl Search {
         self
     }
 
-    /// `a or b` is `not (not a and not b)`, which the members of all releases with conditions can check.
+    /// `a or b` is `not (not a and not b)`.
     #[must_use]
     pub fn or(self, other: Search) -> Search {
         let negated = |search: Search| {

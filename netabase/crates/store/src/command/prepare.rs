@@ -38,7 +38,7 @@ pub enum PrepareStep {
     Switch,
     /// Removes some rows of the check, and after the last one the preparation itself.
     Drop,
-    /// Like `Switch`, but the unchecked records stay in their versions until they are corrected. Only release 0.1.3 sends it.
+    /// Like `Switch`, but the unchecked records stay in their versions until they are corrected. Only the logs of 0.1.3 have it.
     SwitchDespiteViolations,
     /// Begins to drop a switched preparation. `Drop` does not: a deposed leader may have sent it before the switch.
     End,

@@ -330,7 +330,7 @@ impl Versions {
         self.of.get(&record).map(|stored| stored.active)
     }
 
-    /// Returns the protocol level that every voter and learner supports.
+    /// Returns the protocol level under which the log is applied.
     pub fn level(&self) -> Level {
         self.active(RecordId::LEVEL).map_or(Level::FIRST, Level::new)
     }

@@ -79,7 +79,7 @@ pub struct Preparation {
     /// Whether an operator has ended the trial. A violation takes that back.
     pub is_approved: bool,
     /// Set if the last report was that of a failed rehearsal, from protocol level 6 on. `violations` then describes it, too.
-    /// It has a row of its own, so that an earlier release can read this one, and reports the level instead of damage.
+    /// It has a row of its own, since the stores of earlier releases lack it.
     #[serde(skip)]
     pub failed_step: Option<StepFailure>,
 }

@@ -75,7 +75,7 @@ impl JsonRecords {
         Ok(self.read_version(self.record_type(record_type)?)?.for_tools.generated.clone())
     }
 
-    /// Returns a made-up record that the Rust type accepts. `None` if the type accepts none of the candidates, or the member runs the release ad177f5b.
+    /// Returns a made-up record that the Rust type accepts. `None` if the type accepts none of the candidates.
     /// Needs the cargo feature `tools`.
     ///
     /// # Cancel safety

@@ -14,7 +14,6 @@ use super::{ValueFormat, computed};
 use crate::schema::codec::{self, Encoding, Gap};
 
 const MARK: u8 = 0;
-/// Release 0.1.2 takes this for a draft of the unknown version 0, and refuses it.
 const TEXT_MARK: [u8; 3] = [MARK, 0, 0];
 
 /// A field that a draft omits.
