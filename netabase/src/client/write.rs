@@ -109,13 +109,12 @@ impl Shared {
         if is_removable { Ok(()) } else { Err(Refusal::NotAllowed { record: plan.record }.into_error(self.catalog())) }
     }
 
-    /// Removes those of these records that the plan still selects, and counts them in `removed`.
-    pub(crate) async fn remove_selected(&self, plan: &Plan, keys: Vec<Bytes>, removed: &mut u64) -> Result<()> {
+    /// Removes those of these records that the plan still selects, and returns their number.
+    pub(crate) async fn remove_selected(&self, plan: &Plan, keys: Vec<Bytes>) -> Result<u64> {
         let bytes = keys.iter().map(Bytes::len).sum();
         let request = |id| RemoveEventual { id, plan: plan.clone(), keys: keys.clone() };
         let outcome = self.send_write(bytes, request).await?;
-        *removed += outcome.map_err(|refusal| refusal.into_error(self.catalog()))?.number.unwrap_or(0);
-        Ok(())
+        Ok(outcome.map_err(|refusal| refusal.into_error(self.catalog()))?.number.unwrap_or(0))
     }
 
     /// Sends a request with `bytes` of keys and values.

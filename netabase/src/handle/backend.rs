@@ -4,7 +4,7 @@
 //! ```text
 //!                member   client   private node   stopped node
 //! Backend          x        x           x              x         reads, through a `RecordSource`
-//! Running          x        x           x                        the network, eventually consistent writes
+//! Running          x        x           x                        the network, the eventually consistent copy
 //! InCluster        x        x                                    agreed writes, transactions
 //! ```
 //! Invariants:
@@ -15,6 +15,7 @@
 mod client;
 #[cfg(feature = "client")]
 pub(super) mod cluster;
+mod eventual;
 pub(super) mod local;
 #[cfg(feature = "paxos")]
 mod member;
@@ -28,16 +29,14 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 
 pub(super) use self::reads::{Reads, RecordSource};
 use super::{Origin, Status};
 use crate::cluster::Event;
-use crate::command::{Applied, RequestId, Write};
 use crate::error::{HandleKind, Result};
 use crate::event::EventBus;
-use crate::eventual::{Author, Basis, ExchangedRecords, RecordVersion, TextField, TextRead, TextSave, TextSaved};
+use crate::eventual::ExchangedRecords;
 use crate::memory::Memory;
 use crate::network::Network;
 use crate::schema::{Plan, RecordId, RecordVtable};
@@ -96,26 +95,6 @@ pub(crate) trait Running: Backend {
         false
     }
 
-    /// Makes a write to an eventually consistent record. Repetitions with the same request id count once in each copy.
-    fn write_eventual(&self, request: Option<RequestId>, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
-        Box::pin(write_to_copy(self, request, basis, write))
-    }
-
-    /// Reads a text for an editor, unless its record still has the version `last`.
-    fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> BoxFuture<'_, Result<TextRead>> {
-        Box::pin(async move { self.exchanged("open_text")?.records.read_text(None, field, last).await })
-    }
-
-    /// Stores the edits of an editor.
-    fn save_text(&self, request: Option<RequestId>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
-        Box::pin(save_text_in_copy(self, request, save))
-    }
-
-    /// Returns the plain fields of an eventually consistent record, if a program with a later version has written them.
-    fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
-        Box::pin(later_fields_in_copy(self, record, key))
-    }
-
     /// If this is a client with a copy of these records, waits until it has those of its member.
     fn sync_copy_of(&self, _: RecordId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async { Ok(()) })
@@ -124,17 +103,6 @@ pub(crate) trait Running: Backend {
     /// Fails if the rules for clients refuse the removal of an eventually consistent record that the plan selects.
     fn check_removable<'a>(&'a self, _: &'a Plan) -> BoxFuture<'a, Result<()>> {
         Box::pin(async { Ok(()) })
-    }
-
-    /// Removes those of these eventually consistent records that the plan still selects, and adds their number to `removed`.
-    fn remove_selected<'a>(
-        &'a self,
-        plan: &'a Plan,
-        vtable: &'a RecordVtable,
-        keys: Vec<Bytes>,
-        removed: &'a mut u64,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(remove_from_copy(self, plan, vtable, keys, removed))
     }
 
     /// Fails on a node of a private network, which cannot do what `call` does.
@@ -156,44 +124,4 @@ impl dyn Backend {
     pub(crate) fn downcast<B: Backend>(&self) -> Option<&B> {
         (self as &dyn Any).downcast_ref()
     }
-}
-
-async fn write_to_copy(
-    backend: &(impl Running + ?Sized),
-    request: Option<RequestId>,
-    basis: Basis,
-    write: Write,
-) -> Result<Applied> {
-    let records = backend.exchanged("write")?.records;
-    let outcome = records.write(Author::default(), request, basis, write).await?;
-    outcome.map_err(|refusal| refusal.into_error(records.catalog()))
-}
-
-async fn save_text_in_copy(
-    backend: &(impl Running + ?Sized),
-    request: Option<RequestId>,
-    save: TextSave,
-) -> Result<TextSaved> {
-    let records = backend.exchanged("open_text")?.records;
-    records.save_text(None, request, save).await?.map_err(|refusal| refusal.into_error(records.catalog()))
-}
-
-async fn later_fields_in_copy(
-    backend: &(impl Running + ?Sized),
-    record: RecordId,
-    key: Bytes,
-) -> Result<Option<Bytes>> {
-    backend.exchanged("take_record")?.records.later_fields(record, &key)
-}
-
-async fn remove_from_copy(
-    backend: &(impl Running + ?Sized),
-    plan: &Plan,
-    vtable: &RecordVtable,
-    keys: Vec<Bytes>,
-    removed: &mut u64,
-) -> Result<()> {
-    let records = backend.exchanged("remove_records")?.records;
-    *removed += records.remove_selected(None, plan.clone(), *vtable, keys).await?.number.unwrap_or(0);
-    Ok(())
 }

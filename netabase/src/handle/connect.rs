@@ -377,12 +377,8 @@ impl<S: Schema> Connect<S> {
         self
     }
 
-    fn key_file(&self) -> Option<&Path> {
-        self.identity_file.as_deref()
-    }
-
     fn load_identity(&self, files: Option<&CopyFiles>) -> Result<Identity> {
-        match (&self.identity, self.key_file(), files) {
+        match (&self.identity, self.identity_file.as_deref(), files) {
             (None, None, _) if self.invite.is_shared() && (files.is_none() || self.is_scoped) => {
                 self.invite.invite_holder()
             }
@@ -425,7 +421,7 @@ impl<S: Schema> Connect<S> {
             return Ok(());
         }
 
-        if self.encryption.is_on() && self.key_file().is_none() {
+        if self.encryption.is_on() && self.identity_file.is_none() {
             return refused(
                 "encryption_key",
                 "this client has no file to encrypt: also call `data_dir` or `identity_file`",
@@ -456,18 +452,20 @@ impl<S: Schema> Connect<S> {
             None => None,
         };
         // A client that has a key may have used its invite already. It then stays a member when the invite expires.
-        let may_be_member = self.identity.is_some() || self.key_file().is_some_and(Path::exists);
+        let may_be_member = self.identity.is_some() || self.identity_file.as_deref().is_some_and(Path::exists);
         let identity = self.load_identity(files.as_ref())?;
         // A web page passes an identity that lasts only until its next load.
         let is_given = self.identity.is_some() && cfg!(not(target_family = "wasm"));
-        let has_stored_key = is_given || self.key_file().is_some() || files.is_some();
+        let has_stored_key = is_given || self.identity_file.is_some() || files.is_some();
         let catalog = Catalog::of::<S>()?;
         #[cfg(feature = "discovery")]
         let sockets = self.discovery.sockets(identity.peer_id(), None, &self.encryption)?;
         #[cfg(not(feature = "discovery"))]
         let sockets = Sockets::System;
-        let next_to_key =
-            self.key_file().map(|path| OsString::from_iter([path.as_os_str(), ".members".as_ref()]).into());
+        let next_to_key = self
+            .identity_file
+            .as_deref()
+            .map(|path| OsString::from_iter([path.as_os_str(), ".members".as_ref()]).into());
         let Connect { mut invite, request_timeout, token, .. } = self;
         let members_file = invite.load_members(&identity, next_to_key);
         sockets.search_for(invite.cluster());

@@ -30,8 +30,8 @@ impl Request {
 
     /// Returns it as the log stores it. A member names the owner for a client.
     pub(super) fn name(&self, origin: &Origin, kind: CallKind) -> Result<IdempotentRequest> {
-        let is_member = origin.in_cluster("request_id")?.is_member();
-        let owner = if is_member { RequestOwner::of(self.login) } else { RequestOwner::Unknown };
+        origin.in_cluster("request_id")?;
+        let owner = if origin.is_client() { RequestOwner::Unknown } else { RequestOwner::of(self.login) };
         Ok(IdempotentRequest { id: self.id, owner, value: Bytes::new(), call: Some(self.call(kind)) })
     }
 

@@ -5,19 +5,18 @@ mod snapshot;
 
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use self::reads::RemoteRecords;
 use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
-use super::{Backend, RecordSource, Running, later_fields_in_copy, remove_from_copy, save_text_in_copy, write_to_copy};
+use super::{Backend, RecordSource, Running};
 use crate::client::{Client, EarlierRuns, MemberReader, Run};
 use crate::cluster::{Event, Invite, MarkedRemoval, Roots, Submitter};
-use crate::command::{Applied, Call, RequestId, RequestOwner, Write};
+use crate::command::{Call, RequestId, RequestOwner};
 use crate::error::{Error, HandleKind, Result};
 use crate::event::EventBus;
-use crate::eventual::{Basis, ExchangedRecords, RecordVersion, TextField, TextRead, TextSave, TextSaved};
+use crate::eventual::ExchangedRecords;
 use crate::handle::create::NumberPool;
 #[cfg(feature = "json")]
 use crate::handle::json::KeptStamps;
@@ -150,42 +149,6 @@ impl Running for ClientBackend {
         true
     }
 
-    fn write_eventual(&self, request: Option<RequestId>, basis: Basis, write: Write) -> BoxFuture<'_, Result<Applied>> {
-        let shared = &self.client.shared;
-        if shared.stores(write.record()) {
-            return Box::pin(write_to_copy(self, request, basis, write));
-        }
-        Box::pin(async move {
-            write.check(self.catalog())?;
-            shared.write(request, basis, write).await
-        })
-    }
-
-    fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> BoxFuture<'_, Result<TextRead>> {
-        Box::pin(async move {
-            if self.client.shared.stores(field.record) {
-                return self.exchanged("open_text")?.records.read_text(None, field, last).await;
-            }
-            self.client.shared.read_text(field, last).await
-        })
-    }
-
-    fn save_text(&self, request: Option<RequestId>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
-        let shared = &self.client.shared;
-        if shared.stores(save.field.record) {
-            return Box::pin(save_text_in_copy(self, request, save));
-        }
-        Box::pin(shared.save_text(request, save))
-    }
-
-    fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
-        let shared = &self.client.shared;
-        if shared.stores(record) {
-            return Box::pin(later_fields_in_copy(self, record, key));
-        }
-        Box::pin(shared.later_fields(record, key))
-    }
-
     fn sync_copy_of(&self, record: RecordId) -> BoxFuture<'_, Result<()>> {
         let shared = &self.client.shared;
         Box::pin(async move { if shared.stores(record) { shared.synced().await } else { Ok(()) } })
@@ -194,20 +157,6 @@ impl Running for ClientBackend {
     fn check_removable<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, Result<()>> {
         let shared = &self.client.shared;
         Box::pin(async { if shared.stores(plan.record) { Ok(()) } else { shared.check_removable(plan).await } })
-    }
-
-    fn remove_selected<'a>(
-        &'a self,
-        plan: &'a Plan,
-        vtable: &'a RecordVtable,
-        keys: Vec<Bytes>,
-        removed: &'a mut u64,
-    ) -> BoxFuture<'a, Result<()>> {
-        let shared = &self.client.shared;
-        if shared.stores(plan.record) {
-            return Box::pin(remove_from_copy(self, plan, vtable, keys, removed));
-        }
-        Box::pin(shared.remove_selected(plan, keys, removed))
     }
 }
 
@@ -230,10 +179,6 @@ impl InCluster for ClientBackend {
 
     fn may_have_rules(&self) -> bool {
         self.client.shared.may_have_rules()
-    }
-
-    fn is_member(&self) -> bool {
-        false
     }
 
     fn recorded(&self, id: RequestId, _: RequestOwner, call: Option<Call>) -> BoxFuture<'_, Result<Option<Recorded>>> {

@@ -20,8 +20,6 @@ pub(crate) trait InCluster: Send + Sync {
     /// Returns the submitter, through which all writes to the cluster go.
     fn submitter(&self) -> &Arc<Submitter>;
 
-    fn is_member(&self) -> bool;
-
     /// Whether a read rule may hide records from this backend.
     fn may_have_rules(&self) -> bool;
 

@@ -164,10 +164,6 @@ impl InCluster for MemberBackend {
         false
     }
 
-    fn is_member(&self) -> bool {
-        true
-    }
-
     fn recorded(
         &self,
         id: RequestId,

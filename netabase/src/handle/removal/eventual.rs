@@ -46,7 +46,7 @@ async fn remove_in_steps(
         }
         if !rows.is_empty() {
             let keys = rows.iter().map(|(place, _)| Bytes::copy_from_slice(place.key())).collect();
-            origin.remove_selected(&rest, vtable, keys, removed).await?;
+            *removed += origin.remove_selected(&rest, vtable, keys).await?;
         }
 
         if next.is_none() {

@@ -97,7 +97,7 @@ impl<'c> TransactionCall<'c> {
         closure: Closure<'c>,
     ) -> Result<Self> {
         let cluster = origin.in_cluster("transaction")?;
-        let grouping = if cluster.is_member() || options.updated.is_some() {
+        let grouping = if !origin.is_client() || options.updated.is_some() {
             Grouping::Joins
         } else if cluster.catalog().records().next().is_some() && !cluster.may_have_rules() {
             Grouping::OnOneRecord
@@ -228,7 +228,7 @@ impl<'c> TransactionCall<'c> {
             add_name(run, self.options.request, &mut transaction).await?;
         }
 
-        if has_company && !self.cluster.is_member() && basis.is_none() {
+        if has_company && self.origin.is_client() && basis.is_none() {
             sequel = one_record::sequel_of(&transaction, self.options.updated, self.origin);
         }
         let renewable = take(&mut *lock(&run.renewable_reads));

@@ -112,16 +112,6 @@ impl Snapshot for OneRecord {
         sequel_after(&lock(&self.run).as_ref()?.transaction.writes, self.key.clone(), &self.origin)
     }
 
-    #[cfg(feature = "http")]
-    fn forbidden(
-        &self,
-        access: &crate::rights::Access,
-        _: &RecordVtable,
-        write: &Write,
-    ) -> Result<Option<crate::schema::RecordId>> {
-        Ok((!access.is_unlimited()).then(|| write.record()))
-    }
-
     fn may_be_stale(&self) -> Result<bool> {
         Ok(true)
     }

@@ -43,7 +43,7 @@ async fn retry<'c>(
     site: Site,
     closure: Closure<'c>,
 ) -> Result<Receipt> {
-    let is_member = origin.in_cluster("transaction")?.is_member();
+    let is_member = !origin.is_client();
     let mut call = TransactionCall::new(origin, options, site, closure)?;
     let mut conflicts = 0;
     let mut was_slow = false;

@@ -48,12 +48,9 @@ pub(crate) trait Snapshot: Reads {
     ///
     /// A client cannot run the rules, so it refuses each limited `access`. Its member checks the rights of the client itself.
     #[cfg(feature = "http")]
-    fn forbidden(
-        &self,
-        access: &crate::rights::Access,
-        vtable: &RecordVtable,
-        write: &Write,
-    ) -> Result<Option<RecordId>>;
+    fn forbidden(&self, access: &crate::rights::Access, _: &RecordVtable, write: &Write) -> Result<Option<RecordId>> {
+        Ok((!access.is_unlimited()).then(|| write.record()))
+    }
 }
 
 /// The records after a run, on which the next run of its group begins.

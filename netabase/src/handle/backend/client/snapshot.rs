@@ -51,16 +51,6 @@ impl Snapshot for RemoteSnapshot {
         Box::pin(self.0.end(returned_ok, named))
     }
 
-    #[cfg(feature = "http")]
-    fn forbidden(
-        &self,
-        access: &crate::rights::Access,
-        _: &RecordVtable,
-        write: &Write,
-    ) -> Result<Option<crate::schema::RecordId>> {
-        Ok((!access.is_unlimited()).then(|| write.record()))
-    }
-
     fn may_be_stale(&self) -> Result<bool> {
         Ok(self.0.may_be_stale())
     }

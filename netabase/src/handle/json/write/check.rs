@@ -233,7 +233,7 @@ impl JsonRecords {
         record_type: RecordType<'_>,
         version: &VersionDescriptor,
     ) -> Result<Option<Value>> {
-        let example = self.rust_types()?.example(record_type.stored_type(), version.version).await?;
+        let example = self.example_value(record_type, version.version).await?;
         Ok(example.and_then(|example| version.plain_to_json(&example).ok()))
     }
 
@@ -257,16 +257,6 @@ impl JsonRecords {
             .iter()
             .map(|value| value.clone().and_then(|_| answers.next().expect("each value has an answer")))
             .collect())
-    }
-
-    /// Asks the Rust type about each value. A tool has to ask a member.
-    pub(super) async fn ask(
-        &self,
-        record_type: RecordType<'_>,
-        question: Question,
-        values: &[Bytes],
-    ) -> Result<Vec<Answer>> {
-        self.rust_types()?.ask(record_type.stored_type(), question, values).await
     }
 }
 

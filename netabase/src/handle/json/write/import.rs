@@ -112,7 +112,7 @@ impl JsonRecords {
 
     /// Replaces each record that the function of `check` refuses by its error.
     async fn run_check(&self, record_type: RecordType<'_>, records: &mut [Result<Checked>]) -> Result<()> {
-        if !self.rust_types()?.has_check(record_type.stored_type()).await? {
+        if !self.has_check(record_type).await? {
             return Ok(());
         }
         let values = Vec::from_iter(records.iter().flatten().map(|(_, value)| value.clone()));

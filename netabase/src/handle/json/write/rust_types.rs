@@ -1,81 +1,53 @@
 //! Questions to the Rust types of the records. A tool has no such types, so it asks a member.
+//!
+//! Each question fails in the directory of a stopped node, which has neither the types nor a member.
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+#[cfg(feature = "client")]
+use futures::FutureExt as _;
 
 use super::check::Answer;
 use crate::error::Result;
-use crate::handle::json::JsonRecords;
-use crate::read::StoredType;
+use crate::handle::json::{JsonRecords, RecordType};
 use crate::schema::Question;
 
-pub(super) trait RustTypes: Sync {
-    #[cfg(feature = "tools")]
-    fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>>;
-
-    /// Returns a made-up value that the type accepts.
-    fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>>;
-
-    /// Returns one answer for each value.
-    fn ask<'a>(
-        &'a self,
-        record: StoredType,
-        question: Question,
-        values: &'a [Bytes],
-    ) -> BoxFuture<'a, Result<Vec<Answer>>>;
-}
-
 impl JsonRecords {
-    /// Fails in the directory of a stopped node, which has neither the types nor a member.
-    pub(super) fn rust_types(&self) -> Result<&dyn RustTypes> {
-        #[cfg(feature = "client")]
-        if let Some(client) = self.backend.as_client().filter(|_| !self.catalog.has_types()) {
-            return Ok(client);
+    #[cfg(feature = "client")]
+    fn client_without_types(&self) -> Option<&crate::client::Client> {
+        self.backend.as_client().filter(|_| !self.catalog.has_types())
+    }
+
+    #[cfg(feature = "tools")]
+    pub(super) async fn has_check(&self, record_type: RecordType<'_>) -> Result<bool> {
+        if let Some(client) = self.client_without_types() {
+            return client.shared.has_check(record_type.id).boxed().await;
         }
         self.origin("write")?;
-        Ok(&ThisProgram)
-    }
-}
-
-struct ThisProgram;
-
-impl RustTypes for ThisProgram {
-    #[cfg(feature = "tools")]
-    fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(async move { Ok(record.vtable.check.is_some()) })
+        Ok(record_type.vtable.check.is_some())
     }
 
-    fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>> {
-        Box::pin(async move { Ok(record.vtable.example(version)) })
+    /// Returns a made-up value that the type accepts.
+    pub(super) async fn example_value(&self, record_type: RecordType<'_>, version: u8) -> Result<Option<Bytes>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without_types() {
+            return client.shared.example(record_type.id, version).boxed().await;
+        }
+        self.origin("write")?;
+        Ok(record_type.vtable.example(version))
     }
 
-    fn ask<'a>(
-        &'a self,
-        record: StoredType,
+    /// Returns one answer for each value.
+    pub(super) async fn ask(
+        &self,
+        record_type: RecordType<'_>,
         question: Question,
-        values: &'a [Bytes],
-    ) -> BoxFuture<'a, Result<Vec<Answer>>> {
-        Box::pin(async move { Ok(values.iter().map(|value| record.vtable.answer(question, value)).collect()) })
-    }
-}
-
-#[cfg(feature = "client")]
-impl RustTypes for crate::client::Client {
-    #[cfg(feature = "tools")]
-    fn has_check(&self, record: StoredType) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(self.shared.has_check(record.id))
-    }
-
-    fn example(&self, record: StoredType, version: u8) -> BoxFuture<'_, Result<Option<Bytes>>> {
-        Box::pin(self.shared.example(record.id, version))
-    }
-
-    fn ask<'a>(
-        &'a self,
-        record: StoredType,
-        question: Question,
-        values: &'a [Bytes],
-    ) -> BoxFuture<'a, Result<Vec<Answer>>> {
-        Box::pin(self.shared.ask_type(record.id, question, values))
+        values: &[Bytes],
+    ) -> Result<Vec<Answer>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without_types() {
+            return client.shared.ask_type(record_type.id, question, values).boxed().await;
+        }
+        self.origin("write")?;
+        Ok(values.iter().map(|value| record_type.vtable.answer(question, value)).collect())
     }
 }

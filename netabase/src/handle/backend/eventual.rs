@@ -1,0 +1,89 @@
+//! The calls on eventually consistent records. They use the copy in this process, or else the member of this client.
+//!
+//! Their futures are in boxes, so that they stay out of the futures of their callers, and out of the user's crate.
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use crate::command::{Applied, RequestId, Write};
+use crate::error::Result;
+use crate::eventual::{Author, Basis, RecordVersion, TextField, TextRead, TextSave, TextSaved};
+use crate::handle::Origin;
+use crate::schema::{Plan, RecordId, RecordVtable};
+
+impl Origin {
+    /// Returns this client if it has no copy of these records.
+    #[cfg(feature = "client")]
+    fn client_without(&self, record: RecordId) -> Option<&crate::client::Shared> {
+        let client = &self.backend().as_client()?.shared;
+        if client.stores(record) { None } else { Some(client) }
+    }
+
+    /// Makes a write. Repetitions with the same request id count once in each copy.
+    pub(crate) fn write_eventual(
+        &self,
+        request: Option<RequestId>,
+        basis: Basis,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Applied>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without(write.record()) {
+            return Box::pin(async move {
+                write.check(client.catalog())?;
+                client.write(request, basis, write).await
+            });
+        }
+        Box::pin(async move {
+            let records = self.exchanged("write")?.records;
+            let outcome = records.write(Author::default(), request, basis, write).await?;
+            outcome.map_err(|refusal| refusal.into_error(records.catalog()))
+        })
+    }
+
+    /// Reads a text for an editor, unless its record still has the version `last`.
+    pub(crate) fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> BoxFuture<'_, Result<TextRead>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without(field.record) {
+            return Box::pin(client.read_text(field, last));
+        }
+        Box::pin(async move { self.exchanged("open_text")?.records.read_text(None, field, last).await })
+    }
+
+    /// Stores the edits of an editor.
+    pub(crate) fn save_text(&self, request: Option<RequestId>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without(save.field.record) {
+            return Box::pin(client.save_text(request, save));
+        }
+        Box::pin(async move {
+            let records = self.exchanged("open_text")?.records;
+            records.save_text(None, request, save).await?.map_err(|refusal| refusal.into_error(records.catalog()))
+        })
+    }
+
+    /// Returns the plain fields of a record, if a program with a later version has written them.
+    pub(crate) fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without(record) {
+            return Box::pin(client.later_fields(record, key));
+        }
+        Box::pin(async move { self.exchanged("take_record")?.records.later_fields(record, &key) })
+    }
+
+    /// Removes those of these records that the plan still selects, and returns their number.
+    pub(crate) fn remove_selected<'a>(
+        &'a self,
+        plan: &'a Plan,
+        vtable: &'a RecordVtable,
+        keys: Vec<Bytes>,
+    ) -> BoxFuture<'a, Result<u64>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without(plan.record) {
+            return Box::pin(client.remove_selected(plan, keys));
+        }
+        Box::pin(async move {
+            let records = self.exchanged("remove_records")?.records;
+            Ok(records.remove_selected(None, plan.clone(), *vtable, keys).await?.number.unwrap_or(0))
+        })
+    }
+}
