@@ -20,7 +20,6 @@ mod steps;
 mod waiting_reads;
 
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
 
 use bytes::Bytes;
 use futures::future::{join, join_all};
@@ -273,7 +272,8 @@ impl Run {
 
         let unsent = &self.unsent_writes(&mut sent_writes).await?;
         let mut own = Bundle::of(&read);
-        let_siblings_begin().await;
+        // This lets a `join` poll its other futures.
+        crate::tasks::yield_once().await;
         let expected = if is_expectable { self.begin_request_for_records() } else { Vec::new() };
         let has_company = unsent.encoded.len() <= REPEATED_BYTES_MAX;
         let others = if has_company { self.waiting_reads.accompany(&mut own) } else { Vec::new() };
@@ -333,19 +333,6 @@ impl Run {
         lock(&self.state).again = true;
         Error::Conflict
     }
-}
-
-/// Returns `Pending` once, so that a `join` polls its other futures. Unlike a yield to the runtime, this waits for no other task.
-async fn let_siblings_begin() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 pub(crate) fn used_after_return() -> Error {

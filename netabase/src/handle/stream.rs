@@ -100,7 +100,7 @@ fn pages(origin: Origin, plan: Plan, vtable: &'static RecordVtable) -> BoxStream
             let (origin, plan) = rest?;
             // A local read never waits, so a loop over a long stream would block its thread.
             if yields {
-                yield_once().await;
+                crate::tasks::yield_once().await;
             }
 
             Some(match origin.records(vtable).read(plan.clone(), vtable, Values {}).await {
@@ -112,19 +112,6 @@ fn pages(origin: Origin, plan: Plan, vtable: &'static RecordVtable) -> BoxStream
             })
         }
     }))
-}
-
-/// Lets other tasks run, on any executor.
-async fn yield_once() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 impl<R: Record> Stream for Records<R> {

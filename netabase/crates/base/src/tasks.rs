@@ -38,6 +38,19 @@ pub fn caller() -> (impl Send, impl Fn() -> bool + Send + Sync + 'static) {
     (caller, move || weak.strong_count() > 0)
 }
 
+/// Returns `Pending` once, on any executor. tokio's `yield_now` would wait until no other task is ready.
+pub async fn yield_once() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 /// A task that was started. It continues if this is dropped. Resolves with `None` if it panicked or was aborted.
 #[derive(Debug)]
 pub enum Task<T> {

@@ -60,7 +60,7 @@ pub(super) fn spawn_blocking(world: &World, work: Box<dyn FnOnce()>) {
 pub(super) async fn wait_for_disk() {
     if let Some(delay) = World::current().map(|world| world.disk_delay()) {
         // Even without a delay, other tasks can run first.
-        futures::join!(time::sleep(delay), yield_now());
+        futures::join!(time::sleep(delay), super::yield_once());
     }
 }
 
@@ -70,17 +70,4 @@ pub(super) async fn wait_for_flush() {
     {
         time::sleep(delay).await;
     }
-}
-
-/// tokio's `yield_now` would wait until no other task is ready.
-async fn yield_now() {
-    let mut has_yielded = false;
-    let poll = |context: &mut std::task::Context<'_>| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return std::task::Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        std::task::Poll::Pending
-    };
-    std::future::poll_fn(poll).await;
 }

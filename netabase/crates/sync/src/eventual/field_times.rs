@@ -20,7 +20,7 @@ impl FieldId {
         FieldId([a, b, c, d])
     }
 
-    /// Returns an id that does not sort before `first`, since 0.1.5 reads the first entry of a tombstone. Two fields rarely get the same one.
+    /// Returns an id that does not sort before `first`, since the first entry of a tombstone names its new key. Two fields rarely get the same one.
     fn after(self, first: FieldId) -> Self {
         FieldId(std::array::from_fn(|index| self.0[index] | first.0[index]))
     }

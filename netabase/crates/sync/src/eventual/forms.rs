@@ -51,7 +51,7 @@ impl ExchangeParts {
         self.records.check_forms(async |rows| self.ask_for_forms(peer, &rows).await).await.is_ok()
     }
 
-    /// Asks for the forms of stored rows. These have come from an old peer, or were converted for the previous app.
+    /// Asks for the forms of stored rows. These have come without one, or were converted for the previous app.
     pub(super) async fn fetch_missing_forms(&self, peer: PeerId) -> Result<(), FetchError> {
         // One row shows whether the peer has the new program.
         let mut rows_max = 1;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libp2p::PeerId;
@@ -121,7 +121,7 @@ impl Peers {
 
     /// Returns the connected nodes, and the connected clients with a copy.
     pub(super) fn receivers(&self, network: &Network) -> Vec<PeerId> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = lock(&self.clients);
         clients.retain(|client| network.is_connected(*client) && self.is_client(*client));
         self.connected(network).into_iter().chain(clients.iter().copied()).collect()
     }
@@ -129,7 +129,7 @@ impl Peers {
     /// Records that a peer has asked for records, so a client with a copy gets new ones.
     pub(super) fn note_request(&self, peer: PeerId) {
         if self.is_client(peer) {
-            self.clients.lock().unwrap_or_else(PoisonError::into_inner).insert(peer);
+            lock(&self.clients).insert(peer);
         }
     }
 
@@ -160,7 +160,7 @@ impl Peers {
         if !self.is_node(peer) {
             return;
         }
-        let mut received = self.received();
+        let mut received = lock(&self.received);
         received.insert(peer, writes);
         if received.len() > PEERS_MAX {
             received.pop_first();
@@ -170,7 +170,7 @@ impl Peers {
     /// Returns the peers, and for each one how many of the writes in `own` it lacked when it last fetched. `None` if it
     /// has not fetched since this node started.
     pub(super) fn missing(&self, own_vector: &Vector, network: &Network) -> BTreeMap<PeerId, Option<u64>> {
-        let (received, writes) = (self.received(), own_vector.count());
+        let (received, writes) = (lock(&self.received), own_vector.count());
         let known: Vec<PeerId> = match &self.cluster {
             Some(cluster) => cluster.list(),
             None => network.connected_peers().into_iter().chain(received.keys().copied()).collect(),
@@ -180,11 +180,7 @@ impl Peers {
     }
 
     pub(super) fn received_by(&self, peer: PeerId) -> u64 {
-        self.received().get(&peer).copied().unwrap_or(0)
-    }
-
-    fn received(&self) -> MutexGuard<'_, BTreeMap<PeerId, u64>> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.received).get(&peer).copied().unwrap_or(0)
     }
 }
 

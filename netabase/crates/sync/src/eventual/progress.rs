@@ -1,12 +1,13 @@
 //! Reports how far a long fetch has got.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use libp2p::PeerId;
 
 use super::SyncEvent;
 use super::row::Vector;
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 
 /// The least time between two reports, except for the last one of a fetch.
@@ -50,7 +51,7 @@ struct LongFetch {
 
 impl Progress {
     pub(super) fn get(&self) -> Option<SyncProgress> {
-        self.lock().as_ref().map(|fetch| fetch.progress)
+        lock(&self.0).as_ref().map(|fetch| fetch.progress)
     }
 
     /// Records a page that is not the last one. This node began with the vector `above`, and now has the rows in `arrived`.
@@ -61,7 +62,7 @@ impl Progress {
         [above, arrived, goal]: [&Vector; 3],
         bytes: u64,
     ) -> Option<SyncProgress> {
-        let (mut last, now) = (self.lock(), time::now());
+        let (mut last, now) = (lock(&self.0), time::now());
         let earlier = last.take().filter(|fetch| fetch.progress.done < fetch.progress.total);
         let known = goal.count_common(above);
         let total = goal.count().saturating_sub(known).max(1);
@@ -75,21 +76,17 @@ impl Progress {
 
     /// Records the last page of any fetch, and the vector that this node adopts. Returns the progress if the long one is over.
     pub(super) fn on_last_page(&self, adopted: &Vector, bytes: u64) -> Option<SyncProgress> {
-        let is_over = self.lock().as_ref().is_some_and(|fetch| adopted.covers_all(&fetch.goal));
+        let is_over = lock(&self.0).as_ref().is_some_and(|fetch| adopted.covers_all(&fetch.goal));
         if is_over { self.end(bytes) } else { None }
     }
 
     /// Ends the long fetch with a page of this size. Returns its progress, unless it was over already.
     pub(super) fn end(&self, bytes: u64) -> Option<SyncProgress> {
-        let mut last = self.lock();
+        let mut last = lock(&self.0);
         let progress = &mut last.as_mut()?.progress;
         (progress.done < progress.total).then(|| {
             *progress = SyncProgress { done: progress.total, bytes: progress.bytes + bytes, ..*progress };
             *progress
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<LongFetch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

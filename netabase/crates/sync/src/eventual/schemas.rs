@@ -6,7 +6,7 @@
 //! - A push is stored only if a comparison has begun after a push on the same connection, and has succeeded. A connection ends
 //!   with its program. Other pushes are dropped, and cause a fetch.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use libp2p::PeerId;
 
@@ -15,6 +15,7 @@ use super::fetch_error::FetchError;
 use super::message::{Answer, Request};
 use crate::collections::HashMap;
 use crate::command::truncate_reason;
+use crate::sync::lock;
 
 /// The connection of the last push, for each connected peer.
 #[derive(Debug, Default)]
@@ -30,30 +31,26 @@ impl Pushers {
     /// Returns whether a push may be stored. If not, the next comparison with the peer counts for its connection.
     pub(super) fn admit(&self, peer: PeerId, connection: u64) -> bool {
         let new = Pusher { connection, has_same_schema: false };
-        let mut pushers = self.lock();
+        let mut pushers = lock(&self.0);
         let pusher = pushers.entry(peer).or_insert(new);
         if pusher.connection != connection {
             *pusher = new;
         }
         pusher.has_same_schema
     }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<PeerId, Pusher>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl ExchangeParts {
     /// Returns an error if the peer has another struct for a version of a record type.
     pub(super) async fn compare_schemas(&self, peer: PeerId) -> Result<(), FetchError> {
-        let connection = self.pushers.lock().get(&peer).map(|pusher| pusher.connection);
+        let connection = lock(&self.pushers.0).get(&peer).map(|pusher| pusher.connection);
         let Answer::Schema(theirs) = self.compare(peer, Request::Schema).await? else {
             return Err(FetchError::Invalid);
         };
         if let Some((ours, theirs)) = self.records.catalog().summary().difference(&theirs) {
             return Err(FetchError::OtherSchema { ours, theirs: truncate_reason(theirs) });
         }
-        let mut pushers = self.pushers.lock();
+        let mut pushers = lock(&self.pushers.0);
         pushers.retain(|peer, _| self.network.is_connected(*peer));
         if let Some(pusher) = pushers.get_mut(&peer).filter(|pusher| Some(pusher.connection) == connection) {
             pusher.has_same_schema = true;

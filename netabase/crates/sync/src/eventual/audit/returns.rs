@@ -1,7 +1,7 @@
 //! Audits returned records with each connected peer, since any one of them may have the contributions that the others have
 //! dropped (`local_copy/merged/generations.rs`).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use libp2p::PeerId;
@@ -10,6 +10,7 @@ use crate::collections::HashMap;
 use crate::error::Result;
 use crate::eventual::exchange::ExchangeParts;
 use crate::eventual::local_copy::returned_records;
+use crate::sync::lock;
 
 /// How often this node checks whether a peer needs such an audit, and how long it waits after one that failed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,11 +23,7 @@ pub(in crate::eventual) struct AuditedReturns(Mutex<HashMap<PeerId, u64>>);
 impl AuditedReturns {
     /// Returns whether the peer was audited after the return in this round, or if there is none.
     pub(in crate::eventual) fn covers(&self, peer: PeerId, round: Option<u64>) -> bool {
-        self.lock().get(&peer).copied() >= round
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<PeerId, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).get(&peer).copied() >= round
     }
 }
 
@@ -35,10 +32,10 @@ impl ExchangeParts {
     pub(super) async fn audit_returns(&self) -> Result<Duration> {
         let (ranges, Some(round)) = returned_records(&self.records.durable_view())? else { return Ok(CHECK_INTERVAL) };
         let mut peers = self.peers.receivers(&self.network);
-        self.audited_returns.lock().retain(|peer, _| peers.contains(peer));
+        lock(&self.audited_returns.0).retain(|peer, _| peers.contains(peer));
         peers.retain(|peer| !self.audited_returns.covers(*peer, Some(round)));
         let audit = self.audit_with(&peers, &ranges).await;
-        self.audited_returns.lock().extend(audit.compared.iter().map(|peer| (*peer, round)));
+        lock(&self.audited_returns.0).extend(audit.compared.iter().map(|peer| (*peer, round)));
         Ok(if audit.skipped.is_empty() { CHECK_INTERVAL } else { RETRY_INTERVAL })
     }
 }

@@ -1,7 +1,7 @@
 //! A *blank* takes the place of a contribution that `forget_history` has erased (`erasure.rs`).
 //!
 //! It is a contribution of the same author to a generation that never counts, with a sequence that no writer reaches. So it replaces
-//! the erased one on each copy, also on those of earlier releases, and no fetch or audit can bring that one back.
+//! the erased one on each copy, and no fetch or audit can bring that one back.
 
 use std::collections::BTreeMap;
 

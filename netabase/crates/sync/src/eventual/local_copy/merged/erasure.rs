@@ -67,7 +67,7 @@ fn blanks_of_record(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Ve
     let mut blanks = Vec::new();
     for (author, sequence, contribution) in contributions_to(rows, record, key)? {
         let blank = blank_for(&write, &verdict, author, &contribution);
-        // Members of 0.1.4 take such a sequence from a faulty device. Other nodes would ignore the blank.
+        // Members of 0.1.4 may have stored such a sequence from a faulty device. Other nodes would ignore the blank.
         if blank.erased.is_empty() || sequence >= BLANK_SEQUENCE {
             continue;
         }

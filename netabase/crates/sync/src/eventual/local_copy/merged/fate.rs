@@ -157,7 +157,7 @@ impl Verdict {
 
     /// Returns whether a contribution to `generation` counts while the plain fields have the generation `shown`.
     pub(crate) fn counts(&self, shown: Generation, generation: Generation, author: WriterId) -> bool {
-        // A node of 0.1.3 writes no fate. If it has created the record again, that ends all earlier generations.
+        // Up to 0.1.3, nodes wrote no fate. A record that they have created again ends all earlier generations.
         let is_replaced = generation < shown && !self.opened.contains(&shown.time);
         let is_open = generation == shown || (self.opened.contains(&generation.time) && !is_replaced);
         is_open && generation != FATE && generation != BLANK && self.ended_at(generation, author).is_none()

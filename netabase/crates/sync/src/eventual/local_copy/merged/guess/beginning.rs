@@ -212,7 +212,7 @@ impl Creation<'_> {
         let has_all = undos.len() == fate.standing_removals().count()
             && empty.contributions.erased().is_empty()
             && ended.all(|(_, author)| empty.contributions.sequence_of(*author).is_some());
-        // A member of 0.1.3 stores no fate, and discards the changes that arrive together with a removal.
+        // Up to 0.1.3, members stored no fate, and discarded the changes that arrived together with a removal.
         let has_fate = empty.fate.opened.is_empty();
 
         // The fate of another undo can arrive before its plain fields.
@@ -236,7 +236,7 @@ impl Creation<'_> {
         let generations = removal.ended.iter().filter_map(|(time, author)| {
             contributions.generation_of(*author).map(|it| (it.time == *time).then_some(it))
         });
-        // Peers of 0.1.3 show only the generation of the plain fields.
+        // Without a fate, a copy shows only the generation of the plain fields.
         let generation = generations.collect::<Option<Vec<_>>>()?.into_iter().max().unwrap_or(empty.generation);
 
         let mut fate = contributions.undo(removed_at, removal, self.time);
