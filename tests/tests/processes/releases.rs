@@ -117,12 +117,10 @@ fn old_programs_next_to_new_nodes_are_refused_and_change_nothing() -> Result<(),
 
     let error = load.processes.restart(CLIENT).expect_err("the old client has connected").to_string();
     assert!(error.contains(REASON_FOR_OLD_PROGRAMS), "{error}");
-    for process in [2, DEVICE, COPY] {
+    for process in [DEVICE, COPY] {
         load.processes.restart(process)?;
     }
     let unsent_before = load.unsent_of(DEVICE)?;
-    let acknowledged_by_old_node = load.acknowledged(&[2]);
-    load.begin_writing(2)?;
     let unsent_while_refused = load.write(&[DEVICE, COPY])?;
     load.pause(&[DEVICE, COPY])?;
 
@@ -131,6 +129,14 @@ fn old_programs_next_to_new_nodes_are_refused_and_change_nothing() -> Result<(),
         assert_eq!(load.missing(process, Records::Marks, &load.acknowledged(&[process]))?, 0);
     }
     assert!(load.unsent_of(DEVICE)? > unsent_before && unsent_before > 0);
+
+    // They would send their writes to the old node.
+    for process in [DEVICE, COPY] {
+        load.processes.kill(process)?;
+    }
+    let acknowledged_by_old_node = load.acknowledged(&[2]);
+    load.processes.restart(2)?;
+    load.begin_writing(2)?;
     for node in [0, 1] {
         wait_for_refusal(&mut load, node, 2)?;
         assert_eq!(load.processes.ask(node, "content")?, content);
