@@ -84,8 +84,16 @@ impl Shared {
         // The members close the connections of an expired or revoked invite before any answer.
         let target = self.target();
         let expired = target.shared_until_ms.and_then(|until_ms| Invite::check_expiry_now(until_ms).err());
-        let replaced = || self.sign_of_other_cluster().map(|reason| Error::Network { reason: reason.into() });
-        expired.or_else(|| self.submitter().unavailable_error()).or_else(replaced)
+        if let Some(error) = expired.or_else(|| self.submitter().unavailable_error()) {
+            return Some(error);
+        }
+
+        let mut failures = self.network().connections().into_iter().flat_map(|member| member.errors);
+        let reason = match failures.find(|failure| failure.cause == DialFailure::OtherProtocol) {
+            Some(failure) => failure.to_string(),
+            None => self.sign_of_other_cluster()?,
+        };
+        Some(Error::Network { reason: reason.into() })
     }
 
     /// Returns the cause and the remedy if the nodes at the addresses of the members treat this client as a stranger.

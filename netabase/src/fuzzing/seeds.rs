@@ -18,8 +18,8 @@ use crate::cluster::client_message::{
 };
 use crate::cluster::rpc::Head;
 use crate::command::{
-    Action, Applied, Batch, Command, Conversion, ConvertedValue, Digest, MemberId, Outcome, RangeRead, Read, Refusal,
-    RequestId, Seal, Transaction, Write,
+    Action, Applied, BatchBuilder, Command, Conversion, ConvertedValue, Digest, MemberId, Outcome, RangeRead, Read,
+    Refusal, RequestId, Seal, Transaction, Write,
 };
 use crate::consensus::fuzz::log;
 use crate::event::Start;
@@ -170,9 +170,16 @@ fn peer_bytes() -> Vec<Vec<u8>> {
     seeds.extend(messages.into_iter().map(|(kind, bytes)| of(1, of(kind, bytes))));
     seeds.extend(requests(&commands).iter().map(|request| of(3, codec::encode(request).expect("the value is valid"))));
     seeds.extend(answers().into_iter().map(|(kind, bytes)| of(4, of(kind, bytes))));
-    seeds.extend(entries.iter().map(|entry| of(5, &entry.body)));
+
     let voters: Vec<MemberId> = vec![member(1), member(2)];
-    seeds.push(of(5, Batch::seal(Seal { epoch: 0, voters, first: member(2) })));
+    let seal = Command::Seal(Arc::new(Seal { epoch: 0, voters, first: member(2) }));
+    for commands in rounds().into_iter().chain([vec![seal]]) {
+        for mut body in [BatchBuilder::without_level(), BatchBuilder::new()] {
+            assert!(commands.iter().all(|command| body.push(&command.encode())), "the entries are small");
+            seeds.push(of(5, body.finish()));
+        }
+    }
+
     seeds.extend(commands.iter().map(|bytes| of(6, bytes)));
     seeds.push(of(7, transaction().to_bytes()));
     seeds

@@ -115,8 +115,10 @@ fn old_programs_next_to_new_nodes_are_refused_and_change_nothing() -> Result<(),
     }
     let content = load.wait_for_same_content(&[0, 1])?;
 
-    let error = load.processes.restart(CLIENT).expect_err("the old client has connected").to_string();
-    assert!(error.contains(REASON_FOR_OLD_PROGRAMS), "{error}");
+    // 0.1.6 drops each refusal while it asks for its admission, so only the node can show the reason.
+    load.processes.restart(CLIENT).expect_err("the old client has connected");
+    wait_for_refusal(&mut load, 0, CLIENT)?;
+
     for process in [DEVICE, COPY] {
         load.processes.restart(process)?;
     }
