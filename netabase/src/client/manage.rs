@@ -78,9 +78,7 @@ pub(crate) async fn ask_health(
     }
     let asked = time::now();
     match ask_node(network, node, Report {}, health_timeout(network, node)).await {
-        Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => {
-            Err(Error::NotAuthorized { reason: reason.into() })
-        }
+        Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason })) => Err(Error::NotAuthorized { reason }),
         answer => Ok(answer.ok().map(|health| (health, time::now() - asked))),
     }
 }

@@ -64,7 +64,7 @@ pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writ
     // After these errors, a write of its own could happen twice, or would only wait once more.
     let for_others = || match &error {
         Error::NoQuorum => Some(Error::NoQuorum),
-        Error::Network { reason } => Some(Error::Network { reason: reason.clone().into() }),
+        Error::Network { reason } => Some(Error::Network { reason: reason.clone() }),
         Error::ConnectionLost => Some(Error::ConnectionLost),
         other => other.may_have_happened().then_some(Error::Timeout),
     };

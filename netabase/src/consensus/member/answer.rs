@@ -256,13 +256,12 @@ impl ConsensusTask {
         if let Some(reason) = self.peers.on_greeting(&self.context, peer, theirs) {
             self.give_up_vote(&reason)?;
         }
-        if self.peers.has_greeted(&peer) {
-            if let Some(seen) = theirs.seen.filter(|_| !self.context.has_left(&peer))
-                && self.identity.is_old_copy(&self.context, peer, seen)?
-            {
-                let reason = format!("its directory is an older copy: {peer} has recorded later progress of this node");
-                self.give_up_vote(&reason)?;
-            }
+        if self.peers.has_greeted(&peer)
+            && let Some(seen) = theirs.seen.filter(|_| !self.context.has_left(&peer))
+            && self.identity.is_old_copy(&self.context, peer, seen)?
+        {
+            let reason = format!("its directory is an older copy: {peer} has recorded later progress of this node");
+            self.give_up_vote(&reason)?;
         }
         self.peers.check_compatibility(&self.context)
     }

@@ -108,7 +108,7 @@ impl Running for MemberBackend {
     }
 
     fn event_bus(&self) -> &EventBus<Event> {
-        &self.node.event_bus()
+        self.node.event_bus()
     }
 
     fn record_bytes_max(&self) -> usize {
@@ -145,7 +145,7 @@ impl Running for MemberBackend {
 
 impl InCluster for MemberBackend {
     fn submitter(&self) -> &Arc<Submitter> {
-        &self.node.submitter()
+        self.node.submitter()
     }
 
     fn catalog(&self) -> &Catalog {

@@ -81,7 +81,7 @@ impl References {
     }
 
     pub(super) fn lead_to(&self, record: RecordId) -> bool {
-        self.0.get(&record).is_some()
+        self.0.contains_key(&record)
     }
 
     pub(super) fn any_clears(&self) -> bool {

@@ -61,7 +61,7 @@ impl<'d> Downloads<'d> {
     ) -> Result<Turn> {
         let wanted = contacts.after(self.last).filter(|(_, contact)| contact.must_fetch());
         let (ids, scopes): (Vec<ScopeId>, Vec<Wanted>) = wanted
-            .take((2 * self.answered).max(WANTED_MIN).min(REQUEST_SCOPES_MAX))
+            .take((2 * self.answered).clamp(WANTED_MIN, REQUEST_SCOPES_MAX))
             .map(|(id, contact)| (*id, contact.wanted()))
             .unzip();
         if ids.is_empty() {
