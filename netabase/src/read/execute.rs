@@ -4,10 +4,12 @@
 //! Store ──────────────────────────────────┐
 //! node, copy: typed calls and JSON ───────┼─▶ execute(rows, may_read, plan, read) ─▶ Found
 //! client, HTTP ─▶ the rights of the user ─┘
-//! transaction ─▶ the values of `Read::records` ─▶ `Read::of_values` ─▶ Found
+//! transaction, or a client whose member lacks its index ─▶ the values of `Read::records` ─▶ `Read::of_values` ─▶ Found
 //! ```
-//! A new kind needs a line in `reads!`, its arms in the functions of this file, and its public calls. The code between them
-//! forwards every kind.
+//! The code between a call and this file forwards every kind. So a new kind needs only:
+//! 1. Here: a line in `reads!`, and the arms that the compiler asks for. In `execute`, `select()` yields the readable rows of the
+//!    plan. A function that decodes the result for several calls also belongs here.
+//! 2. Its public calls, which pass the kind to `read`, as `explain` does in `handle/read.rs`, `store.rs` and `handle/json/browse.rs`.
 //!
 //! Invariants:
 //! - A result has nothing of a record that `may_read` hides. So the position after a page is that of a readable record.
@@ -163,7 +165,12 @@ impl Read {
             Read::All(_) | Read::Values(_) | Read::Count(_) => Some(plan.clone()),
             Read::Groups(_) => Some(plan.whole()),
             Read::Totals(_) => Some(records_to_total(plan)),
-            _ => None,
+            Read::Keys(_)
+            | Read::Entries(_)
+            | Read::Explain(_)
+            | Read::History(_)
+            | Read::HistoryStart(_)
+            | Read::LastNumber(_) => None,
         }
     }
 
@@ -175,7 +182,12 @@ impl Read {
             Read::Count(_) => Found::Count(values.len() as u64),
             Read::Groups(Groups { form }) => Found::Groups(groups_of_values(&values, plan, vtable, form)?),
             Read::Totals(_) => Found::Totals(totals_of_values(&values, plan, vtable)?),
-            _ => unreachable!("`records` returns no plan for this read"),
+            Read::Keys(_)
+            | Read::Entries(_)
+            | Read::Explain(_)
+            | Read::History(_)
+            | Read::HistoryStart(_)
+            | Read::LastNumber(_) => unreachable!("`records` returns no plan for this read"),
         })
     }
 }
