@@ -167,19 +167,20 @@ impl Router {
             None => (roster.member(&id).map(|member| member.role), None),
         };
         let peer = shared.map_or(from, |shared| derived_id(shared, connection));
-        let decoded = Request::decode(&payload);
-        if role.is_some_and(MemberRole::is_node)
-            && let Some((_, Request::Tool(request))) = decoded
-        {
-            return self.answer_node(peer, request, reply);
-        }
-        let Some(permission) = role.and_then(Permission::of) else {
-            return self.refuse_stranger(from, roster, reply);
+        let permission = role.and_then(Permission::of);
+        let Some((head, mut request)) = Request::decode(&payload) else {
+            if permission.is_some() {
+                self.parts.network.report_bad_message(&from, RefusalReason::Malformed);
+            }
+            return reply.refuse("not a valid request");
         };
-        let Some((head, mut request)) = decoded else {
-            self.parts.network.report_bad_message(&from, RefusalReason::Malformed);
-            reply.refuse("not a valid request");
-            return;
+        let Some(permission) = permission else {
+            return match request {
+                Request::Tool(request) if role.is_some_and(MemberRole::is_node) => {
+                    self.answer_node(peer, request, reply)
+                }
+                _ => self.refuse_stranger(from, roster, reply),
+            };
         };
         request.find_referrers(&self.parts.catalog);
 

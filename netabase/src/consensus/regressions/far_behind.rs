@@ -11,7 +11,7 @@ use crate::consensus::id::Incarnation;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{PaxosAnswer, SyncAnswer, SyncRequest};
 use crate::error::Error;
-use crate::machine::{CHUNK_BYTES, Machine, Roster, SnapshotId};
+use crate::machine::{CHUNK_BYTES, Machine, Roster, SnapshotId, with_level};
 use crate::network::ClusterId;
 use crate::node::Tuning;
 use crate::schema::{Catalog, Record};
@@ -32,7 +32,7 @@ pub(super) fn snapshot(cluster: ClusterId, rounds: u64, size: usize) -> (Snapsho
     let store = Store::open(Arc::new(MemoryEngine::default())).unwrap();
     let mut machine = {
         let catalog = Catalog::of::<Item>().unwrap();
-        let founders = Roster::founded([], catalog.newest());
+        let founders = Roster::founded([], with_level(catalog.newest()));
         Machine::open(store, catalog, founders).unwrap()
     };
     for round in 1..=rounds {

@@ -8,6 +8,7 @@ use super::{
     raw::{Raw, RawEvent},
     *,
 };
+use crate::network::protocol::KIND_NARROW_REQUEST;
 use crate::network::{
     limits::UNANSWERED_MAX,
     protocol::{COUNTED_BYTES, KIND_REFUSED, KIND_REQUEST, KIND_RESPONSE},
@@ -138,7 +139,8 @@ async fn unrequested_and_repeated_answers_are_ignored() {
     let mut stream = raw.accepted().await;
     let mut request = vec![0; frame(KIND_REQUEST, 1, b"one").len()];
     within(stream.read_exact(&mut request)).await.unwrap();
-    assert_eq!(request, frame(KIND_REQUEST, 1, b"one"));
+    // The link is not measured yet.
+    assert_eq!(request, frame(KIND_NARROW_REQUEST, 1, b"one"));
     for (kind, id) in [(KIND_RESPONSE, 99), (KIND_REFUSED, u64::MAX), (KIND_RESPONSE, 2)] {
         stream.write_all(&frame(kind, id, b"unasked")).await.unwrap();
     }
