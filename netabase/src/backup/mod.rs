@@ -22,7 +22,9 @@ pub use self::encryption::BackupEncryption;
 pub use self::encryption::BackupIdentity;
 #[cfg(not(feature = "age"))]
 pub(crate) use self::encryption::BackupIdentity;
-pub(crate) use self::encryption::{FileWriter, Recipients, choose, decrypted, must_choose};
+#[cfg(feature = "age")]
+pub(crate) use self::encryption::decrypted;
+pub(crate) use self::encryption::{FileWriter, Recipients, choose, must_choose};
 #[cfg(feature = "testing")]
 pub(crate) use self::place::{Listed, NewBackup, Objects};
 #[cfg(feature = "tools")]
