@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device, set_protocol_number};
-use netabase::{DialFailure, Netabase, Record as _, Result, Schema};
+use netabase::{DialFailure, Record as _, Result};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::{record, test_in_simulation};
 use tokio::time::sleep;
@@ -21,9 +21,11 @@ fn note(id: u64) -> Note {
     Note { id, text: "text".into() }
 }
 
-async fn refused_peers<S: Schema>(db: &Netabase<S>) -> Result<usize> {
-    let errors = db.status().await?.connections.into_iter().flat_map(|connection| connection.errors);
-    Ok(errors.filter(|error| error.cause == DialFailure::OtherProtocol).count())
+/// Returns the other nodes that the status of this one shows with another protocol.
+async fn refused_nodes(cluster: &Cluster<Note>, node: usize) -> Result<Vec<usize>> {
+    let mut connections = cluster.node(node).status().await?.connections;
+    connections.retain(|connection| connection.errors.iter().any(|error| error.cause == DialFailure::OtherProtocol));
+    Ok((0..3).filter(|other| connections.iter().any(|refused| refused.peer_id == cluster.peer_id(*other))).collect())
 }
 
 async fn a_node_takes_no_part() -> Result<()> {
@@ -39,14 +41,14 @@ async fn a_node_takes_no_part() -> Result<()> {
     sleep(SYNC).await;
     assert_eq!(cluster.node(0).query(Note::all()).await?, [note(1)]);
     assert_eq!(cluster.node(2).query(Note::all()).await?, []);
-    assert_eq!(refused_peers(&cluster.node(0)).await?, 1);
-    assert_eq!(refused_peers(&cluster.node(2)).await?, 2);
+    assert_eq!(refused_nodes(&cluster, 0).await?, [2]);
+    assert_eq!(refused_nodes(&cluster, 2).await?, [0, 1]);
 
     cluster.stop(2).await?;
     cluster.restart(2).await?;
     cluster.converged().await?;
     assert_eq!(cluster.node(2).query(Note::all()).await?, [note(1)]);
-    assert_eq!(refused_peers(&cluster.node(0)).await?, 0);
+    assert!(refused_nodes(&cluster, 0).await?.is_empty());
     cluster.shutdown().await
 }
 
@@ -72,7 +74,8 @@ async fn a_device_keeps_its_unsent_writes() -> Result<()> {
     db.put_record(Card::of(TEAM, 1)).await?;
     sleep(SYNC).await;
     assert_eq!(cluster.node(0).count(Card::all()).await?, 0);
-    assert_eq!(refused_peers(&db).await?, 1);
+    let error = db.synced().await.expect_err("the node has another protocol number");
+    assert!(error.to_string().contains("build both programs with the same release"), "{error}");
     db.shutdown().await?;
 
     set_protocol_number(None);
