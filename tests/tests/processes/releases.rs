@@ -36,10 +36,10 @@ fn start_cluster(binary: &str, dir: &Path) -> Result<Load, TestError> {
     Load::start(processes, dir, &[0, 1, 2, CLIENT])
 }
 
-/// Waits until the status and the log of a node of this release name a refused peer.
-fn wait_for_refusal(load: &mut Load, node: usize, peer: usize) -> Result<(), TestError> {
+/// Waits until the status and the log of a node of this release report a refusal. With a `peer`, the log must name it.
+fn wait_for_refusal(load: &mut Load, node: usize, peer: Option<usize>) -> Result<(), TestError> {
     let processes = &mut load.processes;
-    let peer_id = processes.peer(peer).to_owned();
+    let peer_id = peer.map_or("", |peer| processes.peer(peer)).to_owned();
     let log = processes.log_file(node);
 
     let is_logged = || {
@@ -115,9 +115,10 @@ fn old_programs_next_to_new_nodes_are_refused_and_change_nothing() -> Result<(),
     }
     let content = load.wait_for_same_content(&[0, 1])?;
 
-    // 0.1.6 drops each refusal while it asks for its admission, so only the node can show the reason.
+    // 0.1.6 drops each refusal while it asks for its admission, so only the node can show the reason. It asks with the
+    // identity of its invite.
     load.processes.restart(CLIENT).expect_err("the old client has connected");
-    wait_for_refusal(&mut load, 0, CLIENT)?;
+    wait_for_refusal(&mut load, 0, None)?;
 
     for process in [DEVICE, COPY] {
         load.processes.restart(process)?;
@@ -140,7 +141,7 @@ fn old_programs_next_to_new_nodes_are_refused_and_change_nothing() -> Result<(),
     load.processes.restart(2)?;
     load.begin_writing(2)?;
     for node in [0, 1] {
-        wait_for_refusal(&mut load, node, 2)?;
+        wait_for_refusal(&mut load, node, Some(2))?;
         assert_eq!(load.processes.ask(node, "content")?, content);
         assert_eq!(load.missing(node, Records::Marks, &unsent)?, unsent.len());
         assert_eq!(load.missing(node, Records::Marks, &unsent_while_refused)?, unsent_while_refused.len());
@@ -166,7 +167,7 @@ fn new_programs_next_to_old_nodes_report_the_reason() -> Result<(), TestError> {
     load.processes.wait_for_answer(DEVICE, "synced", |error| error.contains(REASON))?;
 
     load.upgrade(&[0], &Program::at(THIS_RELEASE))?;
-    wait_for_refusal(&mut load, 0, 1)?;
+    wait_for_refusal(&mut load, 0, Some(1))?;
     let only_at_old_nodes = load.write(&[1, 2])?;
     assert_eq!(load.missing(0, Records::Notes, &only_at_old_nodes)?, only_at_old_nodes.len());
 
@@ -187,7 +188,7 @@ fn a_private_network_merges_all_writes_after_its_last_upgrade() -> Result<(), Te
     load.upgrade(&[0, 1], &Program::at(THIS_RELEASE))?;
     load.write(&[0, 1])?;
     let only_at_old_node = load.write(&[2])?;
-    wait_for_refusal(&mut load, 0, 2)?;
+    wait_for_refusal(&mut load, 0, Some(2))?;
     assert_eq!(load.missing(0, Records::Marks, &only_at_old_node)?, only_at_old_node.len());
 
     load.upgrade(&[2], &Program::at(THIS_RELEASE))?;
