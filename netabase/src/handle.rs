@@ -53,6 +53,8 @@ mod idempotent;
 #[cfg(feature = "client")]
 mod linearizable;
 #[cfg(feature = "client")]
+mod login;
+#[cfg(feature = "client")]
 mod request;
 #[cfg(feature = "client")]
 mod scopes;
