@@ -83,9 +83,6 @@ pub const IDENTIFY_PROTOCOL: &str = "/netabase/id/1.0.0";
 /// The distributed hash table. It has its own name, so that its nodes never talk to those of other programs.
 #[cfg(feature = "dht")]
 pub const DHT_PROTOCOL: StreamProtocol = StreamProtocol::new("/netabase/kad/1");
-/// The addresses of the main network, which two members exchange over the connections of the DHT.
-#[cfg(feature = "dht")]
-pub(super) const CONTACT_PROTOCOL: StreamProtocol = StreamProtocol::new("/netabase/contact/1");
 
 /// The message of a relay to the nodes that are connected to it.
 #[cfg(feature = "nat")]

@@ -19,7 +19,6 @@
 
 mod behaviour;
 mod config;
-mod contacts;
 mod dial_limit;
 mod files;
 mod handle;

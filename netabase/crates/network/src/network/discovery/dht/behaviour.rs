@@ -8,12 +8,10 @@ use libp2p::{
     identity::Keypair,
     kad::{self, Mode, StoreInserts},
     noise,
-    request_response::{self, ProtocolSupport},
     swarm::NetworkBehaviour,
 };
 
 use super::{
-    contacts::ContactCodec,
     dial_limit::DialLimit,
     limits::{
         CONNECTION_BYTES_MAX, CONNECTIONS_PER_PEER_MAX, DIAL_CONCURRENCY, DIALS_MAX, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT,
@@ -26,7 +24,7 @@ use crate::{
     Error,
     network::{
         muxer::Yamux,
-        protocol::{CONTACT_PROTOCOL, DHT_PROTOCOL, IDENTIFY_PROTOCOL},
+        protocol::{DHT_PROTOCOL, IDENTIFY_PROTOCOL},
         read_limit::ReadLimit,
         tcp::Tcp,
     },
@@ -37,7 +35,6 @@ pub(super) struct Behaviour {
     /// Limits the incoming connections, and `limits` those that this node opens.
     pub(super) origins: Origins,
     limits: connection_limits::Behaviour,
-    pub(super) contacts: request_response::Behaviour<ContactCodec>,
     pub(super) kad: DialLimit<kad::Behaviour<DhtStore>>,
     identify: identify::Behaviour,
 }
@@ -59,9 +56,6 @@ pub(super) fn build_swarm(keypair: &Keypair, listens: bool) -> Result<Swarm<Beha
         .with_max_pending_outgoing(Some(DIALS_MAX))
         .with_max_established_outgoing(Some(OUTGOING_MAX))
         .with_max_established_per_peer(Some(CONNECTIONS_PER_PEER_MAX));
-    let contacts = request_response::Config::default()
-        .with_request_timeout(HANDSHAKE_TIMEOUT)
-        .with_max_concurrent_streams(STREAMS_MAX);
     let identify = identify::Config::new(IDENTIFY_PROTOCOL.into(), keypair.public())
         .with_cache_size(0)
         // Strangers get ports, but no addresses of local networks.
@@ -69,7 +63,6 @@ pub(super) fn build_swarm(keypair: &Keypair, listens: bool) -> Result<Swarm<Beha
     let behaviour = Behaviour {
         origins: Origins::new(),
         limits: connection_limits::Behaviour::new(limits),
-        contacts: request_response::Behaviour::new([(CONTACT_PROTOCOL, ProtocolSupport::Full)], contacts),
         kad: DialLimit(kademlia(me, listens)),
         identify: identify::Behaviour::new(identify),
     };

@@ -26,7 +26,6 @@ pub(super) const CONNECTION_BYTES_MAX: usize = 1 << 20;
 pub(super) const STREAMS_MAX: usize = 16;
 /// An answer of the DHT: a value, or 20 providers, and 20 nodes, each with `ADDRESSES_PER_NODE_MAX` addresses.
 pub(super) const MESSAGE_BYTES_MAX: usize = 16 << 10;
-pub(super) const CONTACT_BYTES_MAX: usize = 512;
 
 /// Addresses of one node, in the routing table and with a provider record.
 pub(super) const ADDRESSES_PER_NODE_MAX: usize = 2;
@@ -72,7 +71,7 @@ pub(super) const ANSWERS_ENOUGH: usize = 5;
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests of one query. Without this limit, lying nodes could lead a query to ever more of their own nodes.
 pub(super) const REQUESTS_PER_QUERY_MAX: u32 = 100;
-/// Providers that this node asks for their contact between two searches.
+/// Providers whose contacts this node looks up between two searches.
 pub(super) const CONTACT_REQUESTS_MAX: usize = 64;
 /// How long a found peer counts. Each search finds it again.
 pub(super) const CONTACT_LIFETIME: Duration = Duration::from_secs(15 * 60);

@@ -1,9 +1,7 @@
 //! Learns which members the providers in the DHT are, and stores the contact of this node for them.
 //!
-//! ```text
-//! provider ─▶ fetch its stored contact ─▶ there is none ─▶ dial it, and exchange contacts
-//! ```
-//! The last step finds a member whose contact has not reached the DHT yet, or is stored only on nodes that are gone.
+//! A lookup finds no contact that has not reached the DHT yet, or that is stored only on nodes that are gone. Each member stores its
+//! contact again at each of its searches, and a later search of this node then finds it.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,11 +9,8 @@ use std::{
 };
 
 use libp2p::{
-    Multiaddr, PeerId,
-    core::Endpoint,
+    PeerId,
     kad::{QueryId, Quorum, Record},
-    request_response::Message,
-    swarm::{ConnectionId, NetworkBehaviour},
 };
 use tokio::time::Instant;
 
@@ -25,22 +20,20 @@ use super::signed_value::SignedValue;
 use super::stored_contact::{self, Contact};
 use super::values::THIS_NODE;
 use crate::clock;
-use crate::network::{address::ip_of, discovery::contact};
+use crate::network::address::ip_of;
 
 const LOG_TARGET: &str = "netabase::network::discovery::dht::members";
 
 /// The providers whose contacts are being fetched.
 #[derive(Debug, Default)]
 pub(super) struct ContactLookups {
-    waiting: VecDeque<Lookup>,
+    waiting: VecDeque<PeerId>,
     running: HashMap<QueryId, Lookup>,
 }
 
 #[derive(Debug)]
 struct Lookup {
     provider: PeerId,
-    /// Its addresses in the DHT.
-    addresses: Vec<Multiaddr>,
     newest: Option<SignedValue>,
     answers: usize,
 }
@@ -70,30 +63,24 @@ impl DhtNode {
         }
     }
 
-    /// Must be called while the query that has found the provider runs: libp2p drops its addresses afterwards.
     pub(super) fn look_up_contact(&mut self, provider: PeerId) {
         if self.lookups.waiting.len() >= 2 * CONTACT_REQUESTS_MAX {
             return self.on_provider_contact(provider, None);
         }
-        let mut addresses = self.kad().store_mut().providers.addresses_of(provider);
-        let (kad, no_dial) = (&mut self.swarm.behaviour_mut().kad, ConnectionId::new_unchecked(0));
-        let of_query = kad.handle_pending_outbound_connection(no_dial, Some(provider), &[], Endpoint::Dialer);
-        addresses.extend(of_query.unwrap_or_default());
-
-        self.lookups.waiting.push_back(Lookup { provider, addresses, newest: None, answers: 0 });
+        self.lookups.waiting.push_back(provider);
         self.start_lookups();
     }
 
     fn start_lookups(&mut self) {
         while self.lookups.running.len() < CONTACT_LOOKUPS_MAX
-            && let Some(lookup) = self.lookups.waiting.pop_front()
+            && let Some(provider) = self.lookups.waiting.pop_front()
         {
-            match self.rendezvous().and_then(|rendezvous| stored_contact::key(&rendezvous, lookup.provider)) {
+            match self.rendezvous().and_then(|rendezvous| stored_contact::key(&rendezvous, provider)) {
                 Some(key) => {
                     let query = self.kad().get_record(key.record_key());
-                    self.lookups.running.insert(query, lookup);
+                    self.lookups.running.insert(query, Lookup { provider, newest: None, answers: 0 });
                 }
-                None => self.on_provider_contact(lookup.provider, None),
+                None => self.on_provider_contact(provider, None),
             }
         }
     }
@@ -123,58 +110,18 @@ impl DhtNode {
     }
 
     pub(super) fn end_lookup(&mut self, query: QueryId) {
-        let Some(Lookup { provider, addresses, newest, .. }) = self.lookups.running.remove(&query) else { return };
-        if let Some(newest) = newest {
-            // A search for providers may have begun to wait after the first answer.
-            let contact = self.rendezvous().and_then(|rendezvous| stored_contact::open(&rendezvous, provider, &newest));
-            self.on_provider_contact(provider, contact.as_ref());
-        } else if let Some(message) = self.contact_message(provider) {
-            self.swarm.behaviour_mut().contacts.send_request_with_addresses(&provider, message, addresses);
-        }
+        let Some(Lookup { provider, newest, .. }) = self.lookups.running.remove(&query) else { return };
+        // A search for providers may have begun to wait after the first answer.
+        let contact = match (self.rendezvous(), newest) {
+            (Some(rendezvous), Some(newest)) => stored_contact::open(&rendezvous, provider, &newest),
+            _ => None,
+        };
+        self.on_provider_contact(provider, contact.as_ref());
         self.start_lookups();
     }
 
-    fn contact_message(&self, to: PeerId) -> Option<Vec<u8>> {
-        let contact = contact::encode(self.me, &contact::ports(&*self.own_addresses.borrow()))?;
-        Some(self.rendezvous()?.seal(*self.swarm.local_peer_id(), to, &contact))
-    }
-
-    pub(super) fn on_contact_message(
-        &mut self,
-        peer: PeerId,
-        connection: ConnectionId,
-        message: Message<Vec<u8>, Vec<u8>>,
-    ) {
-        match message {
-            Message::Request { request, channel, .. } => {
-                // A stranger gets no answer.
-                if self.accept_contact(peer, connection, &request).is_some()
-                    && let Some(answer) = self.contact_message(peer)
-                {
-                    // Fails if the peer has disconnected.
-                    let _ = self.swarm.behaviour_mut().contacts.send_response(channel, answer);
-                }
-            }
-            Message::Response { response, .. } => {
-                let member = self.accept_contact(peer, connection, &response);
-                self.on_provider_contact(peer, member.as_ref());
-            }
-        }
-    }
-
-    /// Stores and returns the contact in a message. Returns `None` if the message does not come from a member.
-    fn accept_contact(&mut self, peer: PeerId, connection: ConnectionId, message: &[u8]) -> Option<Contact> {
-        let data = self.rendezvous()?.open(peer, *self.swarm.local_peer_id(), message)?;
-        let ip = self.swarm.behaviour().origins.ip_of_connection(connection)?;
-        let contact = contact::decode(&data, ip)?;
-        self.add_member(&contact, ip);
-        Some(contact)
-    }
-
     fn add_member(&mut self, (member, addresses): &Contact, ip: IpAddr) {
-        // A client has no addresses.
-        let is_dialled = *member != self.me && !addresses.is_empty();
-        if is_dialled && self.table.insert(*member, ip, addresses.clone(), Instant::now()) {
+        if *member != self.me && self.table.insert(*member, ip, addresses.clone(), Instant::now()) {
             tracing::debug!(target: LOG_TARGET, %member, %ip, "found a member through the DHT");
             self.found.send_replace(self.table.peers());
         }

@@ -14,7 +14,6 @@ use libp2p::{
     identify,
     kad::{self, InboundRequest, ProviderRecord},
     multiaddr::Protocol,
-    request_response,
     swarm::{
         ConnectionId, DialError, SwarmEvent,
         dial_opts::{DialOpts, PeerCondition},
@@ -201,14 +200,6 @@ impl DhtNode {
                 self.observe(connection_id, &info);
                 self.dial_back(connection_id, peer_id, &info);
             }
-            SwarmEvent::Behaviour(BehaviourEvent::Contacts(request_response::Event::Message {
-                peer,
-                connection_id,
-                message,
-            })) => self.on_contact_message(peer, connection_id, message),
-            SwarmEvent::Behaviour(BehaviourEvent::Contacts(request_response::Event::OutboundFailure {
-                peer, ..
-            })) => self.on_provider_contact(peer, None),
             _ => {}
         }
     }

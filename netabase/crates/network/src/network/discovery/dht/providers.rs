@@ -66,12 +66,6 @@ impl ProviderStore {
         self.local_records.push(ProviderRecord { addresses: self.ports.clone(), ..record });
     }
 
-    /// Returns the addresses of a DHT node that has sent a record.
-    pub(super) fn addresses_of(&self, provider: PeerId) -> Vec<Multiaddr> {
-        let mut of_provider = self.others.iter().filter(|(record, _)| record.provider == provider);
-        of_provider.next().map(|(record, _)| record.addresses.clone()).unwrap_or_default()
-    }
-
     /// Returns the records in a random order. An answer contains only some of them, and no node may be hidden forever.
     pub(super) fn of_key(&self, key: &RecordKey) -> Vec<ProviderRecord> {
         let all = self.local_records.iter().chain(self.others.iter().map(|(record, _)| record));

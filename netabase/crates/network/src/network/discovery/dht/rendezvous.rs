@@ -1,7 +1,7 @@
 //! The secret of a cluster or a private network, as the DHT uses it.
 //!
 //! Nodes of the DHT see the key under which members find each other, but cannot compute it for a network that they do not
-//! know, or the network from it. A second secret proves to a found provider that a contact comes from a member.
+//! know, or the network from it. A second secret proves that a contact comes from a member.
 
 use std::fmt;
 
@@ -40,19 +40,19 @@ impl Rendezvous {
         RecordKey::new(&blake3::derive_key("netabase key of the providers of a record in the DHT v1", &key))
     }
 
-    /// Returns the encrypted message with a proof that a member of this network has sent it from one DHT node to another. The
-    /// handshake between them proves both peer ids, so no third node can use the message.
-    pub(super) fn seal(&self, from: PeerId, to: PeerId, contact: &[u8]) -> Vec<u8> {
-        let proof = self.proof(from, to, contact);
+    /// Returns the encrypted contact, with a proof that a member of this network has sealed it for its DHT node. So no other node can
+    /// pass it off as its own.
+    pub(super) fn seal(&self, node: PeerId, contact: &[u8]) -> Vec<u8> {
+        let proof = self.proof(node, contact);
         [&proof.as_bytes()[..], &self.encrypt(proof.as_bytes(), contact)].concat()
     }
 
-    /// Returns the contact in a message, if a member has sent it.
-    pub(super) fn open(&self, from: PeerId, to: PeerId, message: &[u8]) -> Option<Vec<u8>> {
-        let (proof, encrypted) = message.split_first_chunk::<PROOF_BYTES>()?;
+    /// Returns the contact, if a member has sealed it for this DHT node.
+    pub(super) fn open(&self, node: PeerId, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (proof, encrypted) = sealed.split_first_chunk::<PROOF_BYTES>()?;
         let contact = self.encrypt(proof, encrypted);
         // The comparison of two hashes takes the same time for all values.
-        (self.proof(from, to, &contact) == *proof).then_some(contact)
+        (self.proof(node, &contact) == *proof).then_some(contact)
     }
 
     /// Encrypts or decrypts a contact. Different contacts have different proofs, so no two share a key stream.
@@ -63,10 +63,11 @@ impl Rendezvous {
         contact.iter().zip(key_stream).map(|(byte, mask)| byte ^ mask).collect()
     }
 
-    fn proof(&self, from: PeerId, to: PeerId, contact: &[u8]) -> blake3::Hash {
+    fn proof(&self, node: PeerId, contact: &[u8]) -> blake3::Hash {
         let key = blake3::derive_key("netabase rendezvous contact v1", &self.0);
         let mut hasher = blake3::Hasher::new_keyed(&key);
-        for part in [&from.to_bytes()[..], &to.to_bytes(), contact] {
+        // The stored format has the node twice.
+        for part in [&node.to_bytes()[..], &node.to_bytes(), contact] {
             hasher.update(&(part.len() as u64).to_be_bytes()).update(part);
         }
         hasher.finalize()
@@ -84,16 +85,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_members_can_send_a_contact_and_only_to_one_node() {
+    fn only_members_can_seal_a_contact_and_only_for_one_node() {
         let [one, other] = [(); 2].map(|()| Rendezvous::of_private_network(&NetworkKey::generate().unwrap()));
-        let [from, to, third] = [(); 3].map(|()| PeerId::random());
-        let message = one.seal(from, to, b"contact");
-        assert_eq!(one.open(from, to, &message).as_deref(), Some(&b"contact"[..]));
-        assert!(!message.windows(7).any(|part| part == b"contact"), "strangers can read it");
-        assert!(other.open(from, to, &message).is_none(), "another network");
-        assert!(one.open(from, third, &message).is_none() && one.open(third, to, &message).is_none());
-        assert!(one.open(to, from, &message).is_none(), "sent back");
-        assert!((0..message.len()).all(|length| one.open(from, to, &message[..length]).is_none()));
+        let node = PeerId::random();
+        let sealed = one.seal(node, b"contact");
+        assert_eq!(one.open(node, &sealed).as_deref(), Some(&b"contact"[..]));
+        assert!(!sealed.windows(7).any(|part| part == b"contact"), "strangers can read it");
+        assert!(other.open(node, &sealed).is_none(), "another network");
+        assert!(one.open(PeerId::random(), &sealed).is_none(), "another node");
+        assert!((0..sealed.len()).all(|length| one.open(node, &sealed[..length]).is_none()));
         assert_ne!(one.key(), other.key());
     }
 }

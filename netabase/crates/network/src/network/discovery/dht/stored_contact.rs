@@ -1,7 +1,7 @@
 //! The contact of a member as the DHT stores it, so that others need not dial its DHT port.
 //!
-//! It is a published value whose publisher is the DHT key of the member. So DHT nodes of all releases store it, and no other member
-//! can replace it. The content is sealed with the secret of the network.
+//! It is a published value whose publisher is the DHT key of the member. So no other member can replace it.
+//! The content is sealed with the secret of the network.
 //!
 //! It has no I/O, and time is an argument.
 
@@ -31,15 +31,14 @@ fn seal(
     version: u64,
     now_ms: u64,
 ) -> Option<SignedValue> {
-    // Two members never exchange a message whose sender is its receiver, so this one cannot be taken for such a message.
-    let content = rendezvous.seal(node.peer_id(), node.peer_id(), &contact::encode(*member, addresses)?);
+    let content = rendezvous.seal(node.peer_id(), &contact::encode(*member, addresses)?);
     let name = rendezvous.name_of_contact();
     SignedValue::sign(node, &Unsigned { name, version: version.into(), signed_at_ms: now_ms, content: &content })
 }
 
 /// Returns `None` unless a member has sealed the value for this DHT node.
 pub(super) fn open(rendezvous: &Rendezvous, node: PeerId, value: &SignedValue) -> Option<Contact> {
-    let data = rendezvous.open(node, node, value.content())?;
+    let data = rendezvous.open(node, value.content())?;
     let checked = |address: &Multiaddr| contact::at_port(ip_of(address)?, &contact::port_of(address));
     contact::decode_with(&data, checked).filter(|(_, addresses)| addresses.len() <= CONTACT_ADDRESSES_MAX)
 }
