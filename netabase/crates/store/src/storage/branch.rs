@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::MemoryEngine;
-use super::cursor::{BoxedCursor, RowCursor, rows_of};
-use super::engine::{Engine, NewRow, Rows as EngineRows, Snapshot, StoreError};
+use super::cursor::{BoxedCursor, RowCursor};
+use super::engine::{Engine, NewRow, Snapshot, StoreError};
 use super::scan::Scan;
 use super::view::{Rows, View};
 use crate::Error;
@@ -124,21 +124,7 @@ impl Snapshot for BranchSnapshot {
         }
     }
 
-    fn scan<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<EngineRows<'a>, StoreError> {
-        self.cursor(lower, upper, reverse).map(rows_of)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         Ok(Box::new(BranchCursor {
             below: self.below.scan(lower, upper, reverse).map_err(of_store_below)?,
             own: self.own.cursor(lower, upper, reverse)?,

@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use bytes::Bytes;
 
 use super::cursor::BoxedCursor;
-use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency, Usage};
+use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency, Usage};
 use super::redb::row_bytes;
 use super::view::EngineKeepAlive;
 use crate::memory::STEP_BYTES;
@@ -331,16 +331,7 @@ impl Snapshot for SnapshotWithEngine {
         self.snapshot.get(key)
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        self.snapshot.scan(lower, upper, reverse)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         self.snapshot.cursor(lower, upper, reverse)
     }
 }

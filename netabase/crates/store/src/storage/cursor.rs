@@ -28,14 +28,14 @@ pub trait RowCursor {
     }
 }
 
-pub(super) type BoxedCursor<'a> = Box<dyn RowCursor + 'a>;
+pub type BoxedCursor<'a> = Box<dyn RowCursor + 'a>;
 
 pub(super) fn rows_of(mut cursor: BoxedCursor<'_>) -> Rows<'_> {
     Box::new(std::iter::from_fn(move || cursor.advance().map(|()| cursor.owned_row()).transpose()))
 }
 
 /// Returns the cursor of an engine that returns owned rows anyway.
-pub(super) fn cursor_of(rows: Rows<'_>) -> BoxedCursor<'_> {
+pub fn cursor_of(rows: Rows<'_>) -> BoxedCursor<'_> {
     Box::new(OwnedRows { rest: Some(rows), row: None })
 }
 

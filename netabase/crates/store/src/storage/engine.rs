@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::cursor::{BoxedCursor, cursor_of};
+use super::cursor::{BoxedCursor, rows_of};
 use super::disk_full::FailedSync;
 use super::layout::SPACE_SESSION;
 use super::sealed::WrongTag;
@@ -124,17 +124,12 @@ impl Usage {
 pub trait Snapshot: Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Returns the rows between the bounds in key order, or in reverse. The result is empty if the bounds cross.
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError>;
+    /// Lends the rows between the bounds in key order, or in reverse. There are none if the bounds cross.
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError>;
 
-    /// Like `scan`, but lends the rows.
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
-        self.scan(lower, upper, reverse).map(cursor_of)
+    /// Like `cursor`, but returns owned rows.
+    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+        self.cursor(lower, upper, reverse).map(rows_of)
     }
 
     /// If the file with the spilled changes is not open yet, returns the other rows. Reading them does not open it.
@@ -147,7 +142,7 @@ pub trait Snapshot: Send + Sync {
 pub(crate) type NewRow = (Bytes, Option<Bytes>);
 
 /// The rows of a scan. Ends after the first error.
-pub type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), StoreError>> + 'a>;
+pub(super) type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), StoreError>> + 'a>;
 
 /// Whether no key can lie between the bounds. Check this before calling `range` on an ordered map: some maps panic if
 /// the bounds cross.

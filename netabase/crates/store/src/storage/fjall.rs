@@ -31,8 +31,9 @@ use bytes::Bytes;
 
 use self::long_keys::LongRows;
 use super::catch_panic::catch_panic;
+use super::cursor::{BoxedCursor, cursor_of};
 use super::disk_full::DiskFullPolicy;
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::engine::{Engine, Snapshot, StoreError, is_empty_range};
 use super::layout::ROWS_TABLE;
 use super::store_directory::{self, StoreDirectory};
 use crate::sync::lock;
@@ -240,15 +241,15 @@ impl Snapshot for FjallSnapshot {
         })
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         if is_empty_range(lower, upper) {
-            return Ok(Box::new(std::iter::empty()));
+            return Ok(cursor_of(Box::new(std::iter::empty())));
         }
         let range = (long_keys::bound(lower), long_keys::bound(upper));
         let rows =
             catch_panic("reading the database", || Ok(self.snapshot.range::<&[u8], _>(self.database.rows(), range)))?;
         let bounds = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
-        Ok(Box::new(Scan { rows: Some(rows), long_rows: Vec::new(), bounds, reverse }))
+        Ok(cursor_of(Box::new(Scan { rows: Some(rows), long_rows: Vec::new(), bounds, reverse })))
     }
 }
 

@@ -10,7 +10,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::cursor::{BoxedCursor, cursor_of};
+use super::engine::{Engine, Snapshot, StoreError, is_empty_range};
 
 /// Rows in memory, lost when the last handle is dropped.
 #[derive(Default)]
@@ -54,11 +55,11 @@ impl Snapshot for MemorySnapshot {
         Ok(self.rows.get(key).cloned())
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         if is_empty_range(lower, upper) {
-            return Ok(Box::new(std::iter::empty()));
+            return Ok(cursor_of(Box::new(std::iter::empty())));
         }
         let rows = self.rows.range::<_, [u8]>((lower, upper)).map(|(key, value)| Ok((key.clone(), value.clone())));
-        Ok(if reverse { Box::new(rows.rev()) } else { Box::new(rows) })
+        Ok(cursor_of(if reverse { Box::new(rows.rev()) } else { Box::new(rows) }))
     }
 }

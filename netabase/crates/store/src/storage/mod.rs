@@ -86,9 +86,10 @@ pub use self::change::{Change, ChangePosition};
 pub use self::changes::{Changes, HISTORY_STEP_BYTES, Surroundings, history, history_start};
 pub use self::compact::own_file::open_own_file;
 pub use self::compact::{CompactingEngine, CompactionFiles, CurrentEngine, Limits as CompactLimits};
+pub use self::cursor::{BoxedCursor, cursor_of};
 pub use self::disk_full::{DiskFullPolicy, OverflowFile};
 pub use self::draft::{Draft, ROW_OVERHEAD_BYTES, Unflushed, WriteSet};
-pub use self::engine::{Engine, Rows as EngineRows, Snapshot, StoreError, Urgency, Usage};
+pub use self::engine::{Engine, Snapshot, StoreError, Urgency, Usage};
 pub use self::file_lock::{FileLock, retry_while_locked};
 #[cfg(feature = "fjall")]
 pub use self::fjall::FjallEngine;

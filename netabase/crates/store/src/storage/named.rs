@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::catch_panic::catch_panic;
-use super::cursor::{BoxedCursor, IsSkipped, RowCursor, rows_of};
-use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError};
+use super::cursor::{BoxedCursor, IsSkipped, RowCursor};
+use super::engine::{Engine, NewRow, Snapshot, StoreError};
 use crate::error::{Error, ErrorInternal as _, repair_advice};
 
 /// A file of records, and what to do if it is damaged.
@@ -119,16 +119,7 @@ impl Snapshot for NamedSnapshot {
         self.snapshot.get(key).map_err(|error| self.file.explain(error))
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        self.cursor(lower, upper, reverse).map(rows_of)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         let cursor = self.snapshot.cursor(lower, upper, reverse).map_err(|error| self.file.explain(error))?;
         Ok(Box::new(NamedCursor { cursor, file: &self.file }))
     }

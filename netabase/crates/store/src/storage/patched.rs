@@ -21,8 +21,8 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::cursor::{BoxedCursor, RowCursor, rows_of};
-use super::engine::{Engine, NewRow, Rows, Snapshot, StoreError, Urgency};
+use super::cursor::{BoxedCursor, RowCursor};
+use super::engine::{Engine, NewRow, Snapshot, StoreError, Urgency};
 use super::layout;
 use super::patch::{Base, Patch};
 use crate::schema::codec;
@@ -270,16 +270,7 @@ impl Snapshot for PatchedSnapshot {
         self.0.get(key)?.map(|row| self.restore(row)).transpose()
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        self.cursor(lower, upper, reverse).map(rows_of)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         let end: &[u8] = &[SPACE_REFERENCE];
         let is_below = matches!(upper, Bound::Included(key) | Bound::Excluded(key) if key < end);
         let stored = self.0.cursor(lower, if is_below { upper } else { Bound::Excluded(end) }, reverse)?;

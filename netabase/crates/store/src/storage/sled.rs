@@ -30,8 +30,9 @@ use bytes::Bytes;
 use self::directory::SledDirectory;
 use self::revision::{Before, Revision, comes_before};
 use super::catch_panic::catch_panic;
+use super::cursor::{BoxedCursor, cursor_of};
 use super::disk_full::DiskFullPolicy;
-use super::engine::{Engine, Rows, Snapshot, StoreError, is_empty_range};
+use super::engine::{Engine, Snapshot, StoreError, is_empty_range};
 use super::select::as_slice;
 use super::{Store, Sum};
 use crate::sync::lock;
@@ -130,13 +131,13 @@ impl Snapshot for SledSnapshot {
         Ok(self.revision.get(key).cloned().unwrap_or(row))
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         if is_empty_range(lower, upper) {
-            return Ok(Box::new(std::iter::empty()));
+            return Ok(cursor_of(Box::new(std::iter::empty())));
         }
         let tree = catch_panic("reading the database", || Ok(self.directory.tree().range::<&[u8], _>((lower, upper))))?;
         let (lower, upper) = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
-        Ok(Box::new(Scan { revision: &self.revision, tree: Some(tree), read: None, lower, upper, reverse }))
+        Ok(cursor_of(Box::new(Scan { revision: &self.revision, tree: Some(tree), read: None, lower, upper, reverse })))
     }
 }
 

@@ -259,12 +259,7 @@ impl MergedSnapshot {
 }
 
 impl Snapshot for MergedSnapshot {
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         if self.has_spilled(lower, upper) {
             self.scan(lower, upper, reverse).map(cursor_of)
         } else {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::*;
 use crate::command::{Applied, Refusal, Write};
 use crate::machine::fixture::{self, Person, catalog, entry, founders, put_note};
-use crate::storage::{Engine, MemoryEngine, Rows, Snapshot, layout};
+use crate::storage::{BoxedCursor, Engine, MemoryEngine, Rows, Snapshot, layout};
 
 fn open(engine: Arc<dyn Engine>) -> Machine {
     Machine::open(Store::open(engine).expect("the store opens"), catalog(), founders()).expect("the machine opens")
@@ -214,13 +214,8 @@ impl Snapshot for FailingSnapshot {
             false => self.rows.get(key),
         }
     }
-    fn scan<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<crate::storage::EngineRows<'a>, StoreError> {
-        self.rows.scan(lower, upper, reverse)
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
+        self.rows.cursor(lower, upper, reverse)
     }
 }
 

@@ -10,8 +10,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 
-use crate::storage::cursor::{BoxedCursor, RowCursor, rows_of};
-use crate::storage::engine::{NewRow, Rows, Snapshot, StoreError, is_empty_range};
+use crate::storage::cursor::{BoxedCursor, RowCursor};
+use crate::storage::engine::{NewRow, Snapshot, StoreError, is_empty_range};
 
 /// The values of one key, oldest first, each with the number of its write. `None` is a removed row.
 type Versions = Vec<(u64, Option<Bytes>)>;
@@ -76,16 +76,7 @@ impl Snapshot for RecentSnapshot {
         self.recent.get(key).map_or_else(|| self.base.get(key), |(_, value)| Ok(value))
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        self.cursor(lower, upper, reverse).map(rows_of)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         let base = self.base.cursor(lower, upper, reverse)?;
         let Some(first) = self.recent.first(lower, upper, reverse) else { return Ok(base) };
         let end = if reverse { lower } else { upper }.map(<[u8]>::to_vec);

@@ -9,8 +9,8 @@ use super::recent_blocks::RecentBlocks;
 use super::tables::{BLOCKS, PLAIN_ROWS};
 use super::{Slice, UncheckedDatabase, block_cursor, from_redb};
 use crate::storage::catch_panic::catch_page_panic;
-use crate::storage::cursor::{BoxedCursor, IsSkipped, RowCursor, rows_of};
-use crate::storage::engine::{Rows, Snapshot, StoreError, is_empty_range};
+use crate::storage::cursor::{BoxedCursor, IsSkipped, RowCursor};
+use crate::storage::engine::{Snapshot, StoreError, is_empty_range};
 
 pub(super) struct RedbSnapshot {
     /// It keeps its transaction open, so all readers of a snapshot share one. Beginning a transaction takes a lock and costs as much
@@ -45,16 +45,7 @@ impl Snapshot for RedbSnapshot {
         })
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        self.cursor(lower, upper, reverse).map(rows_of)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         if !self.is_plain && !is_empty_range(lower, upper) {
             return block_cursor::open(&self.table, lower, upper, reverse);
         }

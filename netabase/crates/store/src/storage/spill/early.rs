@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::SpillingEngine;
 use crate::storage::cursor::BoxedCursor;
-use crate::storage::engine::{Rows, Snapshot, StoreError, is_empty_range};
+use crate::storage::engine::{Snapshot, StoreError, is_empty_range};
 use crate::storage::layout;
 
 /// A read of the change table or its floor first opens the file, or waits for the thread that does.
@@ -51,16 +51,7 @@ impl Snapshot for EarlySnapshot {
         if key.first() == Some(&layout::SPACE_CHANGE) { self.complete()?.get(key) } else { self.rows.get(key) }
     }
 
-    fn scan<'a>(&'a self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<Rows<'a>, StoreError> {
-        self.source_of(lower, upper)?.scan(lower, upper, reverse)
-    }
-
-    fn cursor<'a>(
-        &'a self,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
-        reverse: bool,
-    ) -> Result<BoxedCursor<'a>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         self.source_of(lower, upper)?.cursor(lower, upper, reverse)
     }
 

@@ -17,7 +17,7 @@ use crate::eventual::layout;
 use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::{Author, Basis};
 use crate::schema::{Catalog, Key, Record, RecordId, Set};
-use crate::storage::{Engine, EngineRows, MemoryEngine, Snapshot, Store, StoreError, WriteSet};
+use crate::storage::{BoxedCursor, Engine, MemoryEngine, Snapshot, Store, StoreError, WriteSet, cursor_of};
 use crate::testing::Random;
 use crate::{Counter, NetabaseSchema, Text};
 
@@ -56,9 +56,9 @@ impl Snapshot for CountingSnapshot {
         self.0.get(key)
     }
 
-    fn scan(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<EngineRows<'_>, StoreError> {
+    fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, reverse: bool) -> Result<BoxedCursor<'_>, StoreError> {
         let rows = self.0.scan(lower, upper, reverse)?;
-        Ok(Box::new(rows.inspect(|_| _ = self.1.fetch_add(1, Ordering::Relaxed))))
+        Ok(cursor_of(Box::new(rows.inspect(|_| _ = self.1.fetch_add(1, Ordering::Relaxed)))))
     }
 }
 
