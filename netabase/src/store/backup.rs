@@ -95,8 +95,8 @@ fn write_for(recipients: &Recipients, view: &View, file: RandomAccessFile, path:
 
 fn copy_rows(view: &View, file: RandomAccessFile, encryption: &Encryption, path: &Path) -> Result<()> {
     let unwritten = |error| failed(path, io::Error::other(error));
-    let engine =
-        RedbEngine::open_cached(SharedFile(file), SMALL_CACHE_BYTES, view.memory(), encryption).map_err(unwritten)?;
+    let engine = RedbEngine::open_cached(SharedFile::new(file), SMALL_CACHE_BYTES, view.memory(), encryption)
+        .map_err(unwritten)?;
 
     let mut part = Vec::new();
     let mut part_bytes = 0;

@@ -39,7 +39,7 @@ impl Writer {
 fn copy_of(database: &Database) -> Result<Vec<u8>, redb::Error> {
     let file = Arc::new(InMemoryBackend::new());
     let mut copy =
-        Database::builder().set_cache_size(SMALL_CACHE_BYTES).create_with_backend(SharedFile(file.clone()))?;
+        Database::builder().set_cache_size(SMALL_CACHE_BYTES).create_with_backend(SharedFile::new(file.clone()))?;
     let (from, to) = (database.begin_read()?, copy.begin_write()?);
     copy_table(&from, &to, META)?;
     copy_table(&from, &to, BALLOTS)?;

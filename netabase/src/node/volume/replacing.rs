@@ -35,7 +35,7 @@ impl NewLogFile {
     fn open_and_rename(self, bytes: &[u8]) -> Result<(Database, DirectoryEntry), StoreError> {
         let file: RandomAccessFile = Arc::new(file_backend(self.replacement.file().try_clone()?)?);
         archive::write(&*Contents::open(Arc::clone(&file), &self.encryption)?.file, 0, bytes)?;
-        let database = open_database(SharedFile(file), &self.encryption)?;
+        let database = open_database(SharedFile::new(file), &self.encryption)?;
         self.replacement.file().sync_all()?;
 
         let installed = self.watched.replace(LOG, || self.replacement.install(), |installed| installed.id)?;

@@ -164,7 +164,8 @@ fn write_copy(file: &OwnFile, conversion: &Conversion, close_log: CloseLog) -> R
     };
     match file.name.as_str() {
         LOG => {
-            let database = open().and_then(|copy| open_database(SharedFile(copy), conversion.to())).map_err(failed)?;
+            let database =
+                open().and_then(|copy| open_database(SharedFile::new(copy), conversion.to())).map_err(failed)?;
             close_log(&database, journal(JOURNAL).map_err(failed)?)?;
         }
         EVENTUAL => {
@@ -190,7 +191,7 @@ fn copy_small_file(file: &OwnFile, copy: &Path, conversion: &Conversion) -> Resu
 
 fn close_eventual(copy: RandomAccessFile, journal: &JournalFile, encryption: &Encryption) -> Result<(), StoreError> {
     prefer_newest_commit(Arc::clone(&copy), encryption)?;
-    let engine = RedbEngine::open_cached(SharedFile(copy), SMALL_CACHE_BYTES, &Memory::default(), encryption)?;
+    let engine = RedbEngine::open_cached(SharedFile::new(copy), SMALL_CACHE_BYTES, &Memory::default(), encryption)?;
     JournaledEngine::salvage(&engine, journal)?.map_or(Ok(()), |damage| Err(StoreError::Damaged(damage)))
 }
 

@@ -8,12 +8,10 @@ use redb::StorageBackend;
 use redb::backends::FileBackend;
 
 use super::archive::CHUNK_BYTES;
-use super::{StoreError, file_backend};
+use super::{StoreError, file_backend, free_bytes_in};
 use crate::error::{Error, ErrorInternal as _, Result};
 use crate::system::access::{make_private, private_file};
 use crate::system::lock::try_lock;
-#[cfg(any(feature = "native", target_os = "linux"))]
-use crate::system::space::free_bytes;
 use crate::system::{sync_entry, sync_if_supported};
 
 /// A node may use the same disk. So a backup leaves this much of it free, or this part of the free space if that is less.
@@ -72,11 +70,6 @@ impl Drop for PartialBackup {
     }
 }
 
-#[cfg(not(any(feature = "native", target_os = "linux")))]
-fn free_bytes(_: &Path) -> Option<u64> {
-    None
-}
-
 fn check_absent(path: &Path) -> Result<()> {
     match fs::symlink_metadata(path) {
         Ok(_) => Err(refused(path, "it already exists, and a backup never overwrites anything: choose another file")),
@@ -111,7 +104,7 @@ pub struct BackupFile {
 impl BackupFile {
     fn new(file: File, path: &Path) -> Result<Self, StoreError> {
         let folder = path.with_file_name(".");
-        let kept_bytes = KEPT_BYTES_MAX.min(free_bytes(&folder).unwrap_or(0) / KEPT_PARTS);
+        let kept_bytes = KEPT_BYTES_MAX.min(free_bytes_in(&folder).unwrap_or(0) / KEPT_PARTS);
         Ok(BackupFile { contents: file_backend(file.try_clone()?)?, file, folder, kept_bytes })
     }
 }
@@ -135,7 +128,7 @@ impl StorageBackend for BackupFile {
 
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         // Only for whole chunks: on a network share, each check takes a round trip.
-        if bytes.len() >= CHUNK_BYTES && free_bytes(&self.folder).is_some_and(|free| free < self.kept_bytes) {
+        if bytes.len() >= CHUNK_BYTES && free_bytes_in(&self.folder).is_some_and(|free| free < self.kept_bytes) {
             return Err(ErrorKind::StorageFull.into());
         }
         self.contents.write(at, bytes)

@@ -57,7 +57,7 @@ pub async fn open(name: &str, memory: &Memory, encryption: &Encryption) -> Resul
         file.set_len(0).map_err(failed)?;
     }
     let engine =
-        RedbEngine::open_cached(SharedFile(Arc::clone(&file)), memory.budget().cache_bytes(), memory, encryption);
+        RedbEngine::open_cached(SharedFile::new(Arc::clone(&file)), memory.budget().cache_bytes(), memory, encryption);
     let engine = engine.map_err(unusable_file)?;
     if is_unfinished || is_marked {
         remove(&marker).await?;

@@ -20,7 +20,6 @@ use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, Durability, ReadableDatabase, StorageBackend, StorageError};
 
 use self::block::Packer;
-use self::metered_file::MeteredFile;
 pub use self::newest_commit::prefer_newest_commit;
 pub use self::shared_file::SharedFile;
 use self::snapshot::RedbSnapshot;
@@ -31,6 +30,7 @@ use super::disk_full::OverflowFile;
 use super::engine::{Engine, NewRow, Snapshot, StoreError, Usage};
 use super::file_lock::{lock_file, lock_until_closed};
 use super::read_only::ReadOnlyFile;
+use super::scratch::UnsyncedFile;
 use super::sealed::{Contents, change_key, read_start};
 use crate::memory::{LOG_CACHE_BYTES, Memory, SMALL_CACHE_BYTES};
 use crate::sealing::{Encryption, Head};
@@ -114,7 +114,7 @@ fn open_contents(
         Head::read(&start, encryption)?;
     }
 
-    let database = open(SharedFile(Arc::clone(&contents.file))).map_err(|error| match from_database(error) {
+    let database = open(SharedFile::new(Arc::clone(&contents.file))).map_err(|error| match from_database(error) {
         StoreError::Foreign(what) if encryption.is_on() => StoreError::Damaged(what),
         other => other,
     })?;
@@ -165,11 +165,7 @@ impl RedbEngine {
     ) -> Result<Self, StoreError> {
         catch_page_panic(|| {
             let database = open_contents(&file, encryption, changed_part, |contents| {
-                Builder::new().set_cache_size(cache_bytes).create_with_backend(MeteredFile::new(
-                    contents,
-                    cache_bytes,
-                    memory,
-                ))
+                Builder::new().set_cache_size(cache_bytes).create_with_backend(contents.metered(cache_bytes, memory))
             })?;
             let usage = tables::read_usage(&database.begin_read().map_err(from_redb)?)?;
             if usage.is_none() {
@@ -278,37 +274,11 @@ fn create_file(path: &Path, encryption: &Encryption) -> Result<(), StoreError> {
         return Ok(());
     }
     file.set_len(0)?;
-    let backend = FileBackend::new(file.try_clone()?).map_err(from_database)?;
-    drop(RedbEngine::open_backend(AlreadyLocked(backend), encryption)?);
+    // On Windows, the locks of redb would conflict with the one above.
+    drop(RedbEngine::open_backend(UnsyncedFile(file_backend(file.try_clone()?)?), encryption)?);
     file.sync_all()?;
     fs::rename(&unfinished, path)?;
     Ok(sync_entry(path)?)
-}
-
-/// Hides the locks of a file from redb, because the caller holds one. On Windows, those of redb would conflict with it.
-#[derive(Debug)]
-struct AlreadyLocked(FileBackend);
-
-impl StorageBackend for AlreadyLocked {
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write(offset, data)
-    }
 }
 
 fn unfinished_path(path: &Path) -> PathBuf {
@@ -359,7 +329,6 @@ mod block_writer;
 mod damage;
 #[cfg(all(test, unix))]
 mod growth;
-mod metered_file;
 mod newest_commit;
 mod recent_blocks;
 mod shared_file;

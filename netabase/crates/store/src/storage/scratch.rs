@@ -168,13 +168,18 @@ impl ScratchFolder {
     }
 
     pub(super) fn create_engine(&self, cache_bytes: usize, memory: &Memory) -> Result<Arc<dyn Engine>, StoreError> {
-        Ok(Arc::new(RedbEngine::open_cached(SharedFile(self.create_file()?), cache_bytes, memory, &self.encryption)?))
+        Ok(Arc::new(RedbEngine::open_cached(
+            SharedFile::new(self.create_file()?),
+            cache_bytes,
+            memory,
+            &self.encryption,
+        )?))
     }
 }
 
-/// A sync of this file would only delay those of the log.
+/// A file without locks and syncs, for contents that no start reads after a crash. Its syncs would only delay those of the log.
 #[derive(Debug)]
-struct UnsyncedFile(FileBackend);
+pub(super) struct UnsyncedFile(pub(super) FileBackend);
 
 impl StorageBackend for UnsyncedFile {
     fn len(&self) -> io::Result<u64> {

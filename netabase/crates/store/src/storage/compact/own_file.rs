@@ -9,7 +9,7 @@ use super::{CompactingEngine, CompactionFiles, Limits};
 use crate::memory::{Memory, SMALL_CACHE_BYTES};
 use crate::sealing::Encryption;
 use crate::storage::redb::{exclusive_backend, open_or_make};
-use crate::storage::{Engine, RedbEngine, StoreError};
+use crate::storage::{Engine, RedbEngine, StoreError, free_bytes_in};
 use crate::sync::lock;
 use crate::system::file_id;
 use crate::system::replace::{FileInUse, Manager, OldFile, Target, recover};
@@ -65,12 +65,8 @@ impl CompactionFiles for OwnFile {
     }
 
     /// If the free space is unknown, a full disk ends the copy.
-    fn has_free_bytes(&self, _bytes: u64) -> bool {
-        #[cfg(any(feature = "native", target_os = "linux"))]
-        if let Some(free) = crate::system::space::free_bytes(&self.path) {
-            return free >= _bytes;
-        }
-        true
+    fn has_free_bytes(&self, bytes: u64) -> bool {
+        free_bytes_in(&self.path).is_none_or(|free| free >= bytes)
     }
 
     fn create_copy(&self) -> Result<Arc<dyn Engine>, StoreError> {

@@ -20,7 +20,7 @@ pub struct UncheckedDatabase(Option<Database>);
 impl UncheckedDatabase {
     pub fn open(file: Arc<dyn StorageBackend>, encryption: &Encryption) -> Result<Self, StoreError> {
         // After an error at a damaged page, redb would read no other one. So such a page reads as zeros.
-        let file = SharedFile(Contents::open_intact(Arc::new(ReadOnlyFile::new(file)?), encryption)?.file);
+        let file = SharedFile::new(Contents::open_intact(Arc::new(ReadOnlyFile::new(file)?), encryption)?.file);
         let open = || Builder::new().set_cache_size(SMALL_CACHE_BYTES).create_with_backend(file).map_err(from_database);
         Ok(UncheckedDatabase(Some(catch_page_panic(open)?)))
     }
