@@ -3,7 +3,7 @@
 //! ```text
 //! own write ───────────────────── Push ──▶ peer: stores it if it is the next one of its writer; otherwise it fetches
 //! regularly ────────────────── Compare ─▶ peer: does it have the same writes?
-//! if not, and after a gap ─────── Fetch ─▶ peer ─▶ Page ─ Continue ─▶ Page … the last one has the peer's vector
+//! if not, and after a gap ─────── Fetch ─▶ peer ─▶ FirstPage, with the peer's vector ─ Continue ─▶ Page …
 //!                                             └──▶ Behind: the peer lacks old removals, and fetches from this node first
 //! ```
 //! Invariants:
@@ -247,15 +247,13 @@ impl ExchangeParts {
                 Request::Fetch { id, above, dropped, checkpoints } => {
                     let vectors = FetchVectors { above, dropped };
                     let fetch = Fetch { peer: from, id, vectors, checkpoints };
-                    self.start_session(&mut sessions, &fetch, reply, behind, |answer| answer);
+                    self.start_session(&mut sessions, &fetch, reply, behind);
                 }
                 Request::FetchSketched { id, vectors, checkpoints } => {
                     match vectors.read(&self.records.durable_view()) {
                         Ok(Some(vectors)) => {
                             let fetch = Fetch { peer: from, id, vectors, checkpoints };
-                            self.start_session(&mut sessions, &fetch, reply, behind, |answer| {
-                                fetch.vectors.shorten(answer)
-                            });
+                            self.start_session(&mut sessions, &fetch, reply, behind);
                         }
                         Ok(None) => send(reply, &Answer::SketchTooSmall),
                         Err(error) => self.refuse_unreadable(reply, &error),
@@ -264,8 +262,8 @@ impl ExchangeParts {
                 // After a delayed `Fetch`, the session has another view, and the rest of its pages would not suffice.
                 Request::Continue { id, from: position } => match sessions.get_mut(&from) {
                     // The session also stays after the last page, in case the answer is lost.
-                    Some(session) if session.id == id => match session.next_page(position) {
-                        Ok(answer) => send(reply, &answer),
+                    Some(session) if session.id == id => match session.page(position) {
+                        Ok(page) => send(reply, &Answer::Page(page)),
                         Err(error) => self.refuse_unreadable(reply, &error),
                     },
                     _ => send(reply, &Answer::Expired),
@@ -316,9 +314,9 @@ impl ExchangeParts {
         fetch: &Fetch,
         reply: Reply,
         behind: &mpsc::Sender<PeerId>,
-        shorten: impl FnOnce(Answer) -> Answer,
     ) {
-        let Fetch { peer, id, vectors: FetchVectors { ref above, ref dropped }, ref checkpoints } = *fetch;
+        let Fetch { peer, id, ref vectors, ref checkpoints } = *fetch;
+        let FetchVectors { above, dropped } = vectors;
         sessions.remove(&peer);
 
         let start = || {
@@ -330,11 +328,11 @@ impl ExchangeParts {
             if start.is_none() || self.peers.is_client(peer) && !own_vector.covers_all(above) {
                 let _ = behind.try_send(peer);
             }
-            start.map_or(Ok((Answer::Behind, None)), |start| Session::start(id, view, start, above, checkpoints))
+            start.map_or(Ok((Answer::Behind, None)), |start| Session::start(id, view, start, vectors, checkpoints))
         };
         match start() {
             Ok((answer, session)) => {
-                send(reply, &shorten(answer));
+                send(reply, &answer);
                 sessions.extend(session.map(|session| (peer, session)));
             }
             Err(error) => self.refuse_unreadable(reply, &error),

@@ -12,7 +12,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::local_copy::{load_dropped, load_vector};
-use super::message::{Answer, Page, Then};
 use super::row::{Vector, VectorHash, WriterId};
 use super::sketch::{Entry, Sketch};
 use crate::batch_size::batch_size;
@@ -31,8 +30,8 @@ const WRITERS_PER_CELL: usize = 2;
 const ABOVE: u64 = 0;
 const DROPPED: u64 = 1;
 
-/// The vectors in the request for a fetch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The vectors in the request for a fetch, or the changes to them in its answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FetchVectors {
     pub(super) above: Vector,
     pub(super) dropped: Vector,
@@ -43,13 +42,6 @@ pub(super) struct FetchVectors {
 pub(super) struct SketchedVectors {
     sketch: Sketch,
     hash: VectorHash,
-}
-
-/// The writers with other sequences. Those that a vector lacks have 0.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VectorChanges {
-    above: Vec<(WriterId, u64)>,
-    dropped: Vec<(WriterId, u64)>,
 }
 
 impl FetchVectors {
@@ -63,47 +55,18 @@ impl FetchVectors {
         })
     }
 
-    /// Shortens the first answer to a request with these vectors.
-    pub(super) fn shorten(&self, answer: Answer) -> Answer {
-        let (mut page, above, has_rest) = match answer {
-            Answer::Page(Page { start, rows, known_ranges, then: Then::Adopt(vector) }) => {
-                (Page { start, rows, known_ranges, then: Then::default() }, vector, false)
-            }
-            Answer::FirstPage { page, vector, has_rest } => (page, vector, has_rest),
-            other => return other,
-        };
-
-        let dropped = page.start.as_mut().map(|start| std::mem::take(&mut start.dropped.writes)).unwrap_or_default();
-        Answer::ShortPage { page, changes: self.changes_to(&FetchVectors { above, dropped }), has_rest }
-    }
-
-    /// Gives a shortened answer its vectors back.
-    pub(super) fn restore(&self, answer: Answer) -> Answer {
-        let Answer::ShortPage { mut page, changes, has_rest } = answer else { return answer };
-        let FetchVectors { above, dropped } = self.clone().with(&changes);
-        if let Some(start) = &mut page.start {
-            start.dropped.writes = dropped;
-        }
-        match page.then {
-            Then::Adopt(_) => Answer::Page(Page { then: Then::Adopt(above), ..page }),
-            Then::Continue(_) => Answer::FirstPage { page, vector: above, has_rest },
-        }
-    }
-
     fn entries(&self) -> impl Iterator<Item = Entry> {
         let above = self.above.iter().map(|(writer, sequence)| [ABOVE, writer.0, sequence]);
         above.chain(self.dropped.iter().map(|(writer, sequence)| [DROPPED, writer.0, sequence]))
     }
 
-    fn changes_to(&self, other: &FetchVectors) -> VectorChanges {
-        let changes = |from: &Vector, to: &Vector| from.changes_to(to).iter().collect();
-        VectorChanges { above: changes(&self.above, &other.above), dropped: changes(&self.dropped, &other.dropped) }
+    /// Returns the writers with other sequences. Those that `other` lacks have 0.
+    pub(super) fn changes_to(&self, other: &FetchVectors) -> FetchVectors {
+        FetchVectors { above: self.above.changes_to(&other.above), dropped: self.dropped.changes_to(&other.dropped) }
     }
 
-    fn with(mut self, changes: &VectorChanges) -> FetchVectors {
-        changes.above.iter().for_each(|(writer, sequence)| self.above.set(*writer, *sequence));
-        changes.dropped.iter().for_each(|(writer, sequence)| self.dropped.set(*writer, *sequence));
-        self
+    pub(super) fn with_changes(&self, FetchVectors { above, dropped }: &FetchVectors) -> FetchVectors {
+        FetchVectors { above: self.above.with_changes(above), dropped: self.dropped.with_changes(dropped) }
     }
 
     fn vector_of(&mut self, kind: u64) -> &mut Vector {
@@ -156,8 +119,8 @@ mod tests {
     fn changes_name_only_the_writers_that_differ_in_either_direction() {
         let [from, to] = similar_vectors();
         let changes = from.changes_to(&to);
-        assert_eq!((changes.above.len(), changes.dropped.len()), (4, 2));
-        assert_eq!(from.with(&changes), to);
+        assert_eq!((changes.above.iter().count(), changes.dropped.iter().count()), (4, 2));
+        assert_eq!(from.with_changes(&changes), to);
     }
 
     #[test]

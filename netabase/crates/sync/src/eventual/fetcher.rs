@@ -15,7 +15,7 @@ use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::fetch_error::FetchError;
 use super::fetch_vectors::FetchVectors;
 use super::local_copy::load_vector;
-use super::message::{Answer, Checkpoint, Page, Request, Then};
+use super::message::{Answer, Checkpoint, Page, Request, Then, WritePosition};
 use super::progress::SyncProgress;
 use super::row::{Vector, WriterId};
 use crate::collections::HashMap;
@@ -51,6 +51,14 @@ pub(super) enum Fetched {
     All,
     /// The peer has more pages.
     Part,
+}
+
+/// The first page of a fetch, and the vector of the view from which all its pages come.
+pub(super) struct FirstPage {
+    pub(super) page: Page,
+    pub(super) vector: Vector,
+    /// Whether the view has rows that the vector does not cover.
+    has_rest: bool,
 }
 
 impl ExchangeParts {
@@ -208,41 +216,27 @@ impl ExchangeParts {
         let id = u64::from_be_bytes(entropy::bytes());
         let mut stored = Checkpoints::load(&self.records.view(), &vectors.above)?;
         let checkpoints = stored.for_peer(peer);
-        let first = self.request_first_page(peer, id, &vectors, &checkpoints).await?;
+        let FirstPage { mut page, vector, has_rest } =
+            self.request_first_page(peer, id, &vectors, &checkpoints).await?;
         let above = vectors.above;
         let mut position = (WriterId(0), 0);
-        // Only a fetch with several pages has a checkpoint.
-        let (mut answer, mut reached, mut arrived) = match first {
-            Answer::FirstPage { page, vector, has_rest } => {
-                let arrived = skipped(&above, &checkpoints, &vector);
-                (Answer::Page(page), Some(Reached::new(peer, vector, has_rest, position)), arrived)
-            }
-            answer => (answer, None, Vector::default()),
-        };
+        let mut arrived = skipped(&above, &checkpoints, &vector);
+        let mut reached = Reached::new(peer, vector, has_rest, position);
         let (mut has_rows, mut is_new, mut refused) = (false, false, None);
         let (mut turn_began, mut flushed_at) = (None, Instant::now());
         let resumes_at = checkpoints.iter().map(|checkpoint| checkpoint.next).max();
         loop {
-            let page = match answer {
-                Answer::Page(page) => page,
-                Answer::LastPage(page) => {
-                    let vector = reached.as_ref().ok_or(FetchError::Invalid)?.checkpoint.vector.clone();
-                    Page { then: Then::Adopt(vector), ..page }
-                }
-                Answer::Expired => return Err(FetchError::Expired),
-                Answer::Behind => return Err(FetchError::Behind),
-                _ => return Err(FetchError::Invalid),
-            };
             has_rows |= !page.rows.is_empty();
             let bytes = page.rows.iter().map(|row| row.bytes() as u64).sum();
             let is_empty = page.rows.is_empty() && page.known_ranges.is_empty();
             let forms = self.ask_for_forms(peer, &page.rows).await?;
-            position = match &page.then {
+            position = match page.then {
                 // Otherwise a peer could occupy the only fetch of this node forever.
-                Then::Continue(from) if *from <= position || is_empty => return Err(FetchError::Invalid),
-                Then::Continue(from) => *from,
-                Then::Adopt(vector) => {
-                    let vector = vector.clone();
+                Then::Continue(from) if from <= position || is_empty => return Err(FetchError::Invalid),
+                Then::Continue(from) => from,
+                Then::Adopt(_) => {
+                    let vector = reached.checkpoint.vector;
+                    page.then = Then::Adopt(vector.clone());
                     self.peers.full_copy.iter().for_each(|copy| copy.on_vector(&vector));
                     let received = self.records.receive(page, forms, None, false).await?;
                     if let Some(refused) = refused.or(received.refused) {
@@ -256,29 +250,29 @@ impl ExchangeParts {
                     return if is_known { Err(FetchError::Known) } else { Ok(Fetched::All) };
                 }
             };
-            let checkpoints = reached.as_mut().filter(|_| refused.is_none()).and_then(|reached| {
+            let checkpoints = if refused.is_none() {
                 reached.checkpoint.next = position;
-                stored.add(reached)
-            });
+                stored.add(&reached)
+            } else {
+                None
+            };
             // A turn that ended before the last one did would make no progress. And if the checkpoint counts only at this
             // peer, each other one would send the same rows again.
-            if is_new && Some(position) > resumes_at && reached.as_ref().is_some_and(|reached| !reached.has_rest) {
+            if is_new && Some(position) > resumes_at && !has_rest {
                 turn_began.get_or_insert_with(Instant::now);
             }
             let has_had_turn = turn_began.is_some_and(|began| began.elapsed() >= TURN_TIME);
             let is_over = checkpoints.is_some() && has_had_turn && others_wait();
             let can_wait = flushed_at.elapsed() < FLUSH_INTERVAL;
-            let next_page = (!is_over).then(|| self.request_page(peer, Request::Continue { id, from: position }));
+            let next_page = (!is_over).then(|| self.request_next_page(peer, id, position));
             let store = async {
                 let received = self.records.receive(page, forms, checkpoints, can_wait).await?;
                 if !can_wait {
                     flushed_at = Instant::now();
                 }
-                if let Some(Reached { checkpoint, .. }) = &reached {
-                    checkpoint.raise(&mut arrived);
-                    let progress = self.progress.on_page(peer, [&above, &arrived, &checkpoint.vector], bytes);
-                    self.report_progress(progress);
-                }
+                reached.checkpoint.raise(&mut arrived);
+                let progress = self.progress.on_page(peer, [&above, &arrived, &reached.checkpoint.vector], bytes);
+                self.report_progress(progress);
                 Ok::<_, FetchError>(received)
             };
             // The next page arrives while this one is being stored.
@@ -287,54 +281,76 @@ impl ExchangeParts {
             is_new |= received.is_new;
             refused = refused.or(received.refused);
             let Some(next_page) = next_page else { return Ok(Fetched::Part) };
-            answer = next_page?;
+            page = next_page?;
 
             // A fetch from a faster peer may have overtaken this one.
-            if self.peers.gossip.is_some()
-                && let Some(Reached { checkpoint, has_rest: false, .. }) = &reached
-                && load_vector(&self.records.view())?.covers_all(&checkpoint.vector)
-            {
-                self.report_progress(self.progress.on_last_page(&checkpoint.vector, 0));
+            let vector = &reached.checkpoint.vector;
+            if self.peers.gossip.is_some() && !has_rest && load_vector(&self.records.view())?.covers_all(vector) {
+                self.report_progress(self.progress.on_last_page(vector, 0));
                 return Ok(Fetched::All);
             }
         }
     }
 
-    /// Sends the vectors in the shortest form that the peer reads. The answer has whole ones.
+    /// Sends the vectors in the shortest form that the peer can read.
     pub(super) async fn request_first_page(
         &self,
         peer: PeerId,
         id: u64,
         vectors: &FetchVectors,
         checkpoints: &[Checkpoint],
-    ) -> Result<Answer, FetchError> {
-        for sketched in vectors.sketches() {
-            let request = Request::FetchSketched { id, vectors: sketched, checkpoints: checkpoints.to_vec() };
-            match self.request_page(peer, request).await? {
-                Answer::SketchTooSmall => {}
-                answer => return Ok(vectors.restore(answer)),
+    ) -> Result<FirstPage, FetchError> {
+        let mut sketches = vectors.sketches();
+        loop {
+            let checkpoints = checkpoints.to_vec();
+            let request = match sketches.next() {
+                Some(vectors) => Request::FetchSketched { id, vectors, checkpoints },
+                None => {
+                    Request::Fetch { id, above: vectors.above.clone(), dropped: vectors.dropped.clone(), checkpoints }
+                }
+            };
+            let is_sketched = matches!(request, Request::FetchSketched { .. });
+            match self.request(peer, &self.encode(request)?, self.silence_max(peer)).await? {
+                Answer::FirstPage { mut page, changes, has_rest } => {
+                    let FetchVectors { above, dropped } = vectors.with_changes(&changes);
+                    if let Some(start) = &mut page.start {
+                        start.dropped.writes = dropped;
+                    }
+                    return Ok(FirstPage { page, vector: above, has_rest });
+                }
+                Answer::SketchTooSmall if is_sketched => {}
+                Answer::Behind => return Err(FetchError::Behind),
+                _ => return Err(FetchError::Invalid),
             }
         }
-
-        let FetchVectors { above, dropped } = vectors.clone();
-        self.request_page(peer, Request::Fetch { id, above, dropped, checkpoints: checkpoints.to_vec() }).await
     }
 
-    /// Requests a page. If the connection is lost in the middle of a fetch, repeats the request for a while.
-    pub(super) async fn request_page(&self, peer: PeerId, request: Request) -> Result<Answer, FetchError> {
-        let is_first = !matches!(request, Request::Continue { .. });
-        // A client often vanishes, and this node fetches from one peer at a time.
-        let silence_max = if self.peers.is_client(peer) { self.round_trips.patience(peer) } else { SILENCE_MAX };
-        let (payload, began) = (self.encode(request)?, Instant::now());
+    /// Requests the page that starts at this write. If the connection is lost, repeats the request for a while.
+    pub(super) async fn request_next_page(
+        &self,
+        peer: PeerId,
+        id: u64,
+        from: WritePosition,
+    ) -> Result<Page, FetchError> {
+        let silence_max = self.silence_max(peer);
+        let (payload, began) = (self.encode(Request::Continue { id, from })?, Instant::now());
         loop {
             match self.request(peer, &payload, silence_max).await {
                 Err(FetchError::Network(RequestError::NotConnected | RequestError::ConnectionLost))
-                    if !is_first && began.elapsed() < RETRY_TIME =>
+                    if began.elapsed() < RETRY_TIME =>
                 {
                     time::sleep(RETRY_INTERVAL).await;
                 }
-                answer => return answer,
+                Ok(Answer::Page(page)) => return Ok(page),
+                Ok(Answer::Expired) => return Err(FetchError::Expired),
+                Ok(_) => return Err(FetchError::Invalid),
+                Err(error) => return Err(error),
             }
         }
+    }
+
+    /// A client often vanishes, and this node fetches from one peer at a time.
+    fn silence_max(&self, peer: PeerId) -> Duration {
+        if self.peers.is_client(peer) { self.round_trips.patience(peer) } else { SILENCE_MAX }
     }
 }

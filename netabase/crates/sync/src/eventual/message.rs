@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::fetch_vectors::{SketchedVectors, VectorChanges};
+use super::fetch_vectors::{FetchVectors, SketchedVectors};
 use super::patches::RowPatches;
 pub(super) use super::row::WritePosition;
 use super::row::{DroppedTombstones, Row, Vector, VectorHash, WriterId};
@@ -61,6 +61,7 @@ pub(super) enum Answer {
     Compared {
         are_same: bool,
     },
+    /// The answer to `Continue`.
     Page(Page),
     /// The sender lacks removals whose tombstones the requester has dropped. It fetches from the requester first.
     Behind,
@@ -69,22 +70,15 @@ pub(super) enum Answer {
     Audit(AuditAnswer),
     /// The eventually consistent record types of the sender.
     Schema(Summary),
-    /// The answer to `Fetch` if more pages follow: with the vector of the view, and whether it has rows that are not covered.
+    /// The answer to a fetch, and whether the view has rows that its vector does not cover. No page has the vectors of the
+    /// view: `changes` makes them from those of the requester.
     FirstPage {
         page: Page,
-        vector: Vector,
-        has_rest: bool,
-    },
-    /// The first page for `FetchSketched`. It has no vectors: `changes` makes them from those of the requester.
-    ShortPage {
-        page: Page,
-        changes: VectorChanges,
+        changes: FetchVectors,
         has_rest: bool,
     },
     /// The sender cannot read the sketch: send a larger one, or the whole vectors.
     SketchTooSmall,
-    /// The last of several pages, without its vector, which is that of the first one.
-    LastPage(Page),
     Forms(EarlierForms),
 }
 
@@ -141,7 +135,8 @@ impl WriteRange {
 pub(super) enum Then {
     /// Another page, which starts at this write.
     Continue(WritePosition),
-    /// Nothing. After the receiver has stored all pages, it has everything that this vector covers.
+    /// Nothing. After the receiver has stored all pages, it has everything that this vector covers. In a message, the
+    /// vector is empty, and the receiver fills it in from `Answer::FirstPage`.
     Adopt(Vector),
 }
 

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::checkpoint::skipped;
+use super::fetch_vectors::FetchVectors;
 use super::local_copy::{load_vector_and_rest, page};
 use super::message::{Answer, Checkpoint, Page, SessionStart, Then, WritePosition};
 use super::row::{Row, Vector, WriterId};
@@ -59,33 +60,28 @@ impl Session {
     pub(super) fn start(
         id: u64,
         view: View,
-        start: SessionStart,
-        above: &Vector,
+        mut start: SessionStart,
+        theirs: &FetchVectors,
         checkpoints: &[Checkpoint],
     ) -> Result<(Answer, Option<Session>)> {
         let (vector, has_rest) = load_vector_and_rest(&view)?;
-        let (skipped, is_complete) = (skipped(above, checkpoints, &vector), start.is_complete);
-        let mut session = Session { id, view, skipped, is_complete, pace: Pace::new() };
+        let skipped = skipped(&theirs.above, checkpoints, &vector);
+        let mut session = Session { id, view, skipped, is_complete: start.is_complete, pace: Pace::new() };
+
+        let own = FetchVectors { above: vector, dropped: std::mem::take(&mut start.dropped.writes) };
         let page = Page { start: Some(start), ..session.page((WriterId(0), 0))? };
-        Ok(match page.then {
-            Then::Adopt(_) => (Answer::Page(page), None),
-            Then::Continue(_) => (Answer::FirstPage { page, vector, has_rest }, Some(session)),
-        })
+        let session = matches!(page.then, Then::Continue(_)).then_some(session);
+        Ok((Answer::FirstPage { page, changes: theirs.changes_to(&own), has_rest }, session))
     }
 
-    /// Returns the answer to a request for the page that starts at this write.
-    pub(super) fn next_page(&mut self, from: WritePosition) -> Result<Answer> {
-        let page = self.page(from)?;
-        Ok(match page.then {
-            Then::Adopt(_) => Answer::LastPage(Page { then: Then::default(), ..page }),
-            Then::Continue(_) => Answer::Page(page),
-        })
-    }
-
-    fn page(&mut self, from: WritePosition) -> Result<Page> {
+    /// Returns the page that starts at this write, without the vector of the view.
+    pub(super) fn page(&mut self, from: WritePosition) -> Result<Page> {
         let bytes_max = self.pace.next_bytes();
-        let page = page(&self.view, &self.skipped, self.is_complete, from, bytes_max)?;
+        let mut page = page(&self.view, &self.skipped, self.is_complete, from, bytes_max)?;
         self.pace.on_page(page.rows.iter().map(Row::bytes).sum::<usize>().max(bytes_max));
+        if let Then::Adopt(vector) = &mut page.then {
+            *vector = Vector::default();
+        }
         Ok(page)
     }
 }

@@ -1,6 +1,6 @@
 //! Tells resting peers about new writes, also about those that this node has received.
 //!
-//! An announcement is an ordinary comparison, so each release answers it. Its receiver fetches if the vectors differ.
+//! An announcement is an ordinary comparison. Its receiver fetches if the vectors differ.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

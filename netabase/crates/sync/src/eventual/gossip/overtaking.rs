@@ -8,8 +8,9 @@ use crate::entropy;
 use crate::eventual::exchange::ExchangeParts;
 use crate::eventual::fetch_error::FetchError;
 use crate::eventual::fetch_vectors::FetchVectors;
+use crate::eventual::fetcher::FirstPage;
 use crate::eventual::local_copy::{load_dropped, load_vector};
-use crate::eventual::message::{Answer, Request, Then};
+use crate::eventual::message::Then;
 use crate::eventual::row::{Row, Vector};
 use crate::tasks::time::{self, Instant};
 
@@ -62,12 +63,7 @@ impl ExchangeParts {
             FetchVectors { above: load_vector(&view)?, dropped: load_dropped(&view)?.writes }
         };
 
-        let (mut page, mut vector) = match self.request_first_page(peer, id, &vectors, &[]).await? {
-            Answer::Page(page) => (page, Vector::default()),
-            Answer::FirstPage { page, vector, .. } => (page, vector),
-            Answer::Behind => return Err(FetchError::Behind),
-            _ => return Err(FetchError::Invalid),
-        };
+        let FirstPage { mut page, vector, .. } = self.request_first_page(peer, id, &vectors, &[]).await?;
         if page.start.as_ref().is_none_or(|start| start.is_complete) {
             return Ok(None);
         }
@@ -75,23 +71,12 @@ impl ExchangeParts {
         let mut rows = Vec::new();
         loop {
             rows.append(&mut page.rows);
-            let from = match page.then {
-                Then::Adopt(last) => {
-                    // A `LastPage` leaves out the vector of the first one.
-                    vector.raise_all(&last);
-                    return Ok(Some(Difference { rows, vector }));
-                }
-                Then::Continue(from) => from,
-            };
+            let Then::Continue(from) = page.then else { return Ok(Some(Difference { rows, vector })) };
             if began.elapsed() > TIME_MAX || rows.iter().map(Row::bytes).sum::<usize>() > BYTES_MAX {
                 return Ok(None);
             }
 
-            page = match self.request_page(peer, Request::Continue { id, from }).await? {
-                Answer::Page(page) | Answer::LastPage(page) => page,
-                Answer::Expired => return Err(FetchError::Expired),
-                _ => return Err(FetchError::Invalid),
-            };
+            page = self.request_next_page(peer, id, from).await?;
         }
     }
 }
