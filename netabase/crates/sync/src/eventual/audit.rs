@@ -40,7 +40,7 @@ use super::local_copy::{LEVELS, compare_sums, covered_rows, lacking_rows, other_
 use super::message::{AuditAnswer, AuditRequest, KeyRange, RowKey};
 use super::row::{Row, Vector};
 use crate::error::{Error, Result};
-use crate::network::{Reply, RequestError};
+use crate::network::Reply;
 use crate::storage::View;
 
 /// The result of an audit of the eventually consistent records. Returned by `Netabase::audit`.
@@ -63,8 +63,6 @@ pub(super) type AuditQueue = mpsc::Sender<oneshot::Sender<Audit>>;
 /// Why an audit ended early.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AuditError {
-    #[error("the node does not answer: {0}")]
-    Network(#[from] RequestError),
     #[error("the answer is invalid")]
     Invalid,
     #[error("the request does not follow on the earlier ones of an audit")]
@@ -74,7 +72,7 @@ pub(super) enum AuditError {
     #[error("it took too long")]
     Timeout,
     #[error("{0}")]
-    Schemas(#[from] FetchError),
+    Request(#[from] FetchError),
     #[error("{0}")]
     Disk(#[from] Error),
 }

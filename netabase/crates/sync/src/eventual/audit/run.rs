@@ -16,7 +16,6 @@ use crate::eventual::local_copy::{load_dropped, load_vector};
 use crate::eventual::message::{Answer, AuditAnswer, AuditRequest, KeyRange, Request, send};
 use crate::eventual::row::{Row, Vector};
 use crate::network::{Channel, RefusalReason};
-use crate::schema::codec;
 use crate::storage::{Sum, View};
 use crate::tasks::spawn_blocking;
 use crate::tasks::time::{self, Instant};
@@ -215,11 +214,9 @@ struct Audited<'p> {
 
 impl Audited<'_> {
     async fn ask_once(&self, request: AuditRequest) -> Result<AuditAnswer, AuditError> {
-        let payload = self.parts.encode(Request::Audit(request)).map_err(|_| AuditError::Invalid)?;
-        let answer =
-            self.parts.network.request_until_silent(self.peer, Channel::Records, payload, REQUEST_TIMEOUT).await?;
-        match codec::decode(&answer) {
-            Ok(Answer::Audit(answer)) => Ok(answer),
+        let payload = self.parts.encode(Request::Audit(request))?;
+        match self.parts.request(self.peer, &payload, REQUEST_TIMEOUT).await? {
+            Answer::Audit(answer) => Ok(answer),
             _ => Err(AuditError::Invalid),
         }
     }
