@@ -2,7 +2,6 @@
 
 use super::Store;
 use crate::error::Result;
-use crate::migrations::Migrations;
 use crate::schema::Schema;
 
 impl<S: Schema> Store<S> {
@@ -23,17 +22,6 @@ impl<S: Schema> Store<S> {
     /// - [`Error::SchemaMismatch`](crate::Error::SchemaMismatch) if the store was written with an incompatible schema.
     /// - [`Error::Storage`](crate::Error::Storage) if the browser grants no more space.
     pub async fn open_in_browser(name: &str) -> Result<Self> {
-        Store::open_in_browser_with_migrations(name, Migrations::new()).await
-    }
-
-    /// Like [`open_in_browser`](Self::open_in_browser), and first runs the migration steps that this store has not finished.
-    ///
-    /// # Cancel safety
-    /// As for that call.
-    ///
-    /// # Errors
-    /// [`Error::MigrationFailed`](crate::Error::MigrationFailed) names a step that has failed. Otherwise as for that call.
-    pub async fn open_in_browser_with_migrations(name: &str, migrations: Migrations<S>) -> Result<Self> {
-        Store::options().migrations(migrations).open_in_browser(name).await
+        Store::options().open_in_browser(name).await
     }
 }

@@ -30,17 +30,6 @@ pub struct Examination {
     pub members: Vec<MemberOverview>,
 }
 
-/// Returns the findings of [`examine`].
-///
-/// # Cancel safety
-/// Dropping the future closes what the call has opened.
-///
-/// # Errors
-/// Those of [`examine`].
-pub async fn diagnose(invite: Option<&Invite>, data_dir: Option<&Path>, timeout: Duration) -> Result<Vec<Finding>> {
-    Ok(examine(invite, data_dir, timeout).await?.findings)
-}
-
 /// Examines the cluster of an invite, the directory of a stopped node, or both, which also shows whether they belong together.
 /// Reads all files of the directory. `data_dir` can also be the path of a `Store`.
 ///

@@ -45,7 +45,7 @@ pub use self::backup::{restore, restore_as, restore_with};
 pub use self::backup_points::{BackupSeries, BackupSpan, list_backups};
 #[cfg(feature = "encryption")]
 pub use self::doctor::examine_encrypted;
-pub use self::doctor::{Examination, diagnose, examine};
+pub use self::doctor::{Examination, examine};
 #[cfg(feature = "console")]
 pub(crate) use self::finding::short_id;
 pub use self::finding::{Fault, Finding};

@@ -27,7 +27,7 @@ pub struct Overview {
     pub round: u64,
     /// The voters and the learners.
     pub members: Vec<MemberOverview>,
-    /// The faults that show without a check of the files. [`diagnose`](super::diagnose) finds all.
+    /// The faults that show without a check of the files. [`examine`](super::examine) finds all.
     pub findings: Vec<Finding>,
 }
 

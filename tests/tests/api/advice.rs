@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use netabase::tools::diagnose;
+use netabase::tools::examine;
 use netabase::{Error, Limits, Netabase, Role, Start, Tuning};
 use netabase_tests::{Host, Memo, Note, Records, wait_until};
 use tempfile::TempDir;
@@ -54,7 +54,7 @@ impl Site {
     }
 
     async fn doctor_advises(&self, advice: &str) -> Result {
-        let findings = diagnose(None, Some(self.dir.path()), Duration::from_secs(10)).await?;
+        let findings = examine(None, Some(self.dir.path()), Duration::from_secs(10)).await?.findings;
         assert!(findings.iter().any(|finding| finding.advice.contains(advice)), "{findings:?}");
         Ok(())
     }

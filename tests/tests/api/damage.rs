@@ -8,7 +8,7 @@ use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use netabase::tools::{Fault, Inspector, diagnose};
+use netabase::tools::{Fault, Inspector, examine};
 use netabase::{JsonQuery, Netabase, NetworkKey, Recovery, Role, Start, StoreKind, Tuning};
 use netabase_tests::{Memo, Note, wait_until};
 use tempfile::TempDir;
@@ -78,7 +78,7 @@ impl Site {
 
     /// Checks that the doctor and the start both give this advice.
     async fn advises(&self, advice: &str) -> Result {
-        let findings = diagnose(None, Some(self.dir.path()), Duration::from_secs(10)).await?;
+        let findings = examine(None, Some(self.dir.path()), Duration::from_secs(10)).await?.findings;
         assert!(findings.iter().any(|finding| finding.advice.contains(advice)), "{findings:?}");
         let error = start(self.dir.path()).await.err().ok_or("the node has started")?;
         assert!(error.to_string().contains(advice), "{error}");
@@ -142,7 +142,7 @@ async fn either_metadata_file_restores_the_other() -> Result {
     let site = Site::new().await?;
     for name in ["node", "node.copy", "node"] {
         fs::write(site.dir.path().join(name), [0; 100])?;
-        let findings = diagnose(None, Some(site.dir.path()), Duration::from_secs(10)).await?;
+        let findings = examine(None, Some(site.dir.path()), Duration::from_secs(10)).await?.findings;
         assert!(findings.iter().any(|finding| finding.fault == Fault::DamagedFile), "{findings:?}");
         check_and_stop(start(site.dir.path()).await?, NOTES).await?;
     }
@@ -171,20 +171,20 @@ async fn a_lost_key_is_reported_and_not_replaced() -> Result {
 #[tokio::test]
 async fn the_doctor_tells_a_store_in_memory_from_a_lost_one() -> Result {
     let dir = TempDir::new()?;
-    let doctor = || diagnose(None, Some(dir.path()), Duration::from_secs(10));
+    let doctor = || examine(None, Some(dir.path()), Duration::from_secs(10));
     let db = start(dir.path()).store(StoreKind::Memory).await?;
     db.put_record(note(0)).await?;
     db.shutdown().await?;
-    assert_eq!(doctor().await?, []);
+    assert_eq!(doctor().await?.findings, []);
     assert!(Inspector::open(dir.path()).await.is_err(), "an export would be empty");
 
     fs::rename(dir.path().join("log.redb"), dir.path().join("moved"))?;
-    assert!(doctor().await?[0].problem.contains("log.redb"));
+    assert!(doctor().await?.findings[0].problem.contains("log.redb"));
     fs::rename(dir.path().join("moved"), dir.path().join("log.redb"))?;
 
     start(dir.path()).await?.shutdown().await?;
     fs::remove_file(dir.path().join("store.redb"))?;
-    assert_eq!(doctor().await?[0].fault, Fault::DamagedFile);
+    assert_eq!(doctor().await?.findings[0].fault, Fault::DamagedFile);
     Ok(())
 }
 
@@ -275,7 +275,7 @@ async fn a_tool_reads_the_journal_of_a_killed_node_up_to_its_damage() -> Result 
     let (count, checked) = export().await?;
     assert_eq!(count, 25);
     assert!(checked.is_err_and(|error| error.to_string().contains("`eventual.journal`")));
-    assert_eq!(diagnose(None, Some(killed.path()), Duration::ZERO).await?[0].fault, Fault::DamagedFile);
+    assert_eq!(examine(None, Some(killed.path()), Duration::ZERO).await?.findings[0].fault, Fault::DamagedFile);
     Ok(())
 }
 
@@ -300,7 +300,7 @@ async fn an_audit_spreads_no_damage_and_the_doctor_reports_it() -> Result {
 
     wait_until(async || damaged.status().await.is_ok_and(|status| !status.damage.is_empty())).await;
     let invite = intact.shared_invite(Role::Admin, Duration::from_secs(3_600)).await?;
-    let findings = diagnose(Some(&invite), None, Duration::from_secs(10)).await?;
+    let findings = examine(Some(&invite), None, Duration::from_secs(10)).await?.findings;
     assert!(findings.iter().any(|finding| finding.fault == Fault::RecordsDiffer), "{findings:?}");
     intact.shutdown().await?;
     Ok(damaged.shutdown().await?)

@@ -77,7 +77,7 @@ async fn a_restore_on_each_founder_takes_no_writes_until_the_advice_is_followed(
         assert!(!is_ready(node).await);
     }
     let invite = nodes[0].shared_invite(Role::Admin, HOUR).await?;
-    let findings = tools::diagnose(Some(&invite), None, DEADLINE).await?;
+    let findings = tools::examine(Some(&invite), None, DEADLINE).await?.findings;
     assert!(findings.iter().any(|finding| finding.fault == Fault::OtherCluster), "{findings:?}");
 
     for node in [2, 1] {

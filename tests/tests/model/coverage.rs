@@ -16,7 +16,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     // They return another handle.
     ("Netabase", "start connect json linearizable request_id inspector"),
     ("JsonRecords", "request_id readable ignoring_unknown_fields"),
-    ("Store", "open options open_in_browser open_with_migrations open_in_browser_with_migrations"),
+    ("Store", "open options open_in_browser open_with_migrations"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
     ("Netabase", "set_invite erase_copy invite_of_copy sync_status sync_status_after synced pause_sync resume_sync"),
