@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use futures::TryFutureExt as _;
 use libp2p::{Multiaddr, PeerId};
 
 use super::Node;
@@ -14,7 +13,7 @@ use super::leaving::Leaving;
 use super::thread::NodeThread;
 use crate::cluster::{Invite, Role};
 use crate::command::{Action, InviteHash, MemberRole, MembershipChange, MembershipRefusal};
-use crate::consensus::{Addresses, LeaderRequest, Replica, member_id, peer_of};
+use crate::consensus::{Addresses, LeaderRequest, LocalStatus, Replica, member_id, peer_of};
 use crate::error::{Error, Result};
 use crate::eventual::ClusterNodes;
 use crate::network::Identity;
@@ -94,31 +93,20 @@ impl Membership<'_> {
         let id = member_id(&member);
         self.change(MembershipChange::Remove { member: id.clone() }).await?;
         let replica = self.node.replica()?;
-        let mut local_status = self.node.follow();
         // The removed voter votes until the seal is applied. Then a majority of the next voters must have entered the
         // new epoch.
-        let done = local_status.wait_for(|local_status| {
+        let is_done = |local_status: &LocalStatus| {
             let roster = replica.roster();
             roster.has_left(&id) && roster.epoch == local_status.epoch.0 && local_status.entered_by_majority
-        });
-        let outcome = match time::timeout(self.change_timeout(), done).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(()),
-            Err(_) => return Err(Error::Timeout),
         };
-        outcome.map_err(|()| self.node.failure().unwrap_or(Error::ShutDown))
+        self.node.wait_until(self.node.follow(), self.change_timeout(), is_done).await
     }
 
     pub(crate) async fn move_leader(self, to: PeerId) -> Result<()> {
         self.ask_leader(LeaderRequest::MoveTo(to)).await?;
 
-        let mut local_status = self.node.follow();
-        let has_moved = local_status.wait_for(|local_status| local_status.working_leader() == Some(to)).map_ok(drop);
-        match time::timeout(self.change_timeout(), has_moved).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(self.node.failure().unwrap_or(Error::ShutDown)),
-            Err(_) => Err(Error::Timeout),
-        }
+        let has_moved = |local_status: &LocalStatus| local_status.working_leader() == Some(to);
+        self.node.wait_until(self.node.follow(), self.change_timeout(), has_moved).await
     }
 
     /// Returns how long a change of the leader or of the voters may take.

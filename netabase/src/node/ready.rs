@@ -49,31 +49,23 @@ impl Readiness<'_> {
     /// Waits until the only voter leads. Before that, some acknowledged writes are accepted in its log but not yet
     /// chosen, so reads would miss them.
     async fn wait_until_leader(self) -> Result<()> {
-        let mut local_status = self.node.follow();
-        let waited = time::timeout(LEAD_TIMEOUT, local_status.wait_for(|local_status| local_status.leads)).await;
-        match waited {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(self.node.failure().unwrap_or(Error::ShutDown)),
-            Err(_) => Err(Error::Timeout),
-        }
+        self.node.wait_until(self.node.follow(), LEAD_TIMEOUT, |local_status: &LocalStatus| local_status.leads).await
     }
 
     /// Waits until the only voter writes records in the newest versions that this program and every other member with a
     /// copy can read. Ends earlier in a trial. If a record prevents the switch, only a single node fails.
     async fn wait_until_upgraded(self) -> Result<()> {
         let replica = self.node.replica()?;
-        let mut applied = replica.follow();
         let (me, newest) = (member_id(&self.node.peer_id()), replica.machine().announcement());
-        let is_announced = || replica.roster().member(&me).is_none_or(|known| known.reads == newest);
-        let waited = time::timeout(LEAD_TIMEOUT, applied.wait_for(|_| is_announced()).map_ok(drop)).await;
-        match waited {
-            Ok(Ok(())) if self.node.program().is_trial => Ok(()),
-            Ok(Ok(())) => match self.node.upgrades().wait_for_upgrade(true).await {
-                Err(Error::ConversionStuck { .. }) if !has_one_node(&replica.roster()) => Ok(()),
-                upgraded => upgraded,
-            },
-            Ok(Err(_)) => Err(self.node.failure().unwrap_or(Error::ShutDown)),
-            Err(_) => Err(Error::Timeout),
+        let is_announced = |_: &Round| replica.roster().member(&me).is_none_or(|known| known.reads == newest);
+        self.node.wait_until(replica.follow(), LEAD_TIMEOUT, is_announced).await?;
+        if self.node.program().is_trial {
+            return Ok(());
+        }
+
+        match self.node.upgrades().wait_for_upgrade(true).await {
+            Err(Error::ConversionStuck { .. }) if !has_one_node(&replica.roster()) => Ok(()),
+            upgraded => upgraded,
         }
     }
 

@@ -32,6 +32,7 @@ use crate::network::{ClusterId, Identity, Network};
 use crate::rights::{FirstSync, LargeRemovals, Turns};
 use crate::schema::{Catalog, RecordVtable};
 use crate::storage::View;
+use crate::tasks::time;
 
 #[derive(Debug)]
 pub(crate) struct Node {
@@ -228,6 +229,17 @@ impl Node {
     /// Returns a receiver of the member's status.
     pub(crate) fn follow(&self) -> watch::Receiver<LocalStatus> {
         self.local_status.clone()
+    }
+
+    /// Waits for a state of this node. Fails if the node stops first.
+    pub(super) async fn wait_until<T>(
+        &self,
+        mut state: watch::Receiver<T>,
+        timeout: Duration,
+        is_done: impl FnMut(&T) -> bool,
+    ) -> Result<()> {
+        let waited = time::timeout(timeout, state.wait_for(is_done)).await.map_err(|_| Error::Timeout)?;
+        waited.map(drop).map_err(|_| self.failure().unwrap_or(Error::ShutDown))
     }
 
     /// Resolves when the action is applied here.
