@@ -144,7 +144,6 @@ impl MemberSelector {
         // The members have refused only the earlier invite.
         self.refusals = None;
         self.stranger = Stranger::No;
-        self.shared.closed_connections().clear();
         self.shared.submitter().set_unavailable_error(None);
         self.shared.submitter().set_stall_error(None);
         self.shared.connection().change(&[ConnectionState::Refused], ConnectionState::Looking);

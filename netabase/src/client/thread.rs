@@ -206,19 +206,7 @@ async fn run(
     renewals: mpsc::Receiver<Renewal>,
     stopped: oneshot::Receiver<()>,
 ) {
-    let ClientParts {
-        catalog,
-        identity,
-        has_stored_key,
-        target,
-        network_source,
-        request_timeout,
-        memory,
-        token,
-        members_file,
-        ..
-    } = parts;
-    let (link, events) = match Link::open(&identity, target, network_source, has_copy).await {
+    let (link, events) = match Link::open(&parts.identity, parts.target, parts.network_source, has_copy).await {
         Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
@@ -228,6 +216,7 @@ async fn run(
     let (local, local_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let (linearizable, linearizable_gets) = mpsc::channel(get_sender::QUEUE_GETS);
     let gets = GetQueues { local, linearizable };
+    let ClientParts { catalog, request_timeout, memory, token, has_stored_key, members_file, .. } = parts;
     let shared = Arc::new(Shared::new(link, catalog, request_timeout, &memory, token, has_stored_key, gets));
     tasks::spawn_local(CommandSender::new(Arc::clone(&shared)).run());
     for (linearizable, queue) in [(false, local_gets), (true, linearizable_gets)] {

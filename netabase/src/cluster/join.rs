@@ -105,7 +105,10 @@ async fn ask_members(
             has_answer |= answer.is_ok();
             match answer.ok().and_then(|bytes| codec::decode::<HeartbeatMessage<()>>(&bytes).ok()) {
                 Some(HeartbeatMessage::JoinAnswer(answer)) => match *answer {
-                    JoinAnswer::Admitted(admission) => return check_admission(admission, invite),
+                    JoinAnswer::Admitted(admission) => {
+                        invite.check_cluster(admission.genesis.cluster)?;
+                        return Ok(admission);
+                    }
                     JoinAnswer::Invalid(reason) => no = Some(reason),
                     JoinAnswer::SchemaMismatch { ours, theirs } => {
                         // The member and this node each call their own schema "ours".
@@ -142,10 +145,4 @@ async fn ask_members(
             Invite::ADD_PEERS
         ),
     })
-}
-
-/// Fails if the member belongs to another cluster than the invite.
-fn check_admission(admission: Admission, invite: &Invite) -> Result<Admission> {
-    invite.check_cluster(admission.genesis.cluster)?;
-    Ok(admission)
 }

@@ -105,28 +105,18 @@ struct PendingCommand {
     settled: oneshot::Sender<CommandStatus>,
 }
 
-/// There is no room for another command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RelayFull {
-    pub(crate) limit: usize,
-}
-
 impl Relay {
     pub(super) fn new(wake: Arc<Notify>, memory: &Memory) -> Self {
         Relay { state: Mutex::new(State { share: memory.share(Part::Queues), ..State::default() }), wake }
     }
 
-    /// Submits a client's command. Dropping the result cancels it, unless it was already sent.
-    pub(crate) fn submit(
-        self: &Arc<Self>,
-        name: CommandKey,
-        command: EncodedCommand,
-    ) -> Result<RelayedCommand, RelayFull> {
+    /// Submits a client's command. Dropping the result cancels it, unless it was already sent. `None` if there is no room.
+    pub(crate) fn submit(self: &Arc<Self>, name: CommandKey, command: EncodedCommand) -> Option<RelayedCommand> {
         let mut state = lock(&self.state);
         let bytes = command.as_bytes().len();
         let has_room = state.waiting.is_empty() || state.share.has_room_for(bytes);
         if state.closed || state.waiting.len() >= COMMANDS_MAX || !has_room {
-            return Err(RelayFull { limit: COMMANDS_MAX });
+            return None;
         }
         let (settled, outcome) = oneshot::channel();
         state.last += 1;
@@ -144,7 +134,7 @@ impl Relay {
         state.waiting.insert(ticket, pending);
         drop(state);
         self.wake.notify_one();
-        Ok(RelayedCommand { relay: Arc::clone(self), ticket, outcome })
+        Some(RelayedCommand { relay: Arc::clone(self), ticket, outcome })
     }
 
     /// Moves commands that are due to `outgoing`.

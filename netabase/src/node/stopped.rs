@@ -281,18 +281,16 @@ pub(crate) struct StoppedNode {
 }
 
 impl StoppedNode {
-    /// Returns the error of a call that needs a running cluster.
-    /// Like `open`, but fails if the records were in memory.
-    pub(crate) fn open_records(directory: LockedDirectory) -> Result<Self> {
-        if directory.has_memory_store() { Err(no_store()) } else { StoppedNode::open(directory) }
-    }
-
-    pub(crate) fn open(directory: LockedDirectory) -> Result<Self> {
-        StoppedNode::open_with(directory, None)
+    /// Like `open`, but fails if the records were in memory and no `program` can rebuild them.
+    pub(crate) fn open_records(directory: LockedDirectory, program: Option<Catalog>) -> Result<Self> {
+        if program.is_none() && directory.has_memory_store() {
+            return Err(no_store());
+        }
+        StoppedNode::open(directory, program)
     }
 
     /// With the record types of the node's `program`, also applies the rounds that only the log has.
-    pub(crate) fn open_with(directory: LockedDirectory, program: Option<Catalog>) -> Result<Self> {
+    pub(crate) fn open(directory: LockedDirectory, program: Option<Catalog>) -> Result<Self> {
         let metadata = directory.metadata()?;
         let standalone = directory.store_file.as_ref().map(StoreFile::engine);
         let (copy, engine) = match standalone.or(directory.open_redb()?) {

@@ -17,11 +17,6 @@ impl RowVersions<'_> {
         self.rows.versions_of(record)
     }
 
-    /// Fails if the index of a plan is new, and not built yet.
-    fn check_built(self, plan: &Plan, vtable: &RecordVtable) -> Result<()> {
-        MixedIndex::check_built(self.rows, plan, vtable).map_err(|error| self.without_keys(error))
-    }
-
     /// The reason for a stuck conversion has the keys of records that this client may not be allowed to read.
     fn without_keys(self, error: Error) -> Error {
         match error {
@@ -54,7 +49,7 @@ impl RowVersions<'_> {
 
         let RowVersions { rows, access } = self;
         if plan.limit == Some(0) {
-            self.check_built(plan, vtable)?;
+            MixedIndex::check_built(rows, plan, vtable).map_err(|error| self.without_keys(error))?;
         }
         if !access.is_unlimited()
             && let Err(error @ Error::ConversionStuck { .. }) = MixedIndex::of(rows, plan, vtable)

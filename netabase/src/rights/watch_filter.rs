@@ -20,27 +20,22 @@ pub(crate) enum Filtered {
 impl Filtered {
     /// The event exists before the login is checked, so the user is at least as new.
     pub(crate) fn of(event: Event, access: &Access, earlier: Option<&mut WatchRights>) -> Result<Filtered> {
-        Ok(Filtered::under(event, &access.current()?, earlier))
-    }
-
-    fn under(event: Event, access: &Access, earlier: Option<&mut WatchRights>) -> Filtered {
+        let access = &access.current()?;
         if access.is_unlimited() {
-            return Filtered::Shown(event);
+            return Ok(Filtered::Shown(event));
         }
         if earlier.is_some_and(|earlier| earlier.differ_for(access, &event.change)) {
-            return Filtered::RightsChanged;
+            return Ok(Filtered::RightsChanged);
         }
 
         let Change { record, key, before, after } = &*event.change;
         let before = before.clone().filter(|(_, value)| access.may_read(*record, value));
         let after = access.shown(*record, after.clone());
         if before.is_none() && after.is_none() {
-            return Filtered::Hidden;
+            return Ok(Filtered::Hidden);
         }
-        Filtered::Shown(Event {
-            change: Arc::new(Change { record: *record, key: key.clone(), before, after }),
-            ..event
-        })
+        let change = Arc::new(Change { record: *record, key: key.clone(), before, after });
+        Ok(Filtered::Shown(Event { change, ..event }))
     }
 }
 

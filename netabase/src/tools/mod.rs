@@ -190,15 +190,8 @@ impl Inspector {
 
     async fn open_stopped(path: &Path, encryption: Encryption, program: Option<Catalog>) -> Result<Self> {
         let path = path.to_owned();
-        let opened = tasks::spawn_blocking(move || {
-            let directory = LockedDirectory::open(&path, encryption)?;
-            if program.is_some() {
-                StoppedNode::open_with(directory, program)
-            } else {
-                StoppedNode::open_records(directory)
-            }
-        });
-        let node = opened.await??;
+        let open = move || StoppedNode::open_records(LockedDirectory::open(&path, encryption)?, program);
+        let node = tasks::spawn_blocking(open).await??;
         let catalog = node.catalog.clone();
         Ok(Inspector::new(Arc::new(node), catalog))
     }

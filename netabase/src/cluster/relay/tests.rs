@@ -108,7 +108,7 @@ fn the_relay_is_bounded_and_drops_canceled_commands() {
     let relay = relay();
     let waiting: Vec<RelayedCommand> = (0..COMMANDS_MAX as u64).map(|number| submit(&relay, number)).collect();
     let (name, bytes) = command(9);
-    assert_eq!(relay.submit(name, bytes).map(drop), Err(RelayFull { limit: COMMANDS_MAX }));
+    assert!(relay.submit(name, bytes).is_none());
     drop(waiting);
     let state = lock(&relay.state);
     assert_eq!((state.waiting.len(), state.named.len(), state.share.used_bytes()), (0, 0, 0));
@@ -116,5 +116,5 @@ fn the_relay_is_bounded_and_drops_canceled_commands() {
     drop(state);
     relay.close();
     let (name, bytes) = command(9);
-    assert!(relay.submit(name, bytes).is_err());
+    assert!(relay.submit(name, bytes).is_none());
 }

@@ -29,7 +29,7 @@ pub(super) fn examine(directory: LockedDirectory) -> Result<(Vec<Finding>, Optio
         findings.extend(metadata.and_then(|metadata| Some(quarantine(metadata.peer, metadata.quarantine?))));
         return Ok((findings, None));
     }
-    match StoppedNode::open(directory) {
+    match StoppedNode::open(directory, None) {
         Ok(node) => Ok((
             damaged_rows(&node).into_iter().chain(damaged_key(&node)).chain(of_stopped(&node)).collect(),
             Some(node),

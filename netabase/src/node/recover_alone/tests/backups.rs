@@ -18,7 +18,7 @@ async fn backup_of(survivor: &Survivors, accepted: &[(u64, Entry)], is_set_aside
 
     let open = |program| {
         let locked = LockedDirectory::open(directory.path(), Encryption::OFF).expect("no node runs");
-        StoppedNode::open_with(locked, program).expect("it is readable")
+        StoppedNode::open(locked, program).expect("it is readable")
     };
     assert!(open(None).check_backup_is_complete().is_err_and(|error| error.to_string().contains("open_as")));
     let node = open(Some(catalog()));
