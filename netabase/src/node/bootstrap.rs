@@ -112,8 +112,7 @@ impl NodeParts {
             inquiry: Inquiry {
                 incarnation,
                 founders: self.bootstrap_options.founders.clone(),
-                // The greetings compare the exact hashes.
-                schema: self.catalog.summary().without_exact(),
+                schema: self.catalog.summary(),
                 record_bytes_max: self.limits.record_bytes() as u64,
             },
             answers: BTreeMap::new(),

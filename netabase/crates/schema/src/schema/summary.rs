@@ -104,18 +104,6 @@ impl Summary {
         name.map(both).or_else(|| self.difference(theirs))
     }
 
-    /// Returns the summary that a release up to ad177f5b has for the same record types.
-    pub fn without_exact(&self) -> Summary {
-        let hashes = |known: &BTreeMap<u8, String>| {
-            known
-                .iter()
-                .filter(|(version, _)| **version != EXACT)
-                .map(|(version, hash)| (*version, hash.clone()))
-                .collect()
-        };
-        Summary(self.0.iter().map(|(name, known)| (name.clone(), hashes(known))).collect())
-    }
-
     /// Returns the first stored version that `theirs` does not support, and the versions that it does support. `stored`
     /// has the oldest and the newest version in which rows may exist.
     pub fn first_unsupported(
@@ -156,7 +144,7 @@ fn versions(known: &BTreeMap<u8, String>) -> impl Iterator<Item = u8> + '_ {
     known.keys().copied().filter(|version| *version != EXACT)
 }
 
-/// The hash of a version, and its exact one if the program has sent that.
+/// The hash of a version, and its exact one unless the descriptor is a stored one that lacks it.
 type Hashes<'s> = (&'s str, Option<&'s str>);
 
 fn hashes(known: &BTreeMap<u8, String>, version: u8) -> Option<Hashes<'_>> {
