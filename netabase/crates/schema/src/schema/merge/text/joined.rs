@@ -82,7 +82,7 @@ impl JoinedText {
         if self.unread > UNREAD_MAX || self.order.incomplete().range(of_writer).any(is_awaited) {
             return None;
         }
-        let Keystrokes { inserted, removed } = Keystrokes::between((old, new), writer, &self.contributions)?;
+        let Keystrokes { inserted, removed } = Keystrokes::between(old, new, writer)?;
         for (first, place, text) in inserted {
             self.order.insert(first, place, text)?;
             self.history.toggle(first.author, first.number..first.number + count(text));

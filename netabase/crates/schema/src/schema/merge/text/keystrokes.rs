@@ -1,7 +1,5 @@
 //! The difference between a contribution and the previous one of its writer, if it is small.
 
-use std::collections::BTreeMap;
-
 use super::characters::{count, take};
 use super::contribution::{Character, Place, TextContribution};
 use super::order::RUN_CHARACTERS_MAX;
@@ -17,12 +15,8 @@ pub(super) struct Keystrokes<'c> {
 }
 
 impl<'c> Keystrokes<'c> {
-    /// Returns `None` if `new` has more changes, or if it is not `old` with changes. `all` has the other contributions.
-    pub(super) fn between(
-        (old, new): (&TextContribution, &'c TextContribution),
-        writer: u64,
-        all: &BTreeMap<u64, TextContribution>,
-    ) -> Option<Self> {
+    /// Returns `None` if `new` has more changes, or if it is not `old` with changes.
+    pub(super) fn between(old: &TextContribution, new: &'c TextContribution, writer: u64) -> Option<Self> {
         let (author, length) = (new.author(writer), old.length());
         if !new.continues(old) || count(&old.text) != length.checked_sub(old.removed.count())? {
             return None;
@@ -36,15 +30,9 @@ impl<'c> Keystrokes<'c> {
         let nothing = Ranges::default();
         for (index, (other, theirs)) in new.others.iter().enumerate() {
             let before = old.others.get(index).map_or(&nothing, |(_, before)| before);
-            // A node of ad177f5b drops its removals of characters that their author has dropped.
-            let by_author = all.get(&other.writer).filter(|_| other.writer != writer);
-            let by_author = by_author.filter(|it| it.first == other.first).map_or(&nothing, |it| &it.removed);
             for numbers in before.difference(theirs).iter() {
-                if theirs.contains_all(numbers) {
-                    removed.push((*other, numbers.clone()));
-                } else if !by_author.contains_all(numbers) {
-                    return None;
-                }
+                theirs.contains_all(numbers).then_some(())?;
+                removed.push((*other, numbers.clone()));
             }
         }
         let mut text = new.text.strip_prefix(&*old.text_without(&dropped))?;
