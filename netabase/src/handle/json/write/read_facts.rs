@@ -110,7 +110,7 @@ impl<'a> ReadFacts<'a> {
         Ok(Stamp::of_unstamped(self.kept.as_ref(), self.lacks_plain(stored).await?, if_missing))
     }
 
-    /// The vtable of a tool shows no merged fields, so its client would not remove the stamp for an older member.
+    /// The vtable of a tool shows no merged fields, so it sends a stamp only if the stored value has one.
     fn can_send_stamp(&self, stored: Option<&Bytes>) -> Result<bool> {
         let has_stamp = |stored: &Bytes| Stamp::of(stored).last().is_some();
         Ok(self.record_type.newest()?.has_merged_fields()
