@@ -113,7 +113,11 @@ pub(crate) struct FileWriter {
 impl FileWriter {
     /// The file of a backup checks the free space only before large writes.
     pub(crate) fn buffered(file: RandomAccessFile) -> BufWriter<Self> {
-        BufWriter::with_capacity(2 * CHUNK_BYTES, FileWriter { file, bytes: 0 })
+        FileWriter::with_capacity(2 * CHUNK_BYTES, file)
+    }
+
+    pub(crate) fn with_capacity(buffer_bytes: usize, file: RandomAccessFile) -> BufWriter<Self> {
+        BufWriter::with_capacity(buffer_bytes, FileWriter { file, bytes: 0 })
     }
 }
 

@@ -17,7 +17,7 @@ pub(crate) use self::room::{has_room_for_copy, limit_view};
 pub(crate) use self::stream::{BackupStream, stream_failed};
 use crate::backup::encryption::BackupEncryption;
 use crate::error::{Error, Result};
-use crate::storage::archive::{ArchiveError, RandomAccessFile};
+use crate::storage::archive::ArchiveError;
 pub(crate) use crate::storage::backup_file::{PartialBackup, failed};
 
 mod increment;
@@ -36,32 +36,37 @@ pub(crate) fn write(
 ) -> Result<u64> {
     let unfinished = PartialBackup::create(path)?;
     let output = BackupOutput::new(Arc::new(unfinished.open(path)?), encryption);
-    parts.write(&output.file(), should_continue).map_err(|error| unwritten(error, |error| failed(path, error)))?;
-    let bytes = output.finish().map_err(|error| failed(path, error))?;
+    let (_, bytes) =
+        write_to(parts, output.writer(), &output.encryption, should_continue, |error| failed(path, error))?;
     unfinished.finish(path)?;
     Ok(bytes)
 }
 
 /// The same for a stream. Also returns the writer.
-pub(crate) fn write_to<W: Write + Send + 'static>(
+pub(crate) fn write_to<W: Write>(
     parts: &BackupParts<BackupSource>,
     writer: W,
-    encryption: BackupEncryption,
+    encryption: &BackupEncryption,
     should_continue: &dyn Fn() -> bool,
-    failed: impl Fn(io::Error) -> Error,
+    failed: impl FnOnce(io::Error) -> Error,
 ) -> Result<(W, u64)> {
-    let stream = Arc::new(BackupStream::new(writer, encryption));
-    let file: RandomAccessFile = stream.clone();
-    parts.write(&file, should_continue).map_err(|error| unwritten(error, &failed))?;
-    stream.finish().map_err(failed)
-}
-
-fn unwritten(error: ArchiveError, failed: impl FnOnce(io::Error) -> Error) -> Error {
-    match error {
+    encode(parts, writer, encryption, should_continue).map_err(|error| match error {
         ArchiveError::Stopped => Error::ShutDown,
         ArchiveError::Disk(error) => failed(error),
         ArchiveError::Store(error) => error.into_error(),
         ArchiveError::Source(error) => error,
         error => Error::Storage { reason: format!("the backup cannot be written: {error}"), source: None },
-    }
+    })
+}
+
+/// The same for a caller that words its errors itself.
+pub(super) fn encode<W: Write>(
+    parts: &BackupParts<BackupSource>,
+    writer: W,
+    encryption: &BackupEncryption,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<(W, u64), ArchiveError> {
+    let mut stream = BackupStream::begin(writer, encryption)?;
+    parts.write(&mut stream, should_continue)?;
+    Ok(stream.finish()?)
 }

@@ -4,13 +4,12 @@
 //!
 //! Invariant: at most one backup runs, and it ends if its client releases it or stops reading.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
-use redb::StorageBackend;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::managed_node::{Spool, WriteBackup};
@@ -24,8 +23,8 @@ const CHUNKS_MAX: usize = 2;
 const WAITING_MAX: usize = 1 << 20;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A write to the file with its offset, `None` at the end, or why the backup has failed.
-type Chunk = Result<Option<(u64, Waiting)>, String>;
+/// The next bytes, `None` at the end, or why the backup has failed.
+type Chunk = Result<Option<Waiting>, String>;
 
 enum Waiting {
     InMemory { bytes: Bytes, _permit: OwnedSemaphorePermit },
@@ -72,23 +71,23 @@ impl BackupSender {
         let (sender, chunks) = mpsc::channel(WAITING_MAX);
         let memory = Arc::new(Semaphore::new(CHUNKS_MAX));
         drop(tasks::spawn_blocking(move || {
-            let written = write(Arc::new(SentFile { sender: sender.clone(), memory, spool }));
+            let written = write(&mut ChunkSender { sender: sender.clone(), memory, spool });
             let _ = sender.try_send(written.map(|()| None));
         }));
         *running = Some(RunningBackup { client, chunks, last_read: Instant::now() });
         Ok(())
     }
 
-    pub(super) async fn next_chunk(&self, client: PeerId) -> Result<Option<(u64, Bytes)>, ServerError> {
+    pub(super) async fn next_chunk(&self, client: PeerId) -> Result<Option<Bytes>, ServerError> {
         let interrupted = || failed("the backup was interrupted: start it again");
         let mut slot = self.0.lock().await;
         let mut running = slot.take_if(|running| running.client == client).ok_or_else(interrupted)?;
         let chunk = running.chunks.recv().await.ok_or_else(interrupted)?.map_err(failed)?;
-        let Some((at, waiting)) = chunk else { return Ok(None) };
+        let Some(waiting) = chunk else { return Ok(None) };
 
         let bytes = tasks::spawn_blocking(|| waiting.read()).await?.map_err(|error| failed(error.to_string()))?;
         *slot = Some(RunningBackup { last_read: Instant::now(), ..running });
-        Ok(Some((at, bytes)))
+        Ok(Some(bytes))
     }
 
     /// Ends the backup of this client. If a request holds it, cancelling that request ends it.
@@ -109,32 +108,15 @@ fn failed(reason: impl Into<String>) -> ServerError {
     ServerError::Failed { reason: reason.into() }
 }
 
-/// A file whose writes go to the client, which makes and syncs them.
-#[derive(Debug)]
-struct SentFile {
+/// Sends each write to the client as one chunk.
+struct ChunkSender {
     sender: mpsc::Sender<Chunk>,
     memory: Arc<Semaphore>,
     spool: Option<Arc<dyn Spool>>,
 }
 
-impl StorageBackend for SentFile {
-    fn len(&self) -> io::Result<u64> {
-        Ok(0)
-    }
-
-    fn read(&self, _: u64, _: &mut [u8]) -> io::Result<()> {
-        Err(ErrorKind::Unsupported.into())
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+impl Write for ChunkSender {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let spool = self.spool.as_ref().filter(|spool| self.memory.available_permits() == 0 && spool.has_room());
         // The backup does not depend on the file: another program may have filled the disk just now.
         let waiting = match spool.and_then(|spool| Waiting::in_file(spool, bytes).ok()) {
@@ -144,7 +126,12 @@ impl StorageBackend for SentFile {
                 Waiting::InMemory { bytes: Bytes::copy_from_slice(bytes), _permit: permit.map_err(io::Error::other)? }
             }
         };
-        self.sender.try_send(Ok(Some((at, waiting)))).map_err(|_| ErrorKind::BrokenPipe.into())
+        self.sender.try_send(Ok(Some(waiting))).map_err(|_| ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -153,7 +140,7 @@ mod tests {
     use super::*;
 
     fn endless() -> WriteBackup {
-        Box::new(|file| (0..).try_for_each(|at| file.write(at, b"x")).map_err(|error| error.to_string()))
+        Box::new(|writer| (0_u64..).try_for_each(|_| writer.write_all(b"x")).map_err(|error| error.to_string()))
     }
 
     #[tokio::test]
@@ -162,7 +149,7 @@ mod tests {
         sender.begin(one, endless(), None).unwrap();
         assert!(sender.begin(other, endless(), None).is_err() && sender.next_chunk(other).await.is_err());
         sender.expire(Instant::now());
-        assert_eq!(sender.next_chunk(one).await, Ok(Some((0, Bytes::from_static(b"x")))));
+        assert_eq!(sender.next_chunk(one).await, Ok(Some(Bytes::from_static(b"x"))));
         sender.expire(Instant::now() + IDLE_TIMEOUT);
         assert!(sender.next_chunk(one).await.is_err());
         sender.begin(other, endless(), None).unwrap();

@@ -1,5 +1,6 @@
 //! The calls that the client server makes on its node for tools.
 
+use std::io::Write;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(crate) trait Spool: std::fmt::Debug + Send + Sync {
     fn has_room(&self) -> bool;
 }
 
-pub(crate) type WriteBackup = Box<dyn FnOnce(RandomAccessFile) -> Result<(), String> + Send>;
+pub(crate) type WriteBackup = Box<dyn FnOnce(&mut dyn Write) -> Result<(), String> + Send>;
 
 /// Empty until the node has started, which is after its client server. Does not keep the node running.
 pub(crate) type NodeSlot = Arc<OnceLock<Weak<dyn ManagedNode>>>;

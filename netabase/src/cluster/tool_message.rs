@@ -49,8 +49,8 @@ requests! {
         /// A node with encrypted files refuses the backup unless the admin has chosen how to store it.
         has_chosen_encryption: bool,
     } -> Round;
-    /// The next write to the file of this client's backup, with its offset. `None` after the last one.
-    BackupChunk {} -> Option<(u64, Bytes)>;
+    /// The next bytes of this client's backup. `None` after the last ones.
+    BackupChunk {} -> Option<Bytes>;
     /// Checks a schema upgrade, or finishes it.
     Upgrade { finishes: bool } -> ();
     UpgradePlan {} -> Vec<PlannedChange>;

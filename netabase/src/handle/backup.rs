@@ -105,7 +105,7 @@ impl<S: Schema> Netabase<S> {
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W) -> Result<(Backup, W)> {
         let (round, (writer, bytes)) = self
             .write_backup("backup_to", |parts, encryption, should_continue| {
-                backup::write_to(parts, writer, encryption, should_continue, backup::stream_failed)
+                backup::write_to(parts, writer, &encryption, should_continue, backup::stream_failed)
             })
             .await?;
         Ok((Backup { round, bytes }, writer))

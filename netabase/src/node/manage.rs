@@ -1,5 +1,6 @@
 //! The calls that tools make on a running node.
 
+use std::io::Write;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -123,7 +124,7 @@ impl ManagedNode for Node {
             }
             let parts = self.backup_parts()?;
             let round = parts.round();
-            let write = move |file| parts.write(&file, &|| true).map(drop).map_err(|error| error.to_string());
+            let write = move |writer: &mut dyn Write| parts.write(writer, &|| true).map_err(|error| error.to_string());
             Ok((round, Box::new(write) as WriteBackup))
         })
     }

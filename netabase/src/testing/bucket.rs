@@ -150,7 +150,7 @@ impl Objects for Bucket {
 
     fn put_backup(&self, name: &str, backup: NewBackup, should_continue: &dyn Fn() -> bool) -> Result<u64> {
         let (bytes, length) =
-            backup::write_to(&backup.parts, Vec::new(), backup.encryption, should_continue, stream_failed)?;
+            backup::write_to(&backup.parts, Vec::new(), &backup.encryption, should_continue, stream_failed)?;
         self.put(name, bytes.into()).map(|()| length)
     }
 

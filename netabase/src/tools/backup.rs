@@ -68,9 +68,11 @@ impl Inspector {
         let unfinished = PartialBackup::create(&path)?;
         let output =
             BackupOutput::new(Arc::new(unfinished.open(&path)?), &self.backup_encryption.clone().unwrap_or_default());
-        let round = self.receive(client, output.file(), |error| backup::failed(&path, error), progress).await?;
+        let failed = |error| backup::failed(&path, error);
+        let (round, stream) =
+            self.receive(client, output.writer(), output.encryption.clone(), failed, progress).await?;
         let finished = tasks::spawn_blocking(move || {
-            let bytes = output.finish().map_err(|error| backup::failed(&path, error))?;
+            let (_, bytes) = stream.finish().map_err(|error| backup::failed(&path, error))?;
             check(output.read_again(&path)?, &path)?;
             unfinished.finish(&path).map(|()| bytes)
         });
@@ -88,14 +90,14 @@ impl Inspector {
     pub async fn backup_to<W: Write + Send + 'static>(&self, writer: W, progress: impl Fn(u64)) -> Result<(Backup, W)> {
         let (round, (writer, bytes)) = if let Some(node) = self.stopped() {
             let round = node.applied();
-            let write = |parts: &_, encryption, is_awaited: &dyn Fn() -> bool| {
-                backup::write_to(parts, writer, encryption, is_awaited, backup::stream_failed)
+            let write = |parts: &_, encryption: BackupEncryption, is_awaited: &dyn Fn() -> bool| {
+                backup::write_to(parts, writer, &encryption, is_awaited, backup::stream_failed)
             };
             (round, self.write_stopped(node, write).await?)
         } else {
-            let stream = Arc::new(BackupStream::new(writer, self.backup_encryption.clone().unwrap_or_default()));
-            let round =
-                self.receive(self.client("backup_to")?, stream.clone(), backup::stream_failed, progress).await?;
+            let client = self.client("backup_to")?;
+            let encryption = self.backup_encryption.clone().unwrap_or_default();
+            let (round, stream) = self.receive(client, writer, encryption, backup::stream_failed, progress).await?;
             (round, tasks::spawn_blocking(move || stream.finish()).await?.map_err(backup::stream_failed)?)
         };
         Ok((Backup { round, bytes }, writer))
@@ -125,26 +127,30 @@ impl Inspector {
         written.await?
     }
 
-    /// Lets the member with the newest records write a backup to this file. Returns its round.
-    async fn receive(
+    /// Lets the member with the newest records write a backup. Returns its round, and the stream, which is not finished yet.
+    async fn receive<W: Write + Send + 'static>(
         &self,
         client: &Shared,
-        file: RandomAccessFile,
+        writer: W,
+        encryption: BackupEncryption,
         failed: impl Fn(io::Error) -> Error,
         progress: impl Fn(u64),
-    ) -> Result<u64> {
+    ) -> Result<(u64, BackupStream<W>)> {
         let member = Survey::of_client(client, self.connect_by).await?.best_member(None)?;
         let _running = RunningBackup { client, member };
         let request = BeginBackup { has_chosen_encryption: self.backup_encryption.is_some() };
         let round = client.ask_as_admin(member, request).await?;
+
+        let begun = tasks::spawn_blocking(move || BackupStream::begin(writer, &encryption));
+        let mut stream = begun.await?.map_err(&failed)?;
         let mut bytes = 0;
-        while let Some((at, chunk)) = client.ask_as_admin(member, BackupChunk {}).await? {
+        while let Some(chunk) = client.ask_as_admin(member, BackupChunk {}).await? {
             bytes += chunk.len() as u64;
-            let file = Arc::clone(&file);
-            tasks::spawn_blocking(move || file.write(at, &chunk)).await?.map_err(&failed)?;
+            let written = tasks::spawn_blocking(move || stream.write_all(&chunk).map(|()| stream));
+            stream = written.await?.map_err(&failed)?;
             progress(bytes);
         }
-        Ok(round)
+        Ok((round, stream))
     }
 }
 

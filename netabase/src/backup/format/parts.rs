@@ -1,15 +1,18 @@
-//! The format of a backup: a header, and an archive (`storage::archive`) for each kind of records.
+//! The format of a backup: an archive (`storage::archive`) for each kind of records, and a header.
 //!
 //! ```text
-//! magic 8 | format BE4 | length of the first archive BE8 | length of the second archive BE8
+//! STREAM_HEAD 28
 //! the replicated records              missing in a backup of a private network
 //! the eventually consistent records   missing if the schema has none
+//! magic 8 | format BE4 | length of the first archive BE8 | length of the second archive BE8
 //! ```
-//! A stream cannot return to its beginning when the lengths are known. So it begins with [`STREAM_HEAD`], and ends with the header.
+//! The header is last, since a stream cannot return to its beginning when the lengths are known. The plain files of 0.1 have it in the
+//! place of [`STREAM_HEAD`].
 //!
 //! Invariant: a damaged or shortened file is refused. The lengths in the header must add up to that of the file, and each
 //! archive ends with a hash.
 
+use std::io::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,8 +29,8 @@ const MAGIC: &[u8; 8] = b"netaback";
 /// Must be raised with every change of the format above.
 const FORMAT: u32 = 1;
 const HEADER_BYTES: u64 = 8 + 4 + 8 + 8;
-/// Stands in the place of the header in a stream.
-pub(super) const STREAM_HEAD: &[u8; HEADER_BYTES as usize] = b"netabase backup, header last";
+/// Begins a backup whose header is last.
+const STREAM_HEAD: &[u8; HEADER_BYTES as usize] = b"netabase backup, header last";
 
 /// The replicated rows that a new cluster does not take over: sessions, which no client can continue, and the roster. The roster
 /// is also secret, since the publisher key and the recall keys of the running cluster derive from it.
@@ -77,25 +80,20 @@ impl BackupParts<BackupSource> {
         self
     }
 
-    /// Writes the backup to an empty file, and returns its length. Calls `should_continue` from time to time, and stops
-    /// if it returns `false`.
-    pub(crate) fn write(
-        &self,
-        file: &RandomAccessFile,
-        should_continue: &dyn Fn() -> bool,
-    ) -> Result<u64, ArchiveError> {
-        let mut end = HEADER_BYTES;
+    /// Writes the plain backup. Calls `should_continue` from time to time, and stops if it returns `false`.
+    pub(crate) fn write(&self, writer: &mut dyn Write, should_continue: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
+        writer.write_all(STREAM_HEAD)?;
+
         let mut append = |part: &Option<BackupSource>, left_out: &[u8]| -> Result<u64, ArchiveError> {
             let Some((id, state)) = part else { return Ok(0) };
-            let archive = FilePart::new(Arc::clone(file), end..u64::MAX);
-            let bytes = state.pack_without(left_out, label(*id), &archive, should_continue)?.id.bytes;
-            end += bytes;
-            Ok(bytes)
+            let archive =
+                state.encode(left_out, label(*id), &mut |_, chunk| writer.write_all(chunk), should_continue)?;
+            Ok(archive.written.id.bytes)
         };
         let lengths = [append(&self.replicated, LEFT_OUT)?, append(&self.eventual, &[])?].map(u64::to_be_bytes);
+
         let header = [&MAGIC[..], &FORMAT.to_be_bytes(), &lengths.concat()].concat();
-        archive::write(&**file, 0, &header)?;
-        Ok(end)
+        Ok(writer.write_all(&header)?)
     }
 }
 

@@ -136,7 +136,7 @@ impl Objects for Bucket {
         let NewBackup { parts, encryption } = backup;
         let upload = Upload::new(Arc::clone(&self.client), self.client.key(name));
         let (upload, bytes) =
-            format::write_to(&parts, upload, encryption, should_continue, |error| self.unusable(error))?;
+            format::write_to(&parts, upload, &encryption, should_continue, |error| self.unusable(error))?;
         // The stores can reuse their space from here on.
         drop(parts);
 

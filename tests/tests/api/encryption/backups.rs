@@ -72,7 +72,8 @@ async fn a_schedule_that_gets_recipients_does_not_wait_for_its_interval() -> Res
         })
     };
 
-    for (encryption, magic) in [(BackupEncryption::none(), &b"netaback"[..]), (recipients()?, b"age-encryption")] {
+    for (encryption, magic) in [(BackupEncryption::none(), &b"netabase backup"[..]), (recipients()?, b"age-encryption")]
+    {
         let db = start(&dir).backups(&folder, HOUR, 1).backup_encryption(encryption).await?;
         wait_until(async || has_only(magic)).await;
         db.shutdown().await?;

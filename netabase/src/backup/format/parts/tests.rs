@@ -1,6 +1,8 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::backup::encryption::BackupEncryption;
+use crate::backup::format::encode;
 use crate::storage::{MemoryEngine, Store, WriteSet};
 use crate::testing::ForgetfulDisk;
 
@@ -26,11 +28,8 @@ fn file_of(bytes: &[u8]) -> RandomAccessFile {
 }
 
 fn written(parts: &BackupParts<BackupSource>) -> Vec<u8> {
-    let file = file_of(&[]);
-    let length = parts.write(&file, &ON).expect("the disk has space");
-    assert_eq!(file.len().expect("a length"), length);
-    let mut bytes = vec![0; usize::try_from(length).expect("it is short")];
-    file.read(0, &mut bytes).expect("it can be read");
+    let mut bytes = Vec::new();
+    parts.write(&mut bytes, &ON).expect("the rows can be read");
     bytes
 }
 
@@ -55,19 +54,12 @@ fn a_backup_has_the_parts_that_were_written() {
 #[test]
 fn every_cut_and_every_flipped_bit_is_an_error() {
     let parts = BackupParts { replicated: Some(source(3)), eventual: Some(source(5)) };
-    let (file, (stream, length)) = (
-        written(&parts),
-        crate::backup::format::write_to(
-            &parts,
-            Vec::new(),
-            crate::backup::encryption::BackupEncryption::none(),
-            &ON,
-            crate::backup::format::stream_failed,
-        )
-        .unwrap(),
-    );
-    // Streams that were stored must stay readable.
-    assert_eq!(stream, [&b"netabase backup, header last"[..], &file[28..], &file[..28]].concat());
+    let (stream, length) = encode(&parts, Vec::new(), &BackupEncryption::none(), &ON).unwrap();
+    // Backups that were stored must stay readable, also those with the header first.
+    let (archives, header) = stream[28..].split_last_chunk::<28>().unwrap();
+    assert!(stream.starts_with(b"netabase backup, header last") && header.starts_with(b"netaback"));
+    let file = [&header[..], archives].concat();
+    assert_eq!(check(&file).unwrap(), [Some(3), Some(5)]);
     assert_eq!((check(&stream).unwrap(), length), ([Some(3), Some(5)], stream.len() as u64));
     check_damage_is_found(file);
     check_damage_is_found(stream);
@@ -88,5 +80,5 @@ fn check_damage_is_found(bytes: Vec<u8>) {
 #[test]
 fn a_backup_in_the_former_format_is_accepted() {
     let bytes = written(&BackupParts { replicated: Some(source(3)), eventual: None });
-    assert_eq!(check(&bytes[28..]).expect("the archive is valid"), [Some(3), None]);
+    assert_eq!(check(&bytes[28..bytes.len() - 28]).expect("the archive is valid"), [Some(3), None]);
 }

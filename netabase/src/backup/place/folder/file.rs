@@ -7,7 +7,7 @@ use std::sync::Arc;
 use redb::StorageBackend;
 
 use super::{Folder, NewBackup};
-use crate::backup::format::{BackupOutput, BackupParts, PartialBackup, failed};
+use crate::backup::format::{BackupOutput, BackupParts, PartialBackup, encode, failed};
 use crate::directory::{FULL_BYTES, LOW_WATER_BYTES};
 use crate::error::{Error, ErrorInternal as _, Result, is_disk_full};
 use crate::storage::archive::{self, ArchiveError, RandomAccessFile};
@@ -42,8 +42,8 @@ pub(super) fn write_verified(
     let unfinished = PartialBackup::create(path)?;
     let file = SparingFile { file: unfinished.open(path)?, folder: folder.clone() };
     let output = BackupOutput::new(Arc::new(file), &encryption);
-    let written = parts.write(&output.file(), should_continue).and_then(|_| Ok(output.finish()?));
-    let bytes = written.map_err(|error| unusable(error, "cannot be written", "run `netabase verify`"))?;
+    let written = encode(&parts, output.writer(), &output.encryption, should_continue);
+    let (_, bytes) = written.map_err(|error| unusable(error, "cannot be written", "run `netabase verify`"))?;
     // The stores can reuse their space from here on.
     drop(parts);
 

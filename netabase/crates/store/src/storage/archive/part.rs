@@ -5,7 +5,7 @@ use redb::StorageBackend;
 
 use super::RandomAccessFile;
 
-/// A range of a file that is read and written like a file of its own, so that one file can hold several archives.
+/// A range of a file that is read like a file of its own, so that one file can hold several archives.
 #[derive(Debug)]
 pub struct FilePart {
     file: RandomAccessFile,
@@ -13,16 +13,8 @@ pub struct FilePart {
 }
 
 impl FilePart {
-    /// The range may end after the file, which then grows with the part.
     pub fn new(file: RandomAccessFile, range: Range<u64>) -> Self {
         FilePart { file, range }
-    }
-
-    /// Returns the offset in the file, if the part has room for so many bytes there.
-    fn offset(&self, at: u64, bytes: u64) -> io::Result<u64> {
-        let part_bytes = self.range.end - self.range.start;
-        let fits = at.checked_add(bytes).is_some_and(|end| end <= part_bytes);
-        if fits { Ok(self.range.start + at) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
 }
 
@@ -32,18 +24,21 @@ impl StorageBackend for FilePart {
     }
 
     fn read(&self, at: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(self.offset(at, out.len() as u64)?, out)
+        if at.checked_add(out.len() as u64).is_none_or(|end| end > self.range.end - self.range.start) {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        self.file.read(self.range.start + at, out)
     }
 
-    fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.file.set_len(self.offset(bytes, 0)?)
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        Ok(())
     }
 
-    fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file.write(self.offset(at, bytes.len() as u64)?, bytes)
+    fn write(&self, _: u64, _: &[u8]) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
     }
 }

@@ -67,23 +67,13 @@ impl ArchiveSource {
         file: &dyn StorageBackend,
         should_continue: &dyn Fn() -> bool,
     ) -> Result<WrittenArchive, ArchiveError> {
-        self.pack_without(&[], cluster, file, should_continue)
-    }
-
-    /// The same without the rows of some key spaces. The file is that of a store which never had them.
-    pub fn pack_without(
-        &self,
-        left_out: &[u8],
-        cluster: [u8; 16],
-        file: &dyn StorageBackend,
-        should_continue: &dyn Fn() -> bool,
-    ) -> Result<WrittenArchive, ArchiveError> {
-        let archive = self.encode(left_out, cluster, &mut |at, chunk| write_chunk(file, at, chunk), should_continue)?;
+        let archive = self.encode(&[], cluster, &mut |at, chunk| write_chunk(file, at, chunk), should_continue)?;
         file.sync_data()?;
         Ok(archive.written)
     }
 
-    /// Like [`pack_without`](Self::pack_without), but passes the chunks to a function. The result can read them again.
+    /// Like [`pack`](Self::pack), but passes the chunks to a function. The result can read them again. The archive is that of a store
+    /// which never had the key spaces in `left_out`.
     pub fn encode(
         &self,
         left_out: &[u8],
