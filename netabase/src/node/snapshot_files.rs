@@ -205,11 +205,11 @@ impl SnapshotFiles for NodeSnapshotFiles {
     }
 
     fn set_waits_for_space(&self, waits: bool) {
-        self.volume.set_waits_for_space(waits);
+        self.volume.disk_full_policy().set_waits_for_space(waits);
     }
 
     fn close(&self) {
-        self.volume.set_waits_for_space(false);
+        self.volume.disk_full_policy().set_waits_for_space(false);
         self.closed.store(true, Ordering::Relaxed);
     }
 }

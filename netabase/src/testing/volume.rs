@@ -481,10 +481,6 @@ impl Disk for MountedDisks {
         Ok(Arc::new(self.powered()?.disks().remove(name).unwrap_or_default()))
     }
 
-    fn set_waits_for_space(&self, waits: bool) {
-        self.disk_full_policy.set_waits_for_space(waits);
-    }
-
     fn disk_full_policy(&self) -> Arc<DiskFullPolicy> {
         Arc::clone(&self.disk_full_policy)
     }

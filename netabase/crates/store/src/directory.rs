@@ -52,8 +52,6 @@ pub trait Disk: Debug + Send + Sync {
     fn has_eventual_store(&self) -> bool;
     /// Opens a file for reading, as it is stored. A missing file reads like an empty one. No database may have it open.
     fn read_file(&self, name: &str) -> Result<Arc<dyn redb::StorageBackend>, StoreError>;
-    /// Sets whether a flush waits for free space when the disk is full, or fails.
-    fn set_waits_for_space(&self, waits: bool);
     /// Returns the policy of the store's files, which also reports when they are closed.
     fn disk_full_policy(&self) -> Arc<DiskFullPolicy>;
     /// Returns how many bytes can still be written; `None` if that is unknown.
@@ -215,10 +213,6 @@ impl Disk for Directory {
 
     fn read_file(&self, name: &str) -> Result<Arc<dyn redb::StorageBackend>, StoreError> {
         read_file(&self.file(name))
-    }
-
-    fn set_waits_for_space(&self, waits: bool) {
-        self.disk_full_policy.set_waits_for_space(waits);
     }
 
     fn disk_full_policy(&self) -> Arc<DiskFullPolicy> {

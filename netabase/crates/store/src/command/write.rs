@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::wire::{put_bytes, take_bytes};
 use crate::schema::{Catalog, RecordId};
 
 /// The upper limit of `record_bytes_max`: a promise may carry every open round, and must fit into one frame.
@@ -39,23 +40,18 @@ impl Write {
     }
 
     pub fn remove_all(record: RecordId, keys: &[impl AsRef<[u8]>]) -> Write {
-        let mut joined = Vec::new();
-        for key in keys.iter().map(AsRef::as_ref) {
-            // A key is part of a record, which is smaller than 4 GiB.
-            joined.put_u32(u32::try_from(key.len()).unwrap_or(u32::MAX));
-            joined.put_slice(key);
+        let mut joined = BytesMut::new();
+        for key in keys {
+            put_bytes(&mut joined, key.as_ref());
         }
-        Write::RemoveAll { record, keys: joined.into() }
+        Write::RemoveAll { record, keys: joined.freeze() }
     }
 
     /// Returns the keys that a removal names. An incomplete one ends the list.
     pub fn removed_keys(&self) -> impl Iterator<Item = Bytes> + use<> {
         let only = if let Write::Remove { key, .. } = self { Some(key.clone()) } else { None };
         let mut rest = if let Write::RemoveAll { keys, .. } = self { keys.clone() } else { Bytes::new() };
-        only.into_iter().chain(std::iter::from_fn(move || {
-            let length = rest.try_get_u32().ok()? as usize;
-            (length <= rest.len()).then(|| rest.split_to(length))
-        }))
+        only.into_iter().chain(std::iter::from_fn(move || take_bytes(&mut rest).ok()))
     }
 
     /// Whether the write concerns one record that the caller has named. Eventually consistent records have no other writes.

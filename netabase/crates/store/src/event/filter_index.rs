@@ -7,7 +7,7 @@
 //! not `Send`, and `unbounded-interval-tree` cannot store a value (here the watcher) with a range.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 
 use super::filter::Filter;
 use crate::collections::HashMap;
@@ -185,19 +185,11 @@ fn middle(from: usize, to: usize) -> Option<usize> {
 }
 
 fn begins(lower: &Bound<Vec<u8>>, key: &[u8]) -> bool {
-    match lower {
-        Bound::Unbounded => true,
-        Bound::Included(lower) => &lower[..] <= key,
-        Bound::Excluded(lower) => &lower[..] < key,
-    }
+    RangeBounds::<[u8]>::contains(&(lower.as_ref().map(Vec::as_slice), Bound::Unbounded), key)
 }
 
 fn reaches(upper: &Bound<Vec<u8>>, key: &[u8]) -> bool {
-    match upper {
-        Bound::Unbounded => true,
-        Bound::Included(upper) => key <= &upper[..],
-        Bound::Excluded(upper) => key < &upper[..],
-    }
+    RangeBounds::<[u8]>::contains(&(Bound::Unbounded, upper.as_ref().map(Vec::as_slice)), key)
 }
 
 #[cfg(test)]
