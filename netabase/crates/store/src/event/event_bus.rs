@@ -1,4 +1,4 @@
-//! Publishes events to any number of readers. Each reader has its own bounded queue.
+//! Publishes events to any number of readers, through a broadcast channel of tokio.
 //!
 //! The node publishes the events, and the handle reads them.
 //!
@@ -7,9 +7,13 @@
 //! - A slow reader keeps the newest events, and gets the number of those it missed instead of them.
 //! - Dropping a reader unsubscribes it.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context, Poll, Waker};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::broadcast::{self, Receiver, Sender};
+use tokio::task::coop::unconstrained;
 
 use crate::sync::lock;
 
@@ -20,54 +24,48 @@ const QUEUE_EVENTS: usize = 256;
 #[derive(Debug)]
 pub struct EventBus<T> {
     /// `None` once the bus is closed.
-    readers: Mutex<Option<Vec<Weak<Queue<T>>>>>,
+    sender: Mutex<Option<Sender<T>>>,
 }
 
 impl<T: Clone> EventBus<T> {
     pub fn new() -> Arc<Self> {
-        Arc::new(EventBus { readers: Mutex::new(Some(Vec::new())) })
+        Arc::new(EventBus { sender: Mutex::new(Some(Sender::new(QUEUE_EVENTS))) })
     }
 
     /// Subscribes a reader to all events from now on.
-    pub fn read(&self) -> EventReader<T> {
-        let mut readers = lock(&self.readers);
-        let queue = Arc::new(Queue::new(readers.is_none()));
-        if let Some(readers) = &mut *readers {
-            readers.retain(|reader| reader.strong_count() > 0);
-            readers.push(Arc::downgrade(&queue));
-        }
-        EventReader(queue)
+    pub fn read(&self) -> EventReader<T>
+    where
+        T: Send + 'static,
+    {
+        let receiver = match &*lock(&self.sender) {
+            Some(sender) => sender.subscribe(),
+            // A channel without a sender is closed.
+            None => broadcast::channel(1).1,
+        };
+        EventReader(Mutex::new(receive(receiver)))
     }
 
     pub fn publish(&self, event: &T) {
         // Wake the readers without the lock, because a waker may run code that uses the bus.
-        for reader in self.queues() {
-            wake(reader.push(event.clone()));
+        let sender = lock(&self.sender).clone();
+        if let Some(sender) = sender {
+            // This fails only if there is no reader.
+            let _ = sender.send(event.clone());
         }
     }
 
     /// Closes the bus. Readers still get the queued events.
     pub fn close(&self) {
-        let readers = lock(&self.readers).take().unwrap_or_default();
-        for reader in readers.iter().filter_map(Weak::upgrade) {
-            wake(reader.close());
-        }
-    }
-
-    fn queues(&self) -> Vec<Arc<Queue<T>>> {
-        lock(&self.readers).iter().flatten().filter_map(Weak::upgrade).collect()
+        let sender = lock(&self.sender).take();
+        drop(sender);
     }
 }
 
-fn wake(waker: Option<Waker>) {
-    if let Some(waker) = waker {
-        waker.wake();
-    }
-}
+/// A subscription to the bus. The mutex only makes it `Sync`.
+pub struct EventReader<T>(Mutex<Receiving<T>>);
 
-/// A subscription to the bus.
-#[derive(Debug)]
-pub struct EventReader<T>(Arc<Queue<T>>);
+/// Waits for the next event, and then gives the receiver back.
+type Receiving<T> = Pin<Box<dyn Future<Output = (Result<T, RecvError>, Receiver<T>)> + Send>>;
 
 /// An item that a reader gets.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,61 +75,33 @@ pub enum ReadItem<T> {
     Missed(u64),
 }
 
-impl<T> EventReader<T> {
+impl<T: Clone + Send + 'static> EventReader<T> {
     /// Returns the next item; `None` after the last event of a closed bus.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<ReadItem<T>>> {
-        let mut state = lock(&self.0.0);
-        match std::mem::take(&mut state.missed) {
-            0 => {}
-            missed => return Poll::Ready(Some(ReadItem::Missed(missed))),
-        }
-        match state.events.pop_front() {
-            Some(event) => Poll::Ready(Some(ReadItem::Event(event))),
-            None if state.closed => Poll::Ready(None),
-            None => {
-                state.reader = Some(cx.waker().clone());
-                Poll::Pending
-            }
-        }
+        let mut receiving = lock(&self.0);
+        let (received, receiver) = ready!(receiving.as_mut().poll(cx));
+        *receiving = receive(receiver);
+
+        Poll::Ready(match received {
+            Ok(event) => Some(ReadItem::Event(event)),
+            Err(RecvError::Lagged(missed)) => Some(ReadItem::Missed(missed)),
+            Err(RecvError::Closed) => None,
+        })
     }
 }
 
-#[derive(Debug)]
-struct Queue<T>(Mutex<State<T>>);
-
-#[derive(Debug)]
-struct State<T> {
-    events: VecDeque<T>,
-    missed: u64,
-    closed: bool,
-    reader: Option<Waker>,
-}
-
-impl<T> Queue<T> {
-    fn new(closed: bool) -> Self {
-        Queue(Mutex::new(State { events: VecDeque::new(), missed: 0, closed, reader: None }))
-    }
-
-    fn push(&self, event: T) -> Option<Waker> {
-        let mut state = lock(&self.0);
-        if state.events.len() >= QUEUE_EVENTS {
-            // Drop the oldest event, because new events matter more.
-            state.events.pop_front();
-            state.missed += 1;
-        }
-        state.events.push_back(event);
-        state.reader.take()
-    }
-
-    fn close(&self) -> Option<Waker> {
-        let mut state = lock(&self.0);
-        state.closed = true;
-        state.reader.take()
-    }
+fn receive<T: Clone + Send + 'static>(mut receiver: Receiver<T>) -> Receiving<T> {
+    // With tokio's budget, a reader that takes all queued events without waiting would stop after 128 of them.
+    Box::pin(unconstrained(async move {
+        let received = receiver.recv().await;
+        (received, receiver)
+    }))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::task::Waker;
+
     use super::*;
 
     fn next(reader: &mut EventReader<usize>) -> Poll<Option<ReadItem<usize>>> {
@@ -175,7 +145,7 @@ mod tests {
         event_bus.publish(&0);
         let stays = event_bus.read();
         (0..100).for_each(|_| drop(event_bus.read()));
-        assert!(lock(&event_bus.readers).as_ref().unwrap().len() <= 2);
+        assert_eq!(lock(&event_bus.sender).as_ref().unwrap().receiver_count(), 1);
         event_bus.publish(&1);
         assert_eq!(next(&mut { stays }), event(1), "earlier events are not delivered");
     }
