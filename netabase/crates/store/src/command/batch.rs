@@ -16,7 +16,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::command::Command;
 use super::encoded::{COMMAND_OVERHEAD_BYTES, EncodedCommand};
 use super::membership::Seal;
-use super::wire::{SEAL, Undecodable, take};
+use super::wire::{SEAL, Undecodable, take, take_bytes};
 use crate::level::Level;
 
 const VERSION: u8 = 2;
@@ -68,11 +68,7 @@ impl Batch {
             if commands.len() == COMMANDS_MAX {
                 return Err(Undecodable("too many commands"));
             }
-            let length = u32::from_be_bytes(take(&mut rest)?) as usize;
-            if length > rest.len() {
-                return Err(Undecodable("a command is longer than its entry"));
-            }
-            commands.push(Command::decode(rest.split_to(length))?);
+            commands.push(Command::decode(take_bytes(&mut rest)?)?);
         }
         Ok(Batch { level, commands })
     }

@@ -123,7 +123,7 @@ impl Command {
             Command::Seal(seal) => {
                 out = BytesMut::new();
                 out.put_u8(SEAL);
-                out.put_slice(&membership::encode(&**seal));
+                out.put_slice(&to_codec(&**seal));
             }
             Command::Execute { session, number, floor, action } => {
                 let (tag, action_bytes) = match action {
@@ -152,7 +152,7 @@ impl Command {
                         out.put_slice(write.payload());
                     }
                     Action::Transact(transaction) => transaction.encode_into(&mut out),
-                    Action::MembershipChange(membership) => out.put_slice(&membership::encode(&**membership)),
+                    Action::MembershipChange(membership) => out.put_slice(&to_codec(&**membership)),
                     Action::Upgrade(record) | Action::TakeNumber(record) => out.put_u32(record.0),
                     Action::UpgradeAt { record, now_ms } => {
                         out.put_u32(record.0);

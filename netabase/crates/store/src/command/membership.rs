@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::owner::UserTag;
-use super::wire::Undecodable;
-use crate::schema::{RECORD_TYPES_MAX, RecordId, codec};
+use super::wire::{Undecodable, from_codec};
+use crate::schema::{RECORD_TYPES_MAX, RecordId};
 
 /// The most bytes of a peer id.
 const MEMBER_ID_BYTES_MAX: usize = 64;
@@ -182,31 +182,23 @@ fn is_valid_id(member: &MemberId) -> bool {
     (1..=MEMBER_ID_BYTES_MAX).contains(&member.0.len())
 }
 
-/// Never fails: a value that cannot be encoded becomes empty bytes, which do not decode.
-pub(super) fn encode<T: Bounded>(body: &T) -> Vec<u8> {
-    codec::encode(body).unwrap_or_default()
-}
-
 /// Strict: each value has exactly one encoding.
 pub(super) fn decode<T: Bounded>(bytes: &Bytes) -> Result<T, Undecodable> {
-    let body: T = codec::decode(bytes).map_err(|_| Undecodable("not a membership change"))?;
-    if body.is_within_bounds() && encode(&body) == bytes[..] {
-        Ok(body)
-    } else {
-        Err(Undecodable("a membership change exceeds its limits"))
-    }
+    let body: T = from_codec(bytes)?;
+    if body.is_within_bounds() { Ok(body) } else { Err(Undecodable("a membership change exceeds its limits")) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::wire::to_codec;
 
     fn id(byte: u8) -> MemberId {
         MemberId::new(vec![byte; 38])
     }
 
     fn sealed(voters: Vec<MemberId>, first: MemberId) -> Result<Seal, Undecodable> {
-        decode(&Bytes::from(encode(&Seal { epoch: 3, voters, first })))
+        decode(&Bytes::from(to_codec(&Seal { epoch: 3, voters, first })))
     }
 
     #[test]
@@ -226,7 +218,7 @@ mod tests {
         let vote_log = VoteLogId { incarnation: [1; 16], resets: 0 };
         let present = |addresses: Vec<String>| {
             let membership = MembershipChange::Announce { member: id(1), vote_log, addresses, reads: BTreeMap::new() };
-            decode::<MembershipChange>(&Bytes::from(encode(&membership)))
+            decode::<MembershipChange>(&Bytes::from(to_codec(&membership)))
         };
         assert!(present(vec!["/ip4/127.0.0.1/tcp/1".into(); ADDRESSES_MAX]).is_ok());
         assert!(present(vec![String::new(); ADDRESSES_MAX + 1]).is_err());
@@ -240,7 +232,7 @@ mod tests {
         let present = |version: u8| {
             let reads = BTreeMap::from([(RecordId(7), version)]);
             let membership = MembershipChange::Announce { member: id(1), vote_log, addresses: Vec::new(), reads };
-            decode::<MembershipChange>(&Bytes::from(encode(&membership)))
+            decode::<MembershipChange>(&Bytes::from(to_codec(&membership)))
         };
         assert!(present(1).is_ok());
         assert!(present(0).is_err());
