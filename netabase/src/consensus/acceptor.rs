@@ -23,7 +23,7 @@ use super::context::EpochContext;
 use super::guard::GuardRefusal;
 use super::id::{Ballot, Round};
 use super::log::Mirror;
-use super::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
+use super::message::{Accepted, Envelope, PaxosAnswer, PaxosRequest};
 use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, PaxosTypes};
 use crate::command::{Entry, EntryId};
@@ -192,7 +192,7 @@ impl Acceptor {
     }
 
     /// Commits a chosen row that this node fetched from a peer.
-    pub(crate) async fn learn(&self, row: AcceptedRow) {
+    pub(crate) async fn learn(&self, row: Accepted) {
         if let Some(local) = self.local_round_if_unapplied(row.round) {
             let committed = self.handler.handle_commit(local, row.ballot.max(1), Arc::new(PaxosEntry(row.entry))).await;
             if committed.is_err() {

@@ -29,7 +29,7 @@ use super::context::EpochContext;
 use super::guard::{GuardRefusal, ROUNDS_AHEAD};
 use super::id::{Ballot, Round};
 use super::log::{Accepted, Durable, Log, Mirror, NotLogged};
-use super::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
+use super::message::{PaxosAnswer, PaxosRequest};
 use super::paxakos_types::PaxosEntry;
 use super::paxakos_types::{BaseRound, Position};
 use super::vote_error::VoteError;
@@ -163,7 +163,6 @@ async fn prepare(
             if let Some(peer) = context.config.voters.iter().nth(to.0).copied() {
                 context.record_vote(peer, incarnation, ballot).await?;
             }
-            let rows: Vec<Accepted> = rows.into_iter().map(Accepted::from).collect();
             match context.constraints().add_promise(ballot, &rows) {
                 Ok(true) => {
                     pending_vote.agree();
@@ -342,8 +341,8 @@ impl paxakos::communicator::Communicator for Communicator {
 }
 
 /// Converts a condition of paxakos to a row with the global round.
-pub(crate) fn row(base: BaseRound, condition: Condition<u64, u64, PaxosEntry>) -> AcceptedRow {
-    AcceptedRow {
+pub(crate) fn row(base: BaseRound, condition: Condition<u64, u64, PaxosEntry>) -> Accepted {
+    Accepted {
         round: base.global(condition.round_num),
         ballot: condition.coord_num,
         entry: Entry::clone(&condition.log_entry),

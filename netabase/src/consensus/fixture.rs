@@ -6,7 +6,6 @@ use libp2p::PeerId;
 
 use super::id::{Ballot, Incarnation, Round, Voters};
 use super::log::{Accepted, Log, LogOwner};
-use super::message::AcceptedRow;
 use crate::command::{BatchBuilder, Command, Entry, EntryId};
 use crate::network::ClusterId;
 use crate::sealing::Encryption;
@@ -35,10 +34,6 @@ pub(super) fn batch(n: u64, commands: &[Command]) -> Entry {
 
 pub(super) fn accepted(round: Round, ballot: Ballot, entry: &Entry) -> Accepted {
     Accepted { round, ballot, entry: entry.clone() }
-}
-
-pub(super) fn row(round: Round, ballot: Ballot, entry: &Entry) -> AcceptedRow {
-    accepted(round, ballot, entry).into()
 }
 
 /// Returns `count` voters. The index of a peer in the list is its position.

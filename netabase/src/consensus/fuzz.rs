@@ -13,7 +13,7 @@ use super::guard::{Guard, OPEN_ROUNDS_MAX, ROUNDS_AHEAD};
 use super::id::{Ballot, Epoch, Incarnation, Round, Voters};
 use super::log::LastSeen;
 use super::message::{
-    AcceptedRow, Condition, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
+    Accepted, Condition, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
     HeartbeatRequest, InquiryAnswer, JoinAnswer, JoinRequest, PaxosAnswer, PaxosRequest, Recall, SyncAnswer,
     SyncRequest,
 };
@@ -122,7 +122,7 @@ fn within<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) -> 
 pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
     let (round, ballot, id) = (11, 8 as Ballot, entry.id);
     let entry = || entry.clone();
-    let row = || AcceptedRow { round, ballot, entry: entry() };
+    let row = || Accepted { round, ballot, entry: entry() };
     let snapshot = SnapshotId { round: 12, hash: [4; 32], bytes: 1 << 21 };
     let life = Some(Incarnation([3; 16]));
     let me = peers()[0].to_bytes();
@@ -161,7 +161,7 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
     add(0, sealed(PaxosRequest::Propose { round, ballot, entry: entry() }));
     add(0, sealed(PaxosRequest::Commit { round, ballot, entry: entry() }));
     add(0, sealed(PaxosRequest::CommitById { round, ballot, id }));
-    add(1, sealed(PaxosAnswer::Promise(vec![row(), AcceptedRow { round: 12, ..row() }])));
+    add(1, sealed(PaxosAnswer::Promise(vec![row(), Accepted { round: 12, ..row() }])));
     add(1, sealed(PaxosAnswer::Supplanted { ballot }));
     add(1, sealed(PaxosAnswer::Converged { ballot, entry: Some(entry()) }));
     add(2, codec::encode(&HeartbeatMessage::<HeartbeatRequest>::Greeting(Box::new(greeting))));

@@ -7,7 +7,7 @@
 use libp2p::PeerId;
 
 use super::id::{Ballot, Round, Voters};
-use super::message::AcceptedRow;
+use super::message::Accepted;
 use crate::command::Entry;
 
 /// How many rounds may be open at once, which is the concurrency of paxakos. Measurements show no gain from more
@@ -88,7 +88,7 @@ impl Guard<'_> {
     }
 
     /// Checks a promise to a prepare with this round and ballot.
-    pub(crate) fn promise(&self, round: Round, ballot: Ballot, rows: &[AcceptedRow]) -> Result<(), GuardRefusal> {
+    pub(crate) fn promise(&self, round: Round, ballot: Ballot, rows: &[Accepted]) -> Result<(), GuardRefusal> {
         if rows.len() > OPEN_ROUNDS_MAX {
             return Err(GuardRefusal::PromiseTooLong);
         }

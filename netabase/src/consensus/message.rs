@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, CheckpointComparison};
 use super::id::{Ballot, Round};
-use super::log;
 pub(crate) use crate::cluster::message::{
     Envelope, Greeting, HeartbeatMessage, InquiryAnswer, JoinAnswer, JoinRequest, LastSeen, Recall,
 };
@@ -70,7 +69,7 @@ impl Envelope<PaxosRequest> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PaxosAnswer {
     /// Phase 1b: the entries that were accepted at or above the round of the prepare.
-    Promise(Vec<AcceptedRow>),
+    Promise(Vec<Accepted>),
     /// Phase 2b.
     Accepted,
     /// The acceptor promised a greater ballot.
@@ -83,24 +82,12 @@ pub(crate) enum PaxosAnswer {
     Unknown,
 }
 
-/// An accepted entry in a promise, or a chosen entry in a catch-up answer.
+/// An accepted or chosen entry and its ballot: in the log, in a promise, or in a catch-up answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AcceptedRow {
+pub(crate) struct Accepted {
     pub(crate) round: Round,
     pub(crate) ballot: Ballot,
     pub(crate) entry: Entry,
-}
-
-impl From<AcceptedRow> for log::Accepted {
-    fn from(row: AcceptedRow) -> Self {
-        log::Accepted { round: row.round, ballot: row.ballot, entry: row.entry }
-    }
-}
-
-impl From<log::Accepted> for AcceptedRow {
-    fn from(row: log::Accepted) -> Self {
-        AcceptedRow { round: row.round, ballot: row.ballot, entry: row.entry }
-    }
 }
 
 /// Requests between voters, on channel `Heartbeat`.
@@ -242,7 +229,7 @@ pub(crate) enum SyncRequest {
 pub(crate) enum SyncAnswer {
     /// Chosen rows from the requested round on, without a gap. `through` is the last chosen round of the answering
     /// node.
-    Rows { rows: Vec<AcceptedRow>, through: Round },
+    Rows { rows: Vec<Accepted>, through: Round },
     /// The requested round is decided, but its row was pruned. The node needs a snapshot.
     Compacted { through: Round },
     /// The available snapshot.

@@ -1,7 +1,7 @@
 //! Tests every reason for which the guard refuses a message, with the inputs that harm paxakos without it.
 
 use super::*;
-use crate::consensus::fixture::{entry, entry_of, row, voters};
+use crate::consensus::fixture::{accepted, entry, entry_of, voters};
 use crate::consensus::paxakos_types::PaxosTypes;
 
 const ENTRY_BYTES_MAX: usize = 100;
@@ -75,7 +75,7 @@ fn an_entry_above_the_limit_is_refused() {
     let of = |bytes: usize| entry_of(1, vec![0; bytes].into());
     assert_eq!(guard(&voters).entry(&of(ENTRY_BYTES_MAX)), Ok(()));
     assert_eq!(guard(&voters).entry(&of(ENTRY_BYTES_MAX + 1)), Err(GuardRefusal::EntryTooLarge));
-    let rows = [row(11, 3, &of(ENTRY_BYTES_MAX + 1))];
+    let rows = [accepted(11, 3, &of(ENTRY_BYTES_MAX + 1))];
     assert_eq!(guard(&voters).promise(11, 7, &rows), Err(GuardRefusal::EntryTooLarge));
 }
 
@@ -84,7 +84,7 @@ fn a_promise_must_have_ordered_rounds_and_valid_ballots() {
     let (voters, _) = voters(3);
     let guard = guard(&voters);
     let promise = |rows: &[(Round, Ballot)]| {
-        let rows: Vec<AcceptedRow> = rows.iter().map(|&(round, ballot)| row(round, ballot, &entry(round))).collect();
+        let rows: Vec<Accepted> = rows.iter().map(|&(round, ballot)| accepted(round, ballot, &entry(round))).collect();
         guard.promise(11, 7, &rows)
     };
     assert_eq!(promise(&[]), Ok(()));

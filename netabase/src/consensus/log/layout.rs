@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::command::{Entry, EntryId};
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
-pub(crate) use crate::consensus::message::LastSeen;
+pub(crate) use crate::consensus::message::{Accepted, LastSeen};
 use crate::schema::codec;
 use crate::storage::journal::BLOCK_BYTES;
 
@@ -141,14 +141,6 @@ pub(crate) enum LastSeenUpdate {
     Start(LastSeen),
     /// The peer's store has synced this round.
     Synced(Round),
-}
-
-/// An accepted entry and its ballot.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Accepted {
-    pub(crate) round: Round,
-    pub(crate) ballot: Ballot,
-    pub(crate) entry: Entry,
 }
 
 const BALLOT_BYTES: usize = 8;

@@ -24,7 +24,7 @@ use crate::command::Entry;
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
-use crate::consensus::message::{AcceptedRow, Envelope, SyncAnswer, SyncRequest};
+use crate::consensus::message::{Accepted, Envelope, SyncAnswer, SyncRequest};
 use crate::consensus::replica::ReplicaFailed;
 use crate::error::Result;
 use crate::network::Channel;
@@ -82,7 +82,7 @@ pub(super) enum AfterFetch {
 
 /// A peer's answer.
 enum Page {
-    Rows(Vec<AcceptedRow>),
+    Rows(Vec<Accepted>),
     Compacted,
     UnderWay,
 }
@@ -310,7 +310,7 @@ async fn ask(context: &EpochContext, peer: PeerId) -> Option<Page> {
 async fn apply(
     context: &EpochContext,
     acceptor: Option<&Acceptor>,
-    rows: Vec<AcceptedRow>,
+    rows: Vec<Accepted>,
 ) -> Result<usize, ReplicaFailed> {
     let Some(last) = rows.last().map(|row| row.round) else { return Ok(0) };
     let before = context.replica.applied();

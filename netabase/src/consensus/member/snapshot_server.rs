@@ -299,7 +299,7 @@ fn serve_rows(context: Arc<EpochContext>, rounds: Range<Round>, bytes_max: u64, 
             }
             Ok(rows) => {
                 context.config.memory.on_allocated(rows.iter().map(|row| row.entry.body.len()).sum());
-                let rows = rows.into_iter().take_while(|row| row.round < rounds.end).map(Into::into).collect();
+                let rows = rows.into_iter().take_while(|row| row.round < rounds.end).collect();
                 answer_with(&context, reply, SyncAnswer::Rows { rows, through });
             }
             Err(error) => tracing::warn!(%error, "cannot read chosen rows for a peer"),

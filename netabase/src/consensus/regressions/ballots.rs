@@ -3,7 +3,7 @@
 
 use super::harness::{Harness, agree_until, eager, item, passive};
 use super::scripted_peer::ScriptedPeer;
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::log::Mirror;
 use crate::consensus::message::PaxosAnswer;
 use crate::testing::Unsynced;
@@ -77,10 +77,10 @@ fn loss_2_a_node_that_catches_up_keeps_what_it_accepted() {
         let (leader, other) = (&peers[0], &peers[1]);
         leader.prepare(1, 4).await.unwrap();
         assert_eq!(leader.propose(3, 4, &entry(3)).await, Ok(PaxosAnswer::Accepted));
-        leader.script().chosen = vec![row(1, 4, &entry(1)), row(2, 4, &entry(2))];
+        leader.script().chosen = vec![accepted(1, 4, &entry(1)), accepted(2, 4, &entry(2))];
         leader.heartbeat(4, 2).await;
         until(|| harness.applied() == 2).await;
-        let kept = vec![row(3, 4, &entry(3))];
+        let kept = vec![accepted(3, 4, &entry(3))];
         assert_eq!(other.prepare(3, 5).await, Ok(PaxosAnswer::Promise(kept.clone())));
         until(|| harness.durable(Mirror::chosen) == 2).await;
         harness.crash(Unsynced::Lost).await;
@@ -110,7 +110,7 @@ fn d7_a_restarted_node_continues_after_its_chosen_rows() {
             harness.crash(Unsynced::Lost).await;
             harness.restart(&peers).await;
             assert_eq!(harness.applied(), 5);
-            let accepted = PaxosAnswer::Promise(vec![row(7, 4, &entry(7))]);
+            let accepted = PaxosAnswer::Promise(vec![accepted(7, 4, &entry(7))]);
             assert_eq!(peers[1].prepare(6, ballot).await, Ok(accepted));
             // Rounds below that base are answered from the log, not by the Paxos instance.
             let decided = peers[1].prepare(3, ballot).await;

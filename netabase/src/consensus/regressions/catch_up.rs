@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::harness::{Harness, passive};
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::log::Mirror;
 use crate::consensus::message::PaxosAnswer;
 use crate::testing::Unsynced;
@@ -23,11 +23,11 @@ fn d10_only_chosen_rows_are_served() {
         peers[0].commit(1, 4, &entry(1)).await.unwrap();
         until(|| harness.durable(Mirror::chosen) == 1).await;
         let served = peers[1].sync(1).await;
-        assert_eq!((served.rows, served.through), (vec![row(1, 4, &entry(1))], 1));
+        assert_eq!((served.rows, served.through), (vec![accepted(1, 4, &entry(1))], 1));
         harness.crash(Unsynced::Lost).await;
         harness.restart(&peers).await;
         assert_eq!(harness.applied(), 1, "an accepted row is not replayed");
-        assert_eq!(peers[1].sync(1).await.rows, [row(1, 4, &entry(1))]);
+        assert_eq!(peers[1].sync(1).await.rows, [accepted(1, 4, &entry(1))]);
     });
 }
 
@@ -38,7 +38,7 @@ fn d10_catch_up_replaces_an_accepted_entry_by_the_chosen_one() {
         let (harness, peers) = Harness::start(3, 0, passive()).await;
         peers[0].prepare(1, 4).await.unwrap();
         peers[0].propose(1, 4, &entry(1)).await.unwrap();
-        peers[1].script().chosen = vec![row(1, 5, &entry(9))];
+        peers[1].script().chosen = vec![accepted(1, 5, &entry(9))];
         peers[1].heartbeat(5, 1).await;
         until(|| harness.durable(Mirror::chosen) == 1).await;
         let late = peers[0].propose(1, 4, &entry(1)).await;
@@ -82,7 +82,7 @@ async fn d10_the_store_is_synced_after_the_log() {
 fn rounds_are_applied_in_order_and_gaps_are_fetched() {
     simulated(async || {
         let (harness, peers) = Harness::start(3, 0, passive()).await;
-        peers[1].script().chosen = (1..=3).map(|round| row(round, 4, &entry(round))).collect();
+        peers[1].script().chosen = (1..=3).map(|round| accepted(round, 4, &entry(round))).collect();
         assert_eq!(peers[0].commit(5, 4, &entry(5)).await, Ok(PaxosAnswer::Committed));
         until(|| harness.applied() == 3).await;
         assert_eq!(peers[0].commit(4, 4, &entry(4)).await, Ok(PaxosAnswer::Committed));

@@ -4,7 +4,7 @@
 use tokio::time::Instant;
 
 use super::harness::{Harness, agree_until, eager, item, passive};
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::guard::WINDOW;
 use crate::consensus::message::{PaxosAnswer, PaxosRequest};
 use crate::testing::waiting::{Pending, simulated, until};
@@ -16,7 +16,7 @@ fn d12_an_entry_named_by_a_promise_is_proposed_in_its_round() {
     simulated(async || {
         let (harness, mut peers) = Harness::start(3, 2, eager()).await;
         peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = true);
-        let named = vec![row(1, 1, &entry(1)), row(3, 1, &entry(3))];
+        let named = vec![accepted(1, 1, &entry(1)), accepted(3, 1, &entry(3))];
         peers[0].next_prepare().await.answer(PaxosAnswer::Promise(named));
         let late = peers[1].next_prepare().await;
         let mut proposed = Vec::new();
@@ -32,7 +32,7 @@ fn d12_an_entry_named_by_a_promise_is_proposed_in_its_round() {
         assert_eq!(proposed[1].0, 2);
         assert_eq!(proposed[2], (3, entry(3)));
         // The quorum is complete, so a later promise changes nothing.
-        late.answer(PaxosAnswer::Promise(vec![row(4, 1, &entry(4))]));
+        late.answer(PaxosAnswer::Promise(vec![accepted(4, 1, &entry(4))]));
         agree_until(&mut peers, || harness.node().local_status().leads).await;
         assert!(harness.applied() >= 4, "it leads before it has closed the open rounds");
         assert_eq!(harness.node().local_status().instance_restarts, 0);
@@ -49,7 +49,7 @@ fn d12_the_entry_with_the_greatest_ballot_is_proposed() {
         peers[1].prepare(1, 2).await.unwrap();
         peers[1].propose(1, 2, &entry(1)).await.unwrap();
         peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = true);
-        let names = [row(1, 1, &entry(2)), row(1, 3, &entry(3))];
+        let names = [accepted(1, 1, &entry(2)), accepted(1, 3, &entry(3))];
         for (scripted_peer, named) in peers.iter_mut().zip(names) {
             scripted_peer.next_prepare().await.answer(PaxosAnswer::Promise(vec![named]));
         }
@@ -67,7 +67,7 @@ fn d12_a_contradicting_promise_does_not_count() {
         let (harness, mut peers) = Harness::start(5, 0, eager()).await;
         peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = true);
         for (number, scripted_peer) in (1..=2).zip(&mut peers) {
-            let torn = vec![row(1, 1, &entry(number))];
+            let torn = vec![accepted(1, 1, &entry(number))];
             scripted_peer.next_prepare().await.answer(PaxosAnswer::Promise(torn));
         }
         for scripted_peer in &mut peers {

@@ -10,7 +10,7 @@ use super::harness::{Harness, eager, item, open_session_entry, passive, put_entr
 use super::scripted_peer::ScriptedPeer;
 use crate::cluster::Role;
 use crate::command::{Batch, Command, MemberId, MembershipChange, Seal};
-use crate::consensus::fixture::{batch, entry, entry_of, row};
+use crate::consensus::fixture::{accepted, batch, entry, entry_of};
 use crate::consensus::id::{Epoch, Incarnation, Round};
 use crate::consensus::log::{LastSeen, Mirror};
 use crate::consensus::message::{Envelope, Greeting, PaxosAnswer, PaxosRequest};
@@ -111,7 +111,7 @@ fn a_promise_binds_within_its_epoch_only() {
         harness.crash(Unsynced::Lost).await;
         harness.restart(&peers).await;
         assert_eq!(peers[0].prepare(2, 4).await, Ok(PaxosAnswer::Supplanted { ballot: 5 }));
-        assert_eq!(peers[0].prepare(2, 7).await, Ok(PaxosAnswer::Promise(vec![row(2, 5, &entry(2))])));
+        assert_eq!(peers[0].prepare(2, 7).await, Ok(PaxosAnswer::Promise(vec![accepted(2, 5, &entry(2))])));
     });
 }
 

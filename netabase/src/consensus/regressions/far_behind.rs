@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::harness::{Harness, item, open_session_entry, passive, put_entry, put_until_acknowledged, session};
 use super::scripted_peer::ScriptedPeer;
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::id::Incarnation;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{PaxosAnswer, SyncAnswer, SyncRequest};
@@ -67,7 +67,7 @@ fn d8_a_node_keeps_its_votes_when_it_installs_a_snapshot() {
         until(|| harness.applied() == SNAPSHOT).await;
         until(|| harness.durable(Mirror::chosen) == SNAPSHOT).await;
         assert_eq!(harness.handle().get_record::<Item>(3_u64).await.unwrap().unwrap().name.len(), 100);
-        let kept = PaxosAnswer::Promise(vec![row(7, 4, &entry(99))]);
+        let kept = PaxosAnswer::Promise(vec![accepted(7, 4, &entry(99))]);
         for (promised, ballot) in [(4, 5), (5, 8)] {
             assert_eq!(vote(&peers[1], 2).await, PaxosAnswer::Supplanted { ballot: promised });
             assert_eq!(vote(&peers[1], ballot).await, kept, "the accepted entry is missing in the promise");

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::harness::{Harness, eager, item, passive, put_until_acknowledged};
 use crate::cluster::Role;
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::message::PaxosAnswer;
 use crate::node::Tuning;
 use crate::testing::fixture::Item;
@@ -62,7 +62,7 @@ fn loss_6_a_forgotten_promise_is_not_broken() {
         harness.lose_log();
         harness.restart(&peers).await;
         assert!(!harness.node().local_status().votes);
-        old.script().chosen = vec![row(1, 5, &entry(1))];
+        old.script().chosen = vec![accepted(1, 5, &entry(1))];
         assert!(old.propose(1, 5, &entry(1)).await.is_err());
         assert!(old.commit(1, 5, &entry(1)).await.is_err());
         old.heartbeat(5, 1).await;

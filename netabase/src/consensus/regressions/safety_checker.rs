@@ -22,7 +22,7 @@ use self::messages::{EpochChecker, SendersLog};
 use super::harness::{Harness, OTHER, item};
 use super::scripted_peer::ScriptedPeer;
 use crate::consensus::log::Mirror;
-use crate::consensus::message::{AcceptedRow, Envelope, PaxosAnswer, PaxosRequest};
+use crate::consensus::message::{Accepted, Envelope, PaxosAnswer, PaxosRequest};
 use crate::error::Result;
 use crate::handle::Netabase;
 use crate::network::Channel;
@@ -98,7 +98,7 @@ impl Observer {
     }
 
     /// Records an entry that the scripted voters have chosen.
-    fn choose(&self, row: &AcceptedRow) {
+    fn choose(&self, row: &Accepted) {
         self.lock().epochs.entry(0).or_default().choose(row.round, row.entry.id);
     }
 

@@ -12,8 +12,8 @@ use super::harness::Harness;
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Incarnation, Round};
 use crate::consensus::message::{
-    AcceptedRow, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
-    HeartbeatRequest, PaxosAnswer, PaxosRequest, SyncAnswer, SyncRequest,
+    Accepted, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest,
+    PaxosAnswer, PaxosRequest, SyncAnswer, SyncRequest,
 };
 use crate::consensus::tests::fake_voter::{FakeVoter, PendingRequest, Script, decode_body, encoded, encoded_greeting};
 use crate::consensus::tests::founders::Founders;
@@ -38,7 +38,7 @@ pub(super) struct ScriptedPeer {
 /// The chosen rows that the node serves, and the last round that it claims to have.
 #[derive(Debug)]
 pub(super) struct ServedRows {
-    pub(super) rows: Vec<AcceptedRow>,
+    pub(super) rows: Vec<Accepted>,
     pub(super) through: Round,
 }
 

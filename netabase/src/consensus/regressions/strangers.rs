@@ -3,7 +3,7 @@
 use super::harness::{Harness, agree_until, eager, passive};
 use super::scripted_peer::ScriptedPeer;
 use crate::command::Command;
-use crate::consensus::fixture::{entry, entry_of, row};
+use crate::consensus::fixture::{accepted, entry, entry_of};
 use crate::consensus::guard::{BALLOT_JUMP_MAX, OPEN_ROUNDS_MAX, ROUNDS_AHEAD};
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{PaxosAnswer, PaxosRequest};
@@ -77,7 +77,7 @@ fn guard_invalid_answers_do_not_stop_a_candidate() {
     simulated(async || {
         let (harness, mut peers) = Harness::start(3, 0, eager()).await;
         peers.iter().for_each(|scripted_peer| scripted_peer.script().agrees = true);
-        let too_long = (1..=OPEN_ROUNDS_MAX as u64 + 1).map(|round| row(round, 1, &entry(round))).collect();
+        let too_long = (1..=OPEN_ROUNDS_MAX as u64 + 1).map(|round| accepted(round, 1, &entry(round))).collect();
         let answers = [
             PaxosAnswer::Accepted,
             PaxosAnswer::Committed,
@@ -85,9 +85,9 @@ fn guard_invalid_answers_do_not_stop_a_candidate() {
             PaxosAnswer::Supplanted { ballot: u64::MAX },
             PaxosAnswer::Converged { ballot: u64::MAX, entry: None },
             PaxosAnswer::Promise(too_long),
-            PaxosAnswer::Promise(vec![row(0, 1, &entry(1))]),
-            PaxosAnswer::Promise(vec![row(1, u64::MAX, &entry(1))]),
-            PaxosAnswer::Promise(vec![row(u64::MAX, 1, &entry(1))]),
+            PaxosAnswer::Promise(vec![accepted(0, 1, &entry(1))]),
+            PaxosAnswer::Promise(vec![accepted(1, u64::MAX, &entry(1))]),
+            PaxosAnswer::Promise(vec![accepted(u64::MAX, 1, &entry(1))]),
         ];
         for answer in answers {
             for scripted_peer in &mut peers {

@@ -1,7 +1,7 @@
 //! D1 and D5: a vote is durable before its answer leaves, and still binds after a crash.
 
 use super::harness::{Harness, passive};
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::message::{PaxosAnswer, PaxosRequest};
 use crate::testing::Unsynced;
 use crate::testing::waiting::simulated;
@@ -57,7 +57,7 @@ async fn an_acceptance_is_reported_after_a_power_cut() {
     peers[0].propose(3, 4, &entry(3)).await.unwrap();
     harness.crash(Unsynced::Lost).await;
     harness.restart(&peers).await;
-    let told = PaxosAnswer::Promise(vec![row(1, 4, &entry(1)), row(3, 4, &entry(3))]);
+    let told = PaxosAnswer::Promise(vec![accepted(1, 4, &entry(1)), accepted(3, 4, &entry(3))]);
     assert_eq!(peers[1].prepare(1, 5).await, Ok(told));
 }
 

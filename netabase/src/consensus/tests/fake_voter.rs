@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 use crate::command::Entry;
 use crate::consensus::id::{Ballot, Incarnation, Round};
 use crate::consensus::message::{
-    AcceptedRow, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
-    HeartbeatRequest, PaxosAnswer, PaxosRequest, SyncAnswer, SyncRequest,
+    Accepted, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest,
+    PaxosAnswer, PaxosRequest, SyncAnswer, SyncRequest,
 };
 use crate::machine::{CHUNK_BYTES, SnapshotId};
 use crate::network::{Channel, Inbound, Network, NetworkEvent, Reply};
@@ -104,7 +104,7 @@ pub(crate) struct Script {
     /// The answer to a request for a read index.
     pub(crate) index: ForwardAnswer,
     /// The chosen rows that it serves, from round 1 on.
-    pub(crate) chosen: Vec<AcceptedRow>,
+    pub(crate) chosen: Vec<Accepted>,
     /// The snapshot that it serves; its log then begins after the snapshot's round.
     pub(crate) snapshot: Option<(SnapshotId, Vec<u8>)>,
     /// The offsets of the snapshot chunks that it served, and after how many chunks it stops serving the snapshot.
@@ -230,7 +230,7 @@ impl Script {
                 SyncAnswer::Compacted { through: id.round }
             }
             (SyncRequest::Rows { from, .. }, _) => {
-                let rows: Vec<AcceptedRow> = self.chosen.iter().filter(|row| row.round >= from).cloned().collect();
+                let rows: Vec<Accepted> = self.chosen.iter().filter(|row| row.round >= from).cloned().collect();
                 SyncAnswer::Rows { rows, through: self.chosen.last().map_or(0, |row| row.round) }
             }
             (SyncRequest::Snapshot { .. }, Some((id, _))) => SyncAnswer::Snapshot(*id),

@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{Observer, draw_power_cut};
 use crate::command::Entry;
-use crate::consensus::fixture::{entry_of, row};
+use crate::consensus::fixture::{accepted, entry_of};
 use crate::consensus::guard::WINDOW;
 use crate::consensus::id::{Ballot, Round};
 use crate::consensus::log::{LastSeen, Mirror};
-use crate::consensus::message::{AcceptedRow, HeartbeatRequest, PaxosAnswer, PaxosRequest};
+use crate::consensus::message::{Accepted, HeartbeatRequest, PaxosAnswer, PaxosRequest};
 use crate::consensus::regressions::far_behind::{cluster_of, offer_snapshot, snapshot};
 use crate::consensus::regressions::harness::{Harness, OTHER, passive};
 use crate::consensus::regressions::scripted_peer::{PendingAnswer, ScriptedPeer};
@@ -79,7 +79,7 @@ struct FollowerRun {
     /// The greatest ballot that a peer has used.
     ballot: Ballot,
     /// The chosen rows, from round 1 on.
-    chosen: Vec<AcceptedRow>,
+    chosen: Vec<Accepted>,
 }
 
 #[test]
@@ -174,7 +174,7 @@ impl FollowerRun {
             Step::Prepare { round, ballot } => drop(self.owner(ballot).ask(PaxosRequest::Prepare { round, ballot })),
             Step::Propose { round, ballot } => drop(self.propose(round, ballot)),
             Step::Choose { rounds, ballot } => {
-                let AcceptedRow { round, entry, .. } = self.choose(rounds);
+                let Accepted { round, entry, .. } = self.choose(rounds);
                 drop(self.owner(ballot).ask(PaxosRequest::Commit { round, ballot, entry }));
             }
             Step::Heartbeat => self.send_heartbeat(),
@@ -199,9 +199,9 @@ impl FollowerRun {
     }
 
     /// Returns the last of the new rows.
-    fn choose(&mut self, rounds: u64) -> AcceptedRow {
+    fn choose(&mut self, rounds: u64) -> Accepted {
         for round in self.next_round()..self.next_round() + rounds {
-            let chosen = row(round, self.ballot, &self.entry(round, self.ballot));
+            let chosen = accepted(round, self.ballot, &self.entry(round, self.ballot));
             self.observer.choose(&chosen);
             self.peers.iter().for_each(|scripted_peer| scripted_peer.script().chosen.push(chosen.clone()));
             self.chosen.push(chosen);

@@ -8,9 +8,9 @@ use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::{Observer, draw_power_cut};
-use crate::consensus::fixture::{entry, row};
+use crate::consensus::fixture::{accepted, entry};
 use crate::consensus::id::{Ballot, Round};
-use crate::consensus::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
+use crate::consensus::message::{Accepted, PaxosAnswer, PaxosRequest};
 use crate::consensus::regressions::harness::{Harness, OTHER, eager, item};
 use crate::consensus::regressions::scripted_peer::ScriptedPeer;
 use crate::consensus::tests::fake_voter::PendingRequest;
@@ -21,7 +21,7 @@ use crate::testing::{Random, Simulation, fault};
 #[derive(Default)]
 struct Acceptor {
     promised: Ballot,
-    accepted: BTreeMap<Round, AcceptedRow>,
+    accepted: BTreeMap<Round, Accepted>,
 }
 
 impl Acceptor {
@@ -36,7 +36,7 @@ impl Acceptor {
             }
             PaxosRequest::Propose { round, ballot, ref entry } => {
                 self.promised = ballot;
-                self.accepted.insert(round, row(round, ballot, entry));
+                self.accepted.insert(round, accepted(round, ballot, entry));
                 PaxosAnswer::Accepted
             }
             PaxosRequest::Commit { .. } | PaxosRequest::CommitById { .. } => PaxosAnswer::Committed,

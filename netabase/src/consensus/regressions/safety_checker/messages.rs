@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use crate::command::{Entry, EntryId};
 use crate::consensus::id::{Ballot, Round};
 use crate::consensus::log::Mirror;
-use crate::consensus::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
+use crate::consensus::message::{Accepted, PaxosAnswer, PaxosRequest};
 use crate::testing::PassingMessage;
 
 /// What a voter has answered.
@@ -91,7 +91,7 @@ impl EpochChecker {
                 assert!(log.is_none_or(|log| log.ballot() >= ballot), "D1: the promise of {ballot} is not durable");
                 assert!(keeps_promises, "D5: a promise of {ballot} follows a greater one");
                 for (round, accepted) in before.accepted.range(round..).filter(|it| !self.chosen.contains_key(it.0)) {
-                    let is_reported = |row: &AcceptedRow| row.round == *round && row.ballot >= *accepted;
+                    let is_reported = |row: &Accepted| row.round == *round && row.ballot >= *accepted;
                     assert!(rows.iter().any(is_reported), "D7, D8: a promise lacks the acceptance in round {round}");
                 }
                 self.votes.entry(message.from).or_default().promises.insert((ballot, round));

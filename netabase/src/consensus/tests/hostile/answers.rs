@@ -9,7 +9,7 @@ use super::cluster::AttackedCluster;
 use super::voter::FounderCredentials;
 use crate::command::{Entry, EntryId};
 use crate::consensus::id::Incarnation;
-use crate::consensus::message::{AcceptedRow, PaxosAnswer, PaxosRequest};
+use crate::consensus::message::{Accepted, PaxosAnswer, PaxosRequest};
 use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest};
 use crate::testing::isolated::isolated_simulation;
 use crate::testing::waiting::until_some;
@@ -20,8 +20,8 @@ fn entry(n: u64, bytes: usize) -> Entry {
     Entry { id: EntryId::from_bytes(id), body: Bytes::from(vec![1; bytes]) }
 }
 
-fn row(round: u64, ballot: u64) -> AcceptedRow {
-    AcceptedRow { round, ballot, entry: entry(round, 1) }
+fn row(round: u64, ballot: u64) -> Accepted {
+    Accepted { round, ballot, entry: entry(round, 1) }
 }
 
 type Answer = fn(&FounderCredentials, u64, u64) -> HostileAnswer;
@@ -65,7 +65,7 @@ const LIES: &[(&str, Answer)] = &[
         credentials.paxos(PaxosAnswer::Promise((0..1_000).map(|n| row(round + n, 1)).collect()))
     }),
     ("a promise of an entry over the limit", |credentials, round, _| {
-        credentials.paxos(PaxosAnswer::Promise(vec![AcceptedRow { round, ballot: 1, entry: entry(1, 3 << 20) }]))
+        credentials.paxos(PaxosAnswer::Promise(vec![Accepted { round, ballot: 1, entry: entry(1, 3 << 20) }]))
     }),
     ("a promise of rounds far ahead", |credentials, _, _| {
         credentials.paxos(PaxosAnswer::Promise(vec![row(u64::MAX, 1), row(10_000_000, 1)]))
@@ -212,7 +212,7 @@ fn contradicting_promises_do_not_stop_a_candidate() {
                 "a promise of another entry under the same ballot",
                 move |credentials, request| {
                     let PaxosRequest::Prepare { .. } = request else { return None };
-                    let torn = AcceptedRow { round: first, ballot: lying, entry: entry(2, 1) };
+                    let torn = Accepted { round: first, ballot: lying, entry: entry(2, 1) };
                     Some(credentials.paxos(PaxosAnswer::Promise(vec![torn])))
                 },
             )

@@ -5,7 +5,7 @@ use futures::stream::{self, StreamExt};
 
 use super::cluster::AttackedCluster;
 use crate::command::{COMMANDS_MAX, Command, SessionId, Write, owned_entry_bytes_max};
-use crate::consensus::message::{AcceptedRow, ForwardAnswer, ForwardRequest, SyncAnswer, SyncRequest};
+use crate::consensus::message::{Accepted, ForwardAnswer, ForwardRequest, SyncAnswer, SyncRequest};
 use crate::consensus::tests::fake_voter::{HostileAnswer, NodeRequest, decode_body};
 use crate::network::Channel;
 use crate::schema::RecordId;
@@ -117,8 +117,8 @@ fn impossible_catch_up_requests_and_answers_do_no_harm() {
         }
         let entry =
             crate::command::Entry { id: crate::command::EntryId::from_bytes([3; 24]), body: vec![1; 2 << 20].into() };
-        let rows = |rounds: Vec<u64>| -> Vec<AcceptedRow> {
-            rounds.into_iter().map(|round| AcceptedRow { round, ballot: u64::MAX, entry: entry.clone() }).collect()
+        let rows = |rounds: Vec<u64>| -> Vec<Accepted> {
+            rounds.into_iter().map(|round| Accepted { round, ballot: u64::MAX, entry: entry.clone() }).collect()
         };
         for (what, rows) in
             [("no rows, but a huge last round", rows(vec![])), ("other rounds", rows(vec![0, u64::MAX]))]

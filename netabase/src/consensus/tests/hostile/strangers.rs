@@ -6,9 +6,7 @@ use libp2p::Multiaddr;
 use super::cluster::AttackedCluster;
 use super::voter::FounderCredentials;
 use crate::command::{BatchBuilder, Command, Entry, EntryId};
-use crate::consensus::message::{
-    AcceptedRow, ForwardRequest, HeartbeatRequest, PaxosAnswer, PaxosRequest, SyncRequest,
-};
+use crate::consensus::message::{Accepted, ForwardRequest, HeartbeatRequest, PaxosAnswer, PaxosRequest, SyncRequest};
 use crate::consensus::tests::fake_voter::encoded_greeting;
 use crate::network::{self, Channel, Identity, NetworkConfig, NetworkEvent, NetworkLimits, Sockets};
 use crate::testing::isolated::isolated;
@@ -22,7 +20,7 @@ pub(super) fn inputs(credentials: &FounderCredentials, round: u64) -> Vec<(&'sta
     let entry = Entry { id: EntryId::from_bytes([8; 24]), body: batch.finish() };
     let ballot = credentials.own_ballot_above(1_000);
     let paxos = |request: PaxosRequest| (Channel::Paxos, credentials.wrap(request).encode().unwrap());
-    let row = AcceptedRow { round, ballot, entry: entry.clone() };
+    let row = Accepted { round, ballot, entry: entry.clone() };
     let open = Command::Open { nonce: [8; 16] }.encode().as_bytes().clone();
     [
         ("a greeting", (Channel::Heartbeat, encoded_greeting(credentials.greeting()))),
