@@ -14,8 +14,8 @@ use super::id::{Ballot, Epoch, Incarnation, Round, Voters};
 use super::log::LastSeen;
 use super::message::{
     Accepted, Condition, Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage,
-    HeartbeatRequest, InquiryAnswer, JoinAnswer, JoinRequest, PaxosAnswer, PaxosRequest, Recall, SyncAnswer,
-    SyncRequest,
+    HeartbeatRequest, InquiryAnswer, JoinAnswer, JoinRequest, LeaderRequest, PaxosAnswer, PaxosRequest, Recall,
+    SyncAnswer, SyncRequest,
 };
 use crate::cluster::{Admission, Founder, Genesis, Inquiry};
 use crate::cluster::{Stall, StallCause};
@@ -205,8 +205,8 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
         )))),
     );
     add(4, sealed(ForwardRequest::Commands(commands)));
-    add(4, sealed(ForwardRequest::CheckLeave { leaving: me.clone() }));
-    add(5, sealed(ForwardAnswer::NotLeader { leader: Some(me.clone()) }));
+    add(4, sealed(ForwardRequest::Operator(LeaderRequest::CheckLeave(peers()[0]))));
+    add(5, sealed(ForwardAnswer::NotLeader));
     add(5, sealed(ForwardAnswer::Refused { reason: "it is the last".into() }));
     add(6, sealed(SyncRequest::Rows { from: 11, bytes_max: 1 << 20 }));
     add(6, sealed(SyncRequest::Chunk { id: snapshot, offset: 1 << 20 }));
@@ -218,7 +218,7 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
     let stalls = vec![Stall { node, cause: StallCause::OpenRound { round: 11 } }];
     let probe = HeartbeatRequest::Probe(Condition { reached_voters: 0b101, stalls, ..Condition::default() });
     add(2, codec::encode(&HeartbeatMessage::InEpoch(envelope(probe))));
-    add(4, sealed(ForwardRequest::MoveLeader { to: node }));
+    add(4, sealed(ForwardRequest::Operator(LeaderRequest::MoveTo(node))));
     add(7, sealed(SyncAnswer::UnderWay));
     seeds
 }

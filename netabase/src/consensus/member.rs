@@ -62,7 +62,7 @@ use self::forward::Forwarder;
 use self::identity::VoteIdentity;
 use self::install::Installer;
 use self::integrity::Integrity;
-pub(crate) use self::local_status::{Control, LeaderRequest, LocalStatus};
+pub(crate) use self::local_status::{Control, LocalStatus};
 use self::membership::Membership;
 use self::next_write::NextWrite;
 pub(crate) use self::parts::{ConsensusTaskParts, IdentityStore};

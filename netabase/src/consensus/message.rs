@@ -16,6 +16,7 @@ pub(crate) use crate::cluster::message::{
 };
 use crate::cluster::{Stall, StallCause};
 use crate::command::{Entry, EntryId};
+use crate::error::Error;
 use crate::machine::SnapshotId;
 use crate::schema::codec::{self, CodecError};
 
@@ -181,10 +182,31 @@ pub(crate) enum ForwardRequest {
     Commands(Vec<Bytes>),
     /// Asks for a read index: the round that a linearizable read must wait for.
     Read,
-    /// Asks whether the cluster would keep working without this member.
-    CheckLeave { leaving: Vec<u8> },
-    /// Asks the leader to hand over to this voter.
-    MoveLeader { to: PeerId },
+    /// The request of an operator.
+    Operator(LeaderRequest),
+}
+
+/// A request that only the leader can answer, since it has the progress of all voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LeaderRequest {
+    /// Check whether the cluster keeps a working majority without this member.
+    CheckLeave(PeerId),
+    /// Begin to hand the leadership to this voter.
+    MoveTo(PeerId),
+}
+
+impl LeaderRequest {
+    pub(super) fn verdict(self, answer: ForwardAnswer) -> Result<(), Error> {
+        let call = match self {
+            LeaderRequest::CheckLeave(_) => "remove_member",
+            LeaderRequest::MoveTo(_) => "move_leader",
+        };
+        match answer {
+            ForwardAnswer::Taken => Ok(()),
+            ForwardAnswer::Refused { reason } => Err(Error::InvalidCall { call, reason }),
+            _ => Err(Error::NoQuorum),
+        }
+    }
 }
 
 /// Answers on channel `Forward`. They only say whether the leader will propose the commands. The outcomes arrive with
@@ -194,21 +216,13 @@ pub(crate) enum ForwardAnswer {
     Taken,
     /// The read index.
     Index(Round),
-    NotLeader {
-        leader: Option<Vec<u8>>,
-    },
+    NotLeader,
     NoQuorum,
     Overloaded,
     /// The member cannot leave or lead, for the given reason.
     Refused {
         reason: String,
     },
-}
-
-impl ForwardAnswer {
-    pub(crate) fn not_leader(leader: Option<PeerId>) -> Self {
-        ForwardAnswer::NotLeader { leader: leader.map(|peer| peer.to_bytes()) }
-    }
 }
 
 /// Catch-up requests, on channel `Sync`.

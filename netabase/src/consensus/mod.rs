@@ -89,12 +89,10 @@ pub(crate) use self::log::Mirror;
 #[cfg(feature = "encryption")]
 pub(crate) use self::log::close_log;
 pub(crate) use self::log::{Log, LogFiles, LogInUse, LogOwner, LogSite, NewLog, SalvagedEntry, SalvagedLog};
-pub(crate) use self::member::{
-    ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LeaderRequest, LocalStatus, Report,
-};
+pub(crate) use self::member::{ConsensusTask, ConsensusTaskParts, Control, IdentityStore, LocalStatus, Report};
 #[cfg(feature = "testing")]
 pub(crate) use self::message::PaxosRequest;
-pub(crate) use self::message::{HeartbeatAnswer, HeartbeatRequest};
+pub(crate) use self::message::{HeartbeatAnswer, HeartbeatRequest, LeaderRequest};
 pub(crate) use self::reads::ReadQueue;
 pub(crate) use self::replica::Replica;
 pub(crate) use self::snapshot_files::{

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
+use super::ConsensusTask;
 use super::seal::objection_to_removing;
 use super::wire::{answer_heartbeat, answer_with};
-use super::{ConsensusTask, LeaderRequest};
 use crate::clock;
 use crate::cluster::StallCause;
 use crate::cluster::client_message::ServerError;
@@ -16,7 +16,7 @@ use crate::consensus::leadership::LeadershipRole;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{
     Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest,
-    PaxosRequest, SyncRequest,
+    LeaderRequest, PaxosRequest, SyncRequest,
 };
 use crate::error::Result;
 use crate::network::{Channel, Inbound, NetworkEvent, RefusalReason, Reply};
@@ -73,13 +73,8 @@ impl ConsensusTask {
                 answer_with(&self.context, reply, self.paxos.on_forward(now, &self.context, commands));
             }
             ForwardRequest::Read => self.reads.on_remote_read(&self.context, reply),
-            ForwardRequest::CheckLeave { leaving } => {
-                let request = PeerId::from_bytes(&leaving).map(LeaderRequest::CheckLeave);
-                let answer = request.map_or(ForwardAnswer::Taken, |request| self.on_leader_request(now, request));
-                answer_with(&self.context, reply, answer);
-            }
-            ForwardRequest::MoveLeader { to } => {
-                let answer = self.on_leader_request(now, LeaderRequest::MoveTo(to));
+            ForwardRequest::Operator(request) => {
+                let answer = self.on_leader_request(now, request);
                 answer_with(&self.context, reply, answer);
             }
         }
@@ -280,7 +275,7 @@ impl ConsensusTask {
 
     pub(super) fn on_leader_request(&mut self, now: Instant, request: LeaderRequest) -> ForwardAnswer {
         if !self.paxos.leads() {
-            return ForwardAnswer::not_leader(self.paxos.leadership().leader(now));
+            return ForwardAnswer::NotLeader;
         }
         match request {
             LeaderRequest::CheckLeave(leaving) => objection_to_removing(now, &self.context, &self.peers, leaving)

@@ -26,9 +26,8 @@ use crate::consensus::context::EpochContext;
 use crate::consensus::id::{Ballot, Incarnation, Round};
 use crate::consensus::leadership::{Leadership, LeadershipRole};
 use crate::consensus::message::{ForwardAnswer, ForwardRequest, HeartbeatAnswer, HeartbeatRequest};
-use crate::consensus::reads::{IndexSource, IndexedReaders, PendingRead, READERS_MAX, ReadInbox, Reads};
+use crate::consensus::reads::{IndexSource, IndexedReaders, PendingRead, ReadInbox, Reads};
 use crate::consensus::submit::Submitter;
-use crate::error::Error;
 use crate::network::{Channel, Reply, RequestError};
 use crate::tasks::time::Instant;
 
@@ -82,7 +81,7 @@ impl ReadConfirmer {
             _ => self.pump_index_requests(now, context, leadership.leader(now), answer_timeout),
         }
         for reader in self.reads.on_applied(context.replica.applied()) {
-            answer_reader(context, reader, Ok(context.replica.applied()));
+            self.answer_reader(context, reader, ForwardAnswer::Index(context.replica.applied()));
         }
     }
 
@@ -97,7 +96,7 @@ impl ReadConfirmer {
         self.reads.restart_unless(Some(IndexSource::Voters(ballot)));
         if !has_quorum {
             for reader in self.reads.take_waiting(|_| true) {
-                answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
+                self.answer_reader(context, reader, ForwardAnswer::NoQuorum);
             }
         } else if self.reads.is_due(now) && !context.may_be_sealed() {
             self.confirm(context, ballot, answer_timeout);
@@ -147,7 +146,7 @@ impl ReadConfirmer {
     }
 
     /// On a follower: asks the leader for a read index on behalf of all waiting readers. Readers of other nodes are
-    /// redirected.
+    /// refused.
     fn pump_index_requests(
         &mut self,
         now: Instant,
@@ -157,7 +156,7 @@ impl ReadConfirmer {
     ) {
         self.reads.restart_unless(leader.map(IndexSource::Leader));
         for reader in self.reads.take_waiting(|reader| matches!(reader, PendingRead::Remote(_))) {
-            answer_reader(context, reader, Err(NoReadIndex::NotLeader(leader)));
+            self.answer_reader(context, reader, ForwardAnswer::NotLeader);
         }
         let Some(leader) = leader.filter(|_| self.reads.is_due(now)) else { return };
         let Ok(payload) = context.envelope(ForwardRequest::Read).encode() else { return };
@@ -186,7 +185,7 @@ impl ReadConfirmer {
             Ok(ForwardAnswer::NoQuorum) => {
                 if let Some(IndexedReaders { readers, .. }) = self.reads.on_index(number, 0) {
                     for reader in readers {
-                        answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
+                        self.answer_reader(context, reader, ForwardAnswer::NoQuorum);
                     }
                 }
             }
@@ -198,7 +197,7 @@ impl ReadConfirmer {
     pub(super) fn on_remote_read(&mut self, context: &EpochContext, reply: Reply) {
         let reader = PendingRead::Remote(reply);
         match self.reads.free_slots() {
-            0 => answer_reader(context, reader, Err(NoReadIndex::Overloaded)),
+            0 => self.answer_reader(context, reader, ForwardAnswer::Overloaded),
             _ => self.reads.join(reader),
         }
     }
@@ -209,7 +208,7 @@ impl ReadConfirmer {
         let (remote, local): (Vec<_>, Vec<_>) =
             readers.into_iter().partition(|reader| matches!(reader, PendingRead::Remote(_)));
         for reader in remote {
-            answer_reader(context, reader, Ok(index));
+            self.answer_reader(context, reader, ForwardAnswer::Index(index));
         }
         self.reads.wait_for_index(IndexedReaders { index, readers: local });
     }
@@ -218,37 +217,16 @@ impl ReadConfirmer {
     /// unknown".
     pub(super) fn end_timed_out(&mut self, now: Instant, context: &EpochContext) {
         for reader in self.reads.take(|reader| reader.is_over(now, &self.submitter)) {
-            answer_reader(context, reader, Err(NoReadIndex::NoQuorum(self.submitter.no_quorum())));
+            self.answer_reader(context, reader, ForwardAnswer::NoQuorum);
         }
     }
-}
 
-/// The reason why a reader received no read index.
-enum NoReadIndex {
-    NotLeader(Option<PeerId>),
-    NoQuorum(Error),
-    Overloaded,
-}
-
-fn answer_reader(context: &EpochContext, reader: PendingRead, index: Result<Round, NoReadIndex>) {
-    match reader {
-        PendingRead::Local { answer, .. } => {
-            let result = match index {
-                Ok(_) => Ok(()),
-                Err(NoReadIndex::NoQuorum(error)) => Err(error),
-                Err(NoReadIndex::NotLeader(_)) => Err(Error::NoQuorum),
-                Err(NoReadIndex::Overloaded) => Err(Error::Overloaded { limit: READERS_MAX }),
-            };
-            let _ = answer.send(result);
-        }
-        PendingRead::Remote(reply) => {
-            let body = match index {
-                Ok(index) => ForwardAnswer::Index(index),
-                Err(NoReadIndex::NoQuorum(_)) => ForwardAnswer::NoQuorum,
-                Err(NoReadIndex::NotLeader(leader)) => ForwardAnswer::not_leader(leader),
-                Err(NoReadIndex::Overloaded) => ForwardAnswer::Overloaded,
-            };
-            answer_with(context, reply, body);
+    /// A local reader gets only `Index` or `NoQuorum`.
+    fn answer_reader(&self, context: &EpochContext, reader: PendingRead, index: ForwardAnswer) {
+        match (reader, index) {
+            (PendingRead::Local { answer, .. }, ForwardAnswer::Index(_)) => _ = answer.send(Ok(())),
+            (PendingRead::Local { answer, .. }, _) => _ = answer.send(Err(self.submitter.no_quorum())),
+            (PendingRead::Remote(reply), index) => answer_with(context, reply, index),
         }
     }
 }

@@ -6,12 +6,11 @@ use std::time::Duration;
 use libp2p::PeerId;
 use tokio::sync::oneshot;
 
-use super::local_status::LeaderRequest;
 use super::report::{Report, Reporter};
 use super::wire::ask_leader;
 use crate::command::{BATCH_BYTES, COMMANDS_MAX};
 use crate::consensus::context::EpochContext;
-use crate::consensus::message::{ForwardAnswer, ForwardRequest};
+use crate::consensus::message::{ForwardAnswer, ForwardRequest, LeaderRequest};
 use crate::consensus::submit::{OutgoingCommand, Submitter};
 use crate::error::{Error, Result};
 use crate::network::RequestError;
@@ -112,7 +111,7 @@ impl Forwarder {
                 self.pause(now, leader_number);
             }
             Ok(
-                ForwardAnswer::NotLeader { .. }
+                ForwardAnswer::NotLeader
                 | ForwardAnswer::Overloaded
                 | ForwardAnswer::Index(_)
                 | ForwardAnswer::Refused { .. },
@@ -151,10 +150,7 @@ impl Forwarder {
         request: LeaderRequest,
         answer: oneshot::Sender<Result<()>>,
     ) {
-        let message = match request {
-            LeaderRequest::CheckLeave(leaving) => ForwardRequest::CheckLeave { leaving: leaving.to_bytes() },
-            LeaderRequest::MoveTo(to) => ForwardRequest::MoveLeader { to },
-        };
+        let message = ForwardRequest::Operator(request);
         let (Some(leader), Ok(payload)) = (leader, context.envelope(message).encode()) else {
             let _ = answer.send(Err(self.submitter.no_quorum()));
             return;

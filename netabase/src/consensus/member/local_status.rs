@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use crate::cluster::Stall;
 use crate::consensus::id::{Epoch, Round, Voters};
-use crate::consensus::message::ForwardAnswer;
-use crate::error::{Error, Result};
+use crate::consensus::message::LeaderRequest;
+use crate::error::Result;
 
 /// A request of the node to its consensus task.
 #[derive(Debug)]
@@ -20,29 +20,6 @@ pub(crate) enum Control {
     AskLeader { request: LeaderRequest, answer: oneshot::Sender<Result<()>> },
     /// The stored rows do not match their checksum.
     StoreDamaged,
-}
-
-/// A request that only the leader can answer, since it has the progress of all voters.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum LeaderRequest {
-    /// Check whether the cluster keeps a working majority without this member.
-    CheckLeave(PeerId),
-    /// Begin to hand the leadership to this voter.
-    MoveTo(PeerId),
-}
-
-impl LeaderRequest {
-    pub(super) fn verdict(self, answer: ForwardAnswer) -> Result<()> {
-        let call = match self {
-            LeaderRequest::CheckLeave(_) => "remove_member",
-            LeaderRequest::MoveTo(_) => "move_leader",
-        };
-        match answer {
-            ForwardAnswer::Taken => Ok(()),
-            ForwardAnswer::Refused { reason } => Err(Error::InvalidCall { call, reason }),
-            _ => Err(Error::NoQuorum),
-        }
-    }
 }
 
 /// The status that the consensus task publishes.

@@ -438,7 +438,7 @@ impl PaxosDriver {
     /// Queues the commands that another node has forwarded.
     pub(super) fn on_forward(&mut self, now: Instant, context: &EpochContext, commands: Vec<Bytes>) -> ForwardAnswer {
         if self.is_stopping() || !self.leads() {
-            return ForwardAnswer::not_leader(self.leadership.leader(now));
+            return ForwardAnswer::NotLeader;
         }
         if !self.leadership.has_quorum(now) {
             return if self.pace.majority_answers { ForwardAnswer::Overloaded } else { ForwardAnswer::NoQuorum };

@@ -241,11 +241,11 @@ fn a_read_without_a_leader_returns_no_quorum() {
         let (harness, peers) = Harness::start(3, 0, tuning).await;
         let error = read(&harness, 1).await.unwrap_err();
         assert!(matches!(error, Error::NoQuorum), "{error:?}");
-        assert_eq!(peers[1].index().await, ForwardAnswer::not_leader(None));
+        assert_eq!(peers[1].index().await, ForwardAnswer::NotLeader);
         peers[0].heartbeat(1, 0).await;
         peers[0].script().index = ForwardAnswer::NoQuorum;
         assert!(matches!(read(&harness, 1).await, Err(Error::NoQuorum)));
-        assert_eq!(peers[1].index().await, ForwardAnswer::not_leader(Some(peers[0].peer)));
+        assert_eq!(peers[1].index().await, ForwardAnswer::NotLeader);
     });
 }
 

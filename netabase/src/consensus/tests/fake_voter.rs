@@ -133,7 +133,7 @@ impl Script {
             holds_confirms: false,
             confirms: Vec::new(),
             confirms_received: 0,
-            index: ForwardAnswer::not_leader(None),
+            index: ForwardAnswer::NotLeader,
             chosen: Vec::new(),
             snapshot: None,
             chunks: Vec::new(),

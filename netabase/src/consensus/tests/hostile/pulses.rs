@@ -86,9 +86,8 @@ fn a_false_leader_is_forgotten_when_it_stops() {
             ("accepts and drops commands", |credentials| {
                 HostileAnswer::Payload(credentials.wrap(ForwardAnswer::Taken).encode().unwrap())
             }),
-            ("names an invalid leader", |credentials| {
-                let leader = Some(vec![0xff; 100]);
-                HostileAnswer::Payload(credentials.wrap(ForwardAnswer::NotLeader { leader }).encode().unwrap())
+            ("claims that it does not lead", |credentials| {
+                HostileAnswer::Payload(credentials.wrap(ForwardAnswer::NotLeader).encode().unwrap())
             }),
             ("claims that it has too many commands", |credentials| {
                 HostileAnswer::Payload(credentials.wrap(ForwardAnswer::Overloaded).encode().unwrap())
