@@ -125,20 +125,32 @@ fn is_disk(context: &EpochContext, to: Position) -> bool {
 }
 
 /// Converts a refusal to a paxakos conflict: the peer promised a greater ballot, or the round is already decided.
-fn conflict(
+async fn conflict(
     context: &EpochContext,
-    ballot: Ballot,
-    entry: Option<Entry>,
+    round: Round,
+    refusal: PaxosAnswer,
+    pending_vote: PendingVote,
 ) -> Result<Conflict<u64, PaxosEntry>, VoteError> {
+    let (ballot, entry, is_decided) = match refusal {
+        PaxosAnswer::Supplanted { ballot } => (ballot, None, false),
+        PaxosAnswer::Converged { ballot, entry } => (ballot, entry, true),
+        _ => return Err(GuardRefusal::WrongAnswer.into()),
+    };
+
     context.observe_peer_ballot(ballot)?;
-    let guard = context.guard();
-    Ok(match entry {
+    let conflict = match entry {
         None => Conflict::Supplanted { coord_num: ballot },
         Some(entry) => {
-            guard.entry(&entry)?;
+            context.guard().entry(&entry)?;
             Conflict::Converged { coord_num: ballot, log_entry: Some((ballot.max(1), Arc::new(PaxosEntry(entry)))) }
         }
-    })
+    };
+
+    pending_vote.hold_conflict().await?;
+    if is_decided {
+        context.note_decided(round);
+    }
+    Ok(conflict)
 }
 
 async fn prepare(
@@ -176,18 +188,7 @@ async fn prepare(
                 }
             }
         }
-        PaxosAnswer::Supplanted { ballot } => {
-            let conflict = conflict(&context, ballot, None)?;
-            pending_vote.hold_conflict().await?;
-            Ok(Vote::Conflicted(conflict))
-        }
-        PaxosAnswer::Converged { ballot, entry } => {
-            let conflict = conflict(&context, ballot, entry)?;
-            pending_vote.hold_conflict().await?;
-            context.note_decided(round);
-            Ok(Vote::Conflicted(conflict))
-        }
-        _ => Err(GuardRefusal::WrongAnswer.into()),
+        refusal => conflict(&context, round, refusal, pending_vote).await.map(Vote::Conflicted),
     }
 }
 
@@ -232,18 +233,7 @@ async fn propose(
             pending_vote.agree();
             Ok(Acceptance::Given(()))
         }
-        PaxosAnswer::Supplanted { ballot } => {
-            let conflict = conflict(&context, ballot, None)?;
-            pending_vote.hold_conflict().await?;
-            Ok(Acceptance::Conflicted(conflict))
-        }
-        PaxosAnswer::Converged { ballot, entry } => {
-            let conflict = conflict(&context, ballot, entry)?;
-            pending_vote.hold_conflict().await?;
-            context.note_decided(round);
-            Ok(Acceptance::Conflicted(conflict))
-        }
-        _ => Err(GuardRefusal::WrongAnswer.into()),
+        refusal => conflict(&context, round, refusal, pending_vote).await.map(Acceptance::Conflicted),
     }
 }
 
@@ -268,7 +258,7 @@ impl paxakos::communicator::Communicator for Communicator {
         ballot: u64,
     ) -> Vec<(&'a Position, Self::SendPrepare)> {
         if ballot == 0 {
-            return Self::per_receiver(receivers, |_| async { Err(VoteError::BallotZero) });
+            return Self::per_receiver(receivers, |_| async { Err(VoteError::GuardRefusal(GuardRefusal::BallotZero)) });
         }
         let round = self.base.global(round);
         let voters = self.context.config.voters.len().max(2);

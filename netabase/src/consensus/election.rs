@@ -14,12 +14,6 @@ use super::guard::WINDOW;
 use super::id::{Ballot, Round};
 use super::instance::{AppendOutcome, Appender};
 
-/// A won election.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Elected {
-    pub(crate) ballot: Ballot,
-}
-
 /// How long a chosen round may take to be applied here before the election is given up.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,12 +23,12 @@ const ROW_TIMEOUT: Duration = Duration::from_millis(300);
 /// How many campaigns one election may make. A new one follows if the round of the last one was already decided.
 const CAMPAIGNS_MAX: usize = 4;
 
-/// Campaigns in the round after the last applied one. Returns the failed append if the election is lost.
+/// Campaigns in the round after the last applied one. Returns the ballot with which this node has won, or the failed append.
 pub(crate) async fn run(
     context: &EpochContext,
     appender: &Appender,
     entries: &EntryFactory,
-) -> Result<Elected, AppendOutcome> {
+) -> Result<Ballot, AppendOutcome> {
     let mut campaigns = 0;
     let (round, mut no_op_round) = loop {
         let (round, known) = (context.replica.applied() + 1, context.observed());
@@ -59,7 +53,7 @@ pub(crate) async fn run(
         let done = context.replica.applied() >= greatest_constrained_round
             && no_op_round.is_some_and(|round| round >= greatest_constrained_round);
         if done {
-            return Ok(Elected { ballot });
+            return Ok(ballot);
         }
         let appends =
             (0..parallel_appends(context, greatest_constrained_round)).map(|_| appender.append(entries.no_op()));

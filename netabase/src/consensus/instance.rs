@@ -60,7 +60,7 @@ pub(crate) enum AppendOutcome {
 pub(crate) struct PaxosInstance {
     pub(crate) acceptor: Arc<Acceptor>,
     handle: NodeHandle<PaxosTypes>,
-    shell: tasks::Task<Option<ReplicaFailed>>,
+    shell: tasks::Task<ReplicaFailed>,
     instance: tasks::Task<()>,
 }
 
@@ -99,7 +99,7 @@ impl PaxosInstance {
             // paxakos stops voting if its events are not polled. Only this event matters here.
             loop {
                 if let Event::Eject { reason, .. } = poll_fn(|cx| shell.poll_events(cx)).await {
-                    return Some(reason);
+                    return reason;
                 }
             }
         });
@@ -110,8 +110,8 @@ impl PaxosInstance {
     /// Resolves when the instance ends.
     pub(crate) async fn ended(&mut self) -> InstanceError {
         match (&mut self.shell).await {
-            Some(Some(failed)) => InstanceError::Failed(failed),
-            Some(None) | None => InstanceError::Panicked,
+            Some(failed) => InstanceError::Failed(failed),
+            None => InstanceError::Panicked,
         }
     }
 

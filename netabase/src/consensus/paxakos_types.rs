@@ -6,7 +6,6 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use paxakos::state::Frozen;
 use serde::{Deserialize, Serialize};
 
 use super::guard::WINDOW;
@@ -105,7 +104,7 @@ impl StateStub {
 }
 
 impl paxakos::State for StateStub {
-    type Frozen = FrozenStateStub;
+    type Frozen = StateStub;
     type LogEntry = PaxosEntry;
     type Context = Applier;
     type Outcome = ();
@@ -127,18 +126,8 @@ impl paxakos::State for StateStub {
         (0..self.nodes).map(Position).collect()
     }
 
-    fn freeze(&self, _applier: &mut Applier) -> FrozenStateStub {
-        FrozenStateStub(self.clone())
-    }
-}
-
-/// A [`StateStub`] in a snapshot.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct FrozenStateStub(pub(crate) StateStub);
-
-impl Frozen<StateStub> for FrozenStateStub {
-    fn thaw(&self, _applier: &mut Applier) -> StateStub {
-        self.0.clone()
+    fn freeze(&self, _applier: &mut Applier) -> StateStub {
+        self.clone()
     }
 }
 

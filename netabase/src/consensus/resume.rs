@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::id::Ballot;
 use super::log::Mirror;
 use super::paxakos_types::PaxosEntry;
-use super::paxakos_types::{BaseRound, FrozenStateStub, StateStub};
+use super::paxakos_types::{BaseRound, StateStub};
 use crate::collections::HashSet;
 use crate::schema::codec::{self, CodecError};
 
@@ -26,7 +26,7 @@ enum VersionedMirror {
 #[derive(Serialize, Deserialize)]
 struct SnapshotMirror {
     round: u64,
-    state: Option<Arc<FrozenStateStub>>,
+    state: Option<Arc<StateStub>>,
     greatest_observed_round_num: Option<u64>,
     greatest_observed_coord_num: Ballot,
     participation: ParticipationMirror,
@@ -51,7 +51,7 @@ pub(crate) fn from_log(log: &Mirror, base: BaseRound, voters: usize) -> Result<S
     let greatest_accepted = accepted.keys().next_back().copied().unwrap_or(0);
     let mirror = SnapshotMirror {
         round: 0,
-        state: Some(Arc::new(FrozenStateStub(StateStub::new(voters)))),
+        state: Some(Arc::new(StateStub::new(voters))),
         greatest_observed_round_num: Some(greatest_accepted),
         // D6: a ballot is never used twice, even if it was promised without any effect.
         greatest_observed_coord_num: log.ballot().saturating_add(1),

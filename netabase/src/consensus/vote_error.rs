@@ -13,8 +13,8 @@ use crate::schema::codec::CodecError;
 pub(crate) enum VoteError {
     #[error(transparent)]
     NotLogged(#[from] NotLogged),
-    #[error("{0}")]
-    Network(Arc<RequestError>),
+    #[error(transparent)]
+    Network(#[from] RequestError),
     #[error("{0}")]
     Codec(Arc<CodecError>),
     #[error(transparent)]
@@ -31,14 +31,6 @@ pub(crate) enum VoteError {
     Outvoted,
     #[error("the voter lags too far to vote, or its disk hangs")]
     Withheld,
-    #[error("ballot 0 is not used")]
-    BallotZero,
-}
-
-impl From<RequestError> for VoteError {
-    fn from(error: RequestError) -> Self {
-        VoteError::Network(Arc::new(error))
-    }
 }
 
 impl From<CodecError> for VoteError {

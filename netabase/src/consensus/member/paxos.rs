@@ -20,7 +20,7 @@ use super::retention::{is_store_lagging, store_awaits_space};
 use crate::command::{BATCH_BYTES, Batch, COMMANDS_MAX, EncodedCommand, EntryIds, Seal, single_command_body_bytes};
 use crate::consensus::acceptor::Acceptor;
 use crate::consensus::context::EpochContext;
-use crate::consensus::election::{self, Elected};
+use crate::consensus::election;
 use crate::consensus::entries::EntryFactory;
 use crate::consensus::id::Ballot;
 use crate::consensus::instance::{AppendOutcome, InstanceError, PaxosInstance};
@@ -354,7 +354,7 @@ impl PaxosDriver {
     }
 
     /// Handles the end of a campaign. Returns `true` if this node has lost it and follows again.
-    pub(super) fn on_campaign_ended(&mut self, now: Instant, outcome: Result<Elected, AppendOutcome>) -> bool {
+    pub(super) fn on_campaign_ended(&mut self, now: Instant, outcome: Result<Ballot, AppendOutcome>) -> bool {
         self.campaign_in_flight = false;
         self.campaign_after = None;
         match outcome {
@@ -362,7 +362,7 @@ impl PaxosDriver {
             Err(AppendOutcome::NoQuorum) if self.leadership.awaits_epoch(now) => {
                 self.campaign_after = Some(now + FIRST_CAMPAIGN_PAUSE);
             }
-            Ok(Elected { ballot }) if self.leadership.on_elected(now, ballot) => {
+            Ok(ballot) if self.leadership.on_elected(now, ballot) => {
                 tracing::info!(ballot, "this node is the leader");
                 self.proposer.lead();
                 self.submitter.resend_all();

@@ -5,7 +5,6 @@ use tokio::sync::mpsc;
 
 use super::receive::{BuiltSnapshot, NoSnapshotAvailable};
 use crate::consensus::checkpoint::Checkpoint;
-use crate::consensus::election::Elected;
 use crate::consensus::id::{Ballot, Epoch, Incarnation, Round};
 use crate::consensus::instance::AppendOutcome;
 use crate::consensus::message::{Condition, ForwardAnswer, Greeting};
@@ -24,7 +23,7 @@ const REPORTS_MAX: usize = 4_096;
 #[derive(Debug)]
 pub(crate) enum Report {
     /// A campaign of this Paxos instance ended.
-    Elected { instance: u64, outcome: Result<Elected, AppendOutcome> },
+    Elected { instance: u64, outcome: Result<Ballot, AppendOutcome> },
     /// An append of this Paxos instance returned.
     AppendOutcome { instance: u64, ticket: u64, appended: AppendOutcome },
     /// A node answered a heartbeat of this epoch.

@@ -22,7 +22,7 @@ fn entries(mirror: &SnapshotMirror) -> Vec<(u64, Ballot, Entry)> {
 
 #[test]
 fn the_mirror_is_encoded_like_the_paxakos_snapshot() {
-    let frozen = FrozenStateStub(StateStub::new(5));
+    let frozen = StateStub::new(5);
     let theirs = codec::encode(&Snapshot::initial_with(frozen.clone())).unwrap();
     let ours = VersionedMirror::V1(SnapshotMirror {
         round: 0,
@@ -35,7 +35,7 @@ fn the_mirror_is_encoded_like_the_paxakos_snapshot() {
     });
     assert_eq!(codec::encode(&ours).unwrap(), theirs);
     // The other kinds of participation are never written. Comparing one still detects a changed order of the variants.
-    let stale = Snapshot::initial_with(FrozenStateStub(StateStub::new(5))).into_stale();
+    let stale = Snapshot::initial_with(StateStub::new(5)).into_stale();
     let VersionedMirror::V1(read) = codec::decode(&codec::encode(&stale).unwrap()).unwrap();
     assert!(
         matches!(read.participation, ParticipationMirror::Passive { observed_proposals } if observed_proposals.is_empty())
