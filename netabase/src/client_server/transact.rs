@@ -196,7 +196,11 @@ impl Transactions {
         DependOnType { writes, record }: DependOnType,
     ) -> Result<StepResult<()>, ServerError> {
         record_vtable(&self.parts.catalog, record)?;
-        self.step(client, writes, |run| Ok(run.open_transaction.depend_on_whole_type(record)?)).await
+        self.step(client, writes, |run| {
+            run.open_transaction.depend_on_whole_type(record);
+            Ok(())
+        })
+        .await
     }
 
     pub(super) async fn conclude(&self, client: &Client, writes: StepWrites) -> Result<StepResult<Bytes>, ServerError> {
