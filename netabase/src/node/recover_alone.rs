@@ -288,7 +288,7 @@ impl Survivor {
         let entry = Entry { id: EntryIds::new(entropy::bytes()).next(&body), body };
         let round = machine.applied() + 1;
         machine.apply(round, &entry)?;
-        flush(&mut machine)?;
+        machine.flush()?;
         drop(machine);
         discard_old_rows(&*engine).map_err(StoreError::into_error)?;
 
@@ -379,13 +379,6 @@ impl Survivor {
             other => Error::Storage { reason: format!("the records cannot be written: {other}"), source: None },
         })
     }
-}
-
-fn flush(machine: &mut Machine) -> Result<()> {
-    if let Some(flush) = machine.begin_flush() {
-        drop(machine.end_flush(flush.run()?)?);
-    }
-    Ok(())
 }
 
 /// Removes the rows that the new cluster does not take over.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::flush;
 use crate::cluster::{Epoch, Round};
 use crate::consensus::{SalvagedEntry, SalvagedLog};
 use crate::directory::{JOURNAL, LOG};
@@ -45,7 +44,7 @@ impl OldLogs {
 
             machine.apply(round, &found.entry)?;
             if machine.overlay_bytes() > overlay_bytes_max {
-                flush(machine)?;
+                machine.flush()?;
             }
         }
     }

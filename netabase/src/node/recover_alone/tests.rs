@@ -91,7 +91,7 @@ impl Survivors {
     async fn fill(&self, volume: &dyn Volume, accepted: &[(u64, Entry)]) {
         let mut machine = self.machine(volume, founding_roster(&self.metadata));
         (1..=STORED).for_each(|round| drop(machine.apply(round, &entry(round)).expect("it is readable")));
-        flush(&mut machine).expect("the disk works");
+        machine.flush().expect("the disk works");
         drop(machine);
         let log = Log::open_or_create(volume.open_log().expect("a database"), self.owner()).expect("the owner matches");
         (1..=CHOSEN).for_each(|round| log.chosen(round, entry(round)).expect("a queue"));
@@ -286,7 +286,7 @@ async fn installing(survivor: &Survivors) -> Disks {
     let store = Store::open(engine).expect("a store");
     let mut machine = Machine::open(store, catalog(), founding_roster(&survivor.metadata)).expect("a machine");
     (1..=SNAPSHOT).for_each(|round| drop(machine.apply(round, &entry(round)).expect("it is readable")));
-    flush(&mut machine).expect("the disk works");
+    machine.flush().expect("the disk works");
     drop(machine);
     let (cluster, founders) = (survivor.metadata.cluster(), founding_roster(&survivor.metadata));
     let files = snapshot_files::NodeSnapshotFiles::new(volume, StoreKind::Redb, catalog(), cluster, founders);

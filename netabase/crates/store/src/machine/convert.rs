@@ -15,14 +15,14 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::versions::StoredVersions;
+use super::versions::{StoredVersions, Versions};
 use super::write_rules::{Obstacle, TakenKeys, WriteRules};
 use crate::Error;
 use crate::batch_size::batch_size;
 use crate::command::truncate_reason;
 use crate::command::{Action, Conversion, ConvertedValue};
 use crate::schema::{RecordId, ValueVersion};
-use crate::storage::{ConversionPass, ProposedPass, Rows, Scan, StuckRow, WriteSet, as_slice, layout};
+use crate::storage::{ConversionPass, Draft, ProposedPass, Rows, Scan, StuckRow, WriteSet, as_slice, layout};
 
 const LOG_TARGET: &str = "netabase::machine::convert";
 
@@ -34,15 +34,16 @@ pub(super) const STEP_BYTES: usize = 1 << 20;
 /// Returns the leader's result for a stored value. `None` if the leader has not seen that value.
 pub(super) type Proposed<'a> = &'a dyn Fn(&[u8]) -> Option<Result<Bytes, String>>;
 
-/// Performs one step of the pass over a record type. Returns the changes and the new progress. Records that have
-/// expired by `now_ms` are removed. Without `proposed`, this node converts the values itself.
+/// Performs one step of the pass over a record type, and stores its progress. Records that have expired by `now_ms` are
+/// removed. Without `proposed`, this node converts the values itself.
 pub(super) fn step(
-    rows: &dyn Rows,
     write_rules: &WriteRules,
-    record: RecordId,
-    (stored, now_ms): (&StoredVersions, u64),
+    versions: &mut Versions,
+    draft: &mut Draft<'_>,
+    (record, now_ms): (RecordId, u64),
     proposed: Option<Proposed<'_>>,
-) -> Result<(Vec<WriteSet>, StoredVersions), Error> {
+) -> Result<(), Error> {
+    let Some(stored) = versions.get(record).filter(|stored| stored.is_converting()) else { return Ok(()) };
     let mut pass = current_pass(stored);
     if proposed.is_some() {
         pass.proposed.get_or_insert_default();
@@ -51,7 +52,7 @@ pub(super) fn step(
     let (mut looked_at, mut bytes) = (0, 0);
     let mut ended = true;
     let mut taken = TakenKeys::new();
-    for row in remaining_rows(rows, record, &pass)? {
+    for row in remaining_rows(draft, record, &pass)? {
         if looked_at == batch_size(STEP_ROWS) || bytes >= STEP_BYTES {
             ended = false;
             break;
@@ -73,7 +74,7 @@ pub(super) fn step(
                     }
                 };
                 let old = (&row, &key, round, &value);
-                write_rules.convert_row(rows, record, (stored, now_ms), old, new, &mut taken)?.map(Some)
+                write_rules.convert_row(draft, record, (stored, now_ms), old, new, &mut taken)?.map(Some)
             }
         };
         match converted {
@@ -96,7 +97,9 @@ pub(super) fn step(
         after.floor = after.active;
         None
     };
-    Ok((changes, after))
+    changes.into_iter().for_each(|change| draft.write(change));
+    draft.write(versions.set(record, after)?);
+    Ok(())
 }
 
 /// Converts the values of the next step, as far as they fit into one entry. Runs the user's code, so call it on a thread that may

@@ -89,11 +89,11 @@ impl EmptyTypes {
         for entry in entries {
             machine.apply(machine.applied() + 1, entry)?;
             if machine.overlay_bytes() >= batch_bytes {
-                flush(&mut machine)?;
+                machine.flush()?;
             }
         }
 
-        flush(&mut machine)?;
+        machine.flush()?;
         Ok(machine.into_store())
     }
 
@@ -123,11 +123,6 @@ impl EmptyTypes {
         draft.install(view.applied() + 1)?;
         store.flush()
     }
-}
-
-fn flush(machine: &mut Machine) -> Result<(), Error> {
-    let Some(flush) = machine.begin_flush() else { return Ok(()) };
-    machine.end_flush(flush.run()?).map(drop)
 }
 
 /// Like `bind_schema`, for a `Store`. Its types without records may have changed in any way.

@@ -85,15 +85,12 @@ impl LocalUpgrade {
         if self.is_retiring(record) {
             return upgrade::retire(rules, &mut self.versions, draft, record, round);
         }
-        let Some(before) = self.versions.get(record) else { return Ok(()) };
 
         // The time is 0, since the caller has removed expired records before.
-        let (changes, after) = convert::step(draft, rules, record, (before, 0), None)?;
-        if !after.is_converting() || after.stuck().is_some() {
+        convert::step(rules, &mut self.versions, draft, (record, 0), None)?;
+        if self.versions.get(record).is_none_or(|after| !after.is_converting() || after.stuck().is_some()) {
             self.walked.insert(record);
         }
-        changes.into_iter().for_each(|change| draft.write(change));
-        draft.write(self.versions.set(record, after)?);
         Ok(())
     }
 

@@ -469,6 +469,12 @@ impl Machine {
         self.store.end_spill(done);
     }
 
+    /// Makes all applied rounds durable, on this thread.
+    pub fn flush(&mut self) -> Result<(), Error> {
+        let Some(flush) = self.begin_flush() else { return Ok(()) };
+        self.end_flush(flush.run()?).map(drop)
+    }
+
     /// Finishes a flush: readers now read the flushed rows from the engine. Drop the result on a thread that may block.
     pub fn end_flush(&mut self, done: FlushDone) -> Result<RetiredRows, Error> {
         self.store.end_flush(done)

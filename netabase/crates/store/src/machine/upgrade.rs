@@ -28,10 +28,8 @@ pub(super) fn upgrade(
     if let Some(version) = readable.filter(|version| Some(*version) > versions.active(record)) {
         return activate(catalog, versions, draft, record, version);
     }
-    if let Some(before) = versions.get(record).filter(|before| before.is_converting() && versions.converts_locally()) {
-        let (changes, after) = convert::step(draft, write_rules, record, (before, now_ms), None)?;
-        changes.into_iter().for_each(|change| draft.write(change));
-        draft.write(versions.set(record, after)?);
+    if versions.converts_locally() {
+        convert::step(write_rules, versions, draft, (record, now_ms), None)?;
     }
     Ok(())
 }
@@ -73,15 +71,11 @@ pub(super) fn apply_conversion(
     conversion: &Conversion,
 ) -> Result<(), Error> {
     let Conversion { record, version, now_ms, .. } = *conversion;
-    let is_due = |stored: &&StoredVersions| stored.active == version && stored.is_converting();
-    let Some(before) = versions.get(record).filter(is_due).filter(|_| !versions.converts_locally()) else {
+    if versions.active(record) != Some(version) || versions.converts_locally() {
         return Ok(());
-    };
+    }
     let proposed = |old: &[u8]| conversion.result_for(old).cloned();
-    let (changes, after) = convert::step(draft, write_rules, record, (before, now_ms), Some(&proposed))?;
-    changes.into_iter().for_each(|change| draft.write(change));
-    draft.write(versions.set(record, after)?);
-    Ok(())
+    convert::step(write_rules, versions, draft, (record, now_ms), Some(&proposed))
 }
 
 /// Removes the next records of a retired type. If there are none, removes its versions, so that it can no longer be written and
