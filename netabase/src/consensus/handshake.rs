@@ -91,19 +91,17 @@ impl Handshakes {
         from: PeerId,
         theirs: &Greeting,
     ) -> HandshakeOutcome {
+        self.greeted.remove(&from);
         if theirs.cluster == mine.cluster {
             self.limits.insert(from, theirs.record_bytes_max);
         }
         if let Some(unavailable_error) = difference(context, from, mine, theirs) {
-            self.greeted.remove(&from);
             return HandshakeOutcome::Incompatible(unavailable_error);
         }
         if context.guard().ballot(theirs.counted).is_err() {
-            self.greeted.remove(&from);
             return HandshakeOutcome::Incompatible(impossible_vote(from, theirs.counted));
         }
         if theirs.epoch == context.config.epoch && context.record_first_incarnation(from, theirs.incarnation).is_err() {
-            self.greeted.remove(&from);
             return HandshakeOutcome::Retry;
         }
         // A program that cannot migrate format 5 takes this placeholder for the incarnation of every founder. All
@@ -119,7 +117,6 @@ impl Handshakes {
             )
             .is_err()
         {
-            self.greeted.remove(&from);
             return HandshakeOutcome::Retry;
         }
         self.greeted.insert(from);

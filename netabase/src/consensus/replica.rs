@@ -9,7 +9,7 @@
 //! Chosen entries come from paxakos on a voter, and from catch-up on a learner.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use libp2p::PeerId;
 use tokio::sync::watch;
@@ -21,6 +21,7 @@ use super::submit::Submitter;
 use crate::command::Entry;
 use crate::error::Error;
 use crate::machine::{FlushDone, Machine, RetiredRows, Roster, Versions};
+use crate::sync::lock;
 use crate::tasks;
 use crate::timing::Histogram;
 
@@ -92,12 +93,12 @@ impl Replica {
     }
 
     pub(crate) fn log(&self) -> Log {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.log).clone()
     }
 
     /// Enters the epoch of this log.
     pub(crate) fn enter(&self, log: Log) {
-        *self.log.lock().unwrap_or_else(PoisonError::into_inner) = log;
+        *lock(&self.log) = log;
     }
 
     /// Returns the roster as of the last applied round.
@@ -128,15 +129,11 @@ impl Replica {
 
     /// Returns the last checkpoints.
     pub(crate) fn checkpoints(&self) -> Vec<Checkpoint> {
-        self.lock_checkpoints().to_vec()
-    }
-
-    fn lock_checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
-        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.checkpoints).to_vec()
     }
 
     pub(crate) fn machine(&self) -> MutexGuard<'_, Machine> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.machine)
     }
 
     /// Applies the entry that was chosen in this epoch for `round`, which must follow the last applied one. If the
@@ -155,7 +152,7 @@ impl Replica {
             let own_transaction = |session, number| self.submitter.own_transaction(session, number);
             let answers =
                 machine.apply_with(round, entry, own_transaction).map_err(|error| ReplicaFailed(Arc::new(error)))?;
-            self.lock_checkpoints().on_applied(round, || machine.sum());
+            lock(&self.checkpoints).on_applied(round, || machine.sum());
             self.submitter.turns.on_attempts(machine.attempts());
             self.submitter.locks.on_applied(machine.locks());
             (answers, Arc::clone(machine.roster()))
@@ -173,7 +170,7 @@ impl Replica {
         let roster = {
             let mut machine = self.machine();
             machine.apply(round, entry).map_err(|error| ReplicaFailed(Arc::new(error)))?;
-            self.lock_checkpoints().on_applied(round, || machine.sum());
+            lock(&self.checkpoints).on_applied(round, || machine.sum());
             Arc::clone(machine.roster())
         };
         self.publish_roster(&roster);
@@ -225,7 +222,7 @@ impl Replica {
     pub(crate) fn replace_with(&self, next: Machine) {
         let (round, roster) = (next.applied(), Arc::clone(next.roster()));
         let before = self.machine().replace_with(next);
-        self.lock_checkpoints().forget();
+        lock(&self.checkpoints).forget();
         self.publish_roster(&roster);
         self.applied.send_replace(round);
         self.flushed.send_modify(|flushed| *flushed = (flushed.0 + 1, round));

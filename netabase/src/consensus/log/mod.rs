@@ -41,7 +41,7 @@ mod tables;
 mod tests;
 mod writer;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libp2p::PeerId;
@@ -66,6 +66,7 @@ use crate::error::{Error, Result};
 use crate::memory::STEP_BYTES;
 use crate::storage::catch_panic;
 use crate::storage::journal::JournalMark;
+use crate::sync::lock;
 
 /// A handle of the acceptor log for one epoch. Clones are cheap and share one writer, which ignores requests of earlier
 /// epochs.
@@ -123,7 +124,7 @@ impl Log {
 
     /// Reads the mirror, which contains only durable data.
     pub(crate) fn durable<T>(&self, look: impl FnOnce(&Mirror) -> T) -> T {
-        look(&self.mirror.lock().unwrap_or_else(PoisonError::into_inner))
+        look(&lock(&self.mirror))
     }
 
     /// Resolves when the promise is durable: this node then accepts no ballot below this one.
@@ -216,32 +217,28 @@ impl Log {
             from = last.round + 1;
             rows.iter().for_each(|row| older.count_row(row.round, row.entry.body.len()));
         }
-        self.size().prepend(older);
+        lock(&self.size).prepend(older);
         Ok(())
     }
 
     /// The approximate size of the chosen rows after `round`.
     pub(crate) fn bytes_above(&self, round: Round) -> u64 {
-        self.size().bytes_above(round)
+        lock(&self.size).bytes_above(round)
     }
 
     /// Compares the rows with the disk space of `log.redb`.
     pub(crate) fn room(&self, file_bytes: u64) -> LogRoom {
-        self.size().room(file_bytes)
+        lock(&self.size).room(file_bytes)
     }
 
     /// Returns the round up to which rows must be removed to fit `bytes_max`; 0 if they fit.
     pub(crate) fn round_to_prune(&self, bytes_max: u64) -> Round {
-        self.size().round_to_prune(bytes_max)
+        lock(&self.size).round_to_prune(bytes_max)
     }
 
     /// Returns how far towards `wanted` a single commit may prune without delaying votes for long.
     pub(crate) fn prune_step(&self, wanted: Round) -> Round {
-        self.size().step(wanted)
-    }
-
-    fn size(&self) -> MutexGuard<'_, LogSize> {
-        self.size.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.size).step(wanted)
     }
 
     /// Whether the current commit has taken `at_least`, and far longer than the recent ones. A leader then steps down (D13).

@@ -1,7 +1,7 @@
 //! The queue to the log's writer, and the state of the writer as its senders see it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::mpsc::error::TrySendError;
@@ -81,7 +81,7 @@ impl WriterStatus {
     }
 
     pub(super) fn fail(&self, error: Error, kind: FailureKind) {
-        *self.lock() = Some(Failure { error: Arc::new(error), kind });
+        *lock(&self.failure) = Some(Failure { error: Arc::new(error), kind });
     }
 
     pub(super) fn pause(&self, error: Error) {
@@ -90,11 +90,7 @@ impl WriterStatus {
     }
 
     pub(super) fn resume(&self) {
-        *self.lock() = None;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Failure>> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.failure) = None;
     }
 }
 
@@ -168,15 +164,15 @@ impl Queue {
     }
 
     pub(super) fn failure(&self) -> Option<Arc<Error>> {
-        self.watch.lock().as_ref().map(|failure| Arc::clone(&failure.error))
+        lock(&self.watch.failure).as_ref().map(|failure| Arc::clone(&failure.error))
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.watch.lock().as_ref().is_some_and(|failure| failure.kind != FailureKind::Failed)
+        lock(&self.watch.failure).as_ref().is_some_and(|failure| failure.kind != FailureKind::Failed)
     }
 
     pub(super) fn is_paused(&self) -> bool {
-        self.watch.lock().as_ref().is_some_and(|failure| failure.kind == FailureKind::Paused)
+        lock(&self.watch.failure).as_ref().is_some_and(|failure| failure.kind == FailureKind::Paused)
     }
 
     pub(super) fn pauses(&self) -> u64 {

@@ -4,7 +4,7 @@
 //!
 //! The node uses it for the reads of its handle.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
@@ -13,6 +13,7 @@ use super::READERS_MAX;
 use crate::cluster::Submitter;
 use crate::error::{Error, Result};
 use crate::network::Reply;
+use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
 use crate::timing::Histogram;
 
@@ -62,12 +63,6 @@ pub(crate) struct ReadTimings {
     pub(crate) reads: Histogram,
 }
 
-impl Shared {
-    fn readers(&self) -> MutexGuard<'_, Option<Vec<PendingRead>>> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl ReadQueue {
     /// Creates a queue whose readers time out after `timeout`, and the member's end of it.
     pub(crate) fn new(timeout: Duration) -> (Self, ReadInbox) {
@@ -90,7 +85,7 @@ impl ReadQueue {
         let (answer, answered) = oneshot::channel();
         let reader = PendingRead::Local { answer, until: time::now() + self.timeout };
         let first = {
-            let mut queue = self.shared.readers();
+            let mut queue = lock(&self.shared.readers);
             let readers = queue.as_mut()?;
             if readers.len() >= READERS_MAX {
                 return Some(Err(Error::Overloaded { limit: READERS_MAX }));
@@ -113,7 +108,7 @@ impl ReadInbox {
 
     /// Removes and returns up to `readers_max` readers.
     pub(crate) fn take(&self, readers_max: usize) -> Vec<PendingRead> {
-        let mut queue = self.0.readers();
+        let mut queue = lock(&self.0.readers);
         match queue.as_mut() {
             Some(readers) if readers.len() <= readers_max => std::mem::take(readers),
             Some(readers) => {
@@ -128,6 +123,6 @@ impl ReadInbox {
 
 impl Drop for ReadInbox {
     fn drop(&mut self) {
-        self.0.readers().take();
+        lock(&self.0.readers).take();
     }
 }
