@@ -6,8 +6,7 @@
 //! - The pause between questions doubles, until they only renew the answers before these expire (section 5.2). The question of
 //!   another node then replaces the own one (section 7.3).
 //!
-//! Nodes of the first release ask only when they start, and drop a peer 100 seconds after its last answer. They depend on the answers
-//! to the questions of others. A node receives its own questions, too, so it also answers if it is the only one that asks.
+//! A node receives its own questions, too, so it also answers if it is the only one that asks.
 
 use std::time::Duration;
 
@@ -118,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_the_first_release_keeps_a_peer_although_an_answer_is_lost() {
+    fn a_node_keeps_a_peer_although_an_answer_is_lost() {
         let (_, answers) = run(|_, asks| asks);
         assert!(answers.last() > Some(&150.0), "{answers:?}");
         assert!(answers.windows(3).all(|times| times[2] - times[0] < 100.0), "{answers:?}");

@@ -22,7 +22,7 @@ use libp2p::{
 };
 use tokio::time::Instant;
 
-use self::message::{Incoming, Message, Outgoing, RelayInfo};
+use self::message::{Incoming, RelayInfo};
 use super::{RESERVATIONS_MAX, is_node};
 use crate::network::{directory::Directory, handle::Transport, refused::RefusalReason};
 
@@ -40,7 +40,7 @@ pub(in crate::network) struct RelayInfoExchange {
     /// When to tell all connected nodes that others have become reachable. `None` if they have the latest list.
     tell_at: Option<Instant>,
     /// Short: the swarm takes all actions before it delivers the next event.
-    actions: VecDeque<ToSwarm<ReceivedInfo, Outgoing>>,
+    actions: VecDeque<ToSwarm<ReceivedInfo, RelayInfo>>,
 }
 
 /// The message of a directly connected node.
@@ -112,7 +112,7 @@ impl RelayInfoExchange {
     }
 
     /// Returns the next message, and the connection that gets it.
-    fn next_message(&mut self) -> Option<(PeerId, ConnectionId, Outgoing)> {
+    fn next_message(&mut self) -> Option<(PeerId, ConnectionId, RelayInfo)> {
         while let Some(connection) = self.outdated.pop_first() {
             let Some((peer, endpoint)) = self.connections.get(&connection) else { continue };
             if !is_node(&self.directory, *peer) {
@@ -123,14 +123,14 @@ impl RelayInfoExchange {
                 ConnectedPoint::Dialer { .. } => None,
             };
             let reachable = self.reachable.iter().filter(|other| *other != peer).copied().collect();
-            return Some((*peer, connection, Outgoing(RelayInfo { observed, reachable })));
+            return Some((*peer, connection, RelayInfo { observed, reachable }));
         }
         None
     }
 }
 
 impl NetworkBehaviour for RelayInfoExchange {
-    type ConnectionHandler = OneShotHandler<Incoming, Outgoing, Message>;
+    type ConnectionHandler = OneShotHandler<Incoming, RelayInfo, Option<RelayInfo>>;
     type ToSwarm = ReceivedInfo;
 
     fn handle_established_inbound_connection(
@@ -174,7 +174,7 @@ impl NetworkBehaviour for RelayInfoExchange {
 
     fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, event: THandlerOutEvent<Self>) {
         // An error means that the peer was built without the cargo feature `nat`.
-        if let Ok(Message::Received(info)) = event {
+        if let Ok(Some(info)) = event {
             self.on_message(peer, connection, info);
         }
     }

@@ -3,10 +3,11 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
 use super::files;
+use crate::network::address::peer_in;
 
 /// The addresses in the file.
 const NODES_MAX: usize = 64;
@@ -34,10 +35,7 @@ impl SavedNodes {
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = (PeerId, Multiaddr)> {
-        self.nodes.iter().filter_map(|node| match node.iter().last() {
-            Some(Protocol::P2p(peer)) => Some((peer, node.clone())),
-            _ => None,
-        })
+        self.nodes.iter().filter_map(|node| Some((peer_in(node)?, node.clone())))
     }
 
     /// Writes the nodes that are known now, if it is time to. An empty list never replaces the file.

@@ -60,25 +60,6 @@ fn take_part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(part)
 }
 
-/// The result of a substream.
-#[derive(Debug)]
-pub(in crate::network) enum Message {
-    Sent,
-    Received(RelayInfo),
-}
-
-impl From<()> for Message {
-    fn from((): ()) -> Self {
-        Message::Sent
-    }
-}
-
-impl From<RelayInfo> for Message {
-    fn from(info: RelayInfo) -> Self {
-        Message::Received(info)
-    }
-}
-
 /// Reads one message.
 #[derive(Clone, Debug, Default)]
 pub(in crate::network) struct Incoming;
@@ -107,11 +88,7 @@ impl InboundUpgrade<Stream> for Incoming {
     }
 }
 
-/// Writes one message.
-#[derive(Clone, Debug)]
-pub(in crate::network) struct Outgoing(pub(super) RelayInfo);
-
-impl UpgradeInfo for Outgoing {
+impl UpgradeInfo for RelayInfo {
     type Info = StreamProtocol;
     type InfoIter = iter::Once<StreamProtocol>;
 
@@ -120,15 +97,16 @@ impl UpgradeInfo for Outgoing {
     }
 }
 
-impl OutboundUpgrade<Stream> for Outgoing {
-    type Output = ();
+/// Writes the message. Its handler has one type for the results of both directions, and this one receives nothing.
+impl OutboundUpgrade<Stream> for RelayInfo {
+    type Output = Option<RelayInfo>;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<()>>;
+    type Future = BoxFuture<'static, io::Result<Option<RelayInfo>>>;
 
     fn upgrade_outbound(self, mut stream: Stream, _: StreamProtocol) -> Self::Future {
         async move {
-            stream.write_all(&self.0.encode()).await?;
-            stream.close().await
+            stream.write_all(&self.encode()).await?;
+            stream.close().await.map(|()| None)
         }
         .boxed()
     }
