@@ -12,8 +12,8 @@ use crate::cluster::client_message::{Hello, Scopes, ServerError};
 use crate::cluster::rpc::{Rpc, ask_once};
 use crate::eventual::ScopeId;
 use crate::eventual::device_protocol::{
-    Answer, Answered, Content, Contribution, Decision, Generation, HybridTime, Known, ListChanges, Request, Row, Slot,
-    Standing, Timestamp, Upload, Vector, Wanted, WriterId, WriterSecret,
+    Answer, Content, Contribution, Decision, Generation, HybridTime, Known, ListChanges, Request, Row, Slot, Standing,
+    Timestamp, Upload, Vector, Wanted, WriterId, WriterSecret,
 };
 use crate::network::{Network, NetworkEvent};
 use crate::schema::merge::{self, JoinedFields, OwnWrite};
@@ -101,7 +101,7 @@ impl Hostile {
         let answer = self.ask_bytes(codec::encode(request).expect("it can be encoded")).await;
         let answer = answer.expect("the request is valid");
         if matches!(request, Request::Fetch { .. } | Request::Upload(_)) {
-            codec::decode::<Vec<Answered>>(&answer).expect("the answer is valid").remove(0).answer
+            codec::decode::<Vec<Answer>>(&answer).expect("the answer is valid").remove(0)
         } else {
             codec::decode(&answer).expect("the answer is valid")
         }
@@ -121,7 +121,7 @@ impl Hostile {
 
     async fn decision(&self, team: u64, rows: Vec<Row>) -> Option<Decision> {
         match self.ask(&self.upload(team, rows)).await {
-            Answer::Decided(decided) => decided.decisions.into_iter().next().flatten(),
+            Answer::Decided(decided, _) => decided.decisions.into_iter().next().flatten(),
             _ => None,
         }
     }
@@ -196,7 +196,7 @@ fn a_device_that_breaks_a_rule_changes_nothing() {
         let (node, device) = (cluster.node(0), Hostile::at(&cluster, 0, WriterSecret::new()).await?);
         let rounds = || cluster.running(0).view_of(&Tally::__VTABLE).map(|view| view.applied());
         let (before, valid) = (rounds()?, device.write(&tally(OWN, 0, "good")));
-        let Answer::Page(page, _) = device.ask(&fetch(OWN.to_bytes().into(), 99)).await else {
+        let Answer::Page { page, .. } = device.ask(&fetch(OWN.to_bytes().into(), 99)).await else {
             panic!("the scope is allowed")
         };
         let by = |writer, row: Row| Row { timestamp: Timestamp { writer, ..row.timestamp }, ..row };
@@ -282,7 +282,7 @@ fn small_changes_to_a_large_record_get_a_limited_share_of_the_member() {
         let device = Hostile::at(&cluster, 0, WriterSecret::new()).await?;
         let records = (1..100).map(|sequence| vec![Row { sequence, ..device.add(OWN, 0, sequence as i64) }]).collect();
         let answer = device.ask(&device.upload_records(OWN, records)).await;
-        assert!(matches!(&answer, Answer::Decided(decided) if decided.decisions.len() == 2), "{answer:?}");
+        assert!(matches!(&answer, Answer::Decided(decided, _) if decided.decisions.len() == 2), "{answer:?}");
         cluster.shutdown().await
     });
 }
@@ -299,7 +299,7 @@ fn no_answer_depends_on_another_scope() {
 
         node.put_record(tally(OWN, 1, "next")).await?;
         let fetch = fetch(OWN.to_bytes().into(), u32::MAX);
-        let Answer::Page(page, _) = device.ask(&fetch).await else { panic!("the scope is allowed") };
+        let Answer::Page { page, .. } = device.ask(&fetch).await else { panic!("the scope is allowed") };
         assert_eq!(page.covered.count(), 3, "the declaration and two writes, without those to other scopes in between");
         cluster.shutdown().await
     });

@@ -30,9 +30,9 @@ use super::fetch_error::FetchError;
 use super::fetch_vectors::FetchVectors;
 use super::local_copy::{PushOutcome, load_vector, load_vector_and_rest, start_session};
 use super::message::{Answer, Checkpoint, Message, Request, send};
+use super::patches::RecentContributions;
 use super::peers::Peers;
 use super::progress::Progress;
-use super::pushed::Pushed;
 use super::pushing::Pushing;
 use super::round_trips::RoundTrips;
 use super::row::{Row, Vector, VectorHash};
@@ -183,7 +183,7 @@ impl ExchangeParts {
     ) {
         let mut sessions: HashMap<PeerId, Session> = HashMap::default();
         let mut pushes = FuturesUnordered::new();
-        let mut pushed = Pushed::new(self.records.memory());
+        let mut pushed = RecentContributions::new(1, self.records.memory());
         let mut interval = time::interval(SESSION_TIMEOUT);
         loop {
             let request = tokio::select! {
@@ -225,7 +225,7 @@ impl ExchangeParts {
                 Request::Forms(rows) => send(reply, &self.answer_forms(&rows)),
                 Request::Schema => send(reply, &Answer::Schema(self.records.catalog().summary())),
                 Request::Push { rows, patches } => {
-                    let rows = pushed.restore(rows, &patches, &self.records.view());
+                    let rows = pushed.restore_all(rows, &patches, &self.records.view());
                     let Some(rows) = rows.filter(|rows| self.may_store_push(from, connection, rows)) else {
                         let _ = behind.try_send(from);
                         send(reply, &Answer::Received);

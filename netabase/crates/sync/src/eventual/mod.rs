@@ -51,7 +51,6 @@ mod message;
 mod patches;
 mod peers;
 mod progress;
-mod pushed;
 mod pushes;
 mod pushing;
 mod retired;
@@ -94,6 +93,6 @@ pub use self::write_refusal::WriteRefusal;
 pub mod device_protocol {
     pub use super::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, Vector, WriterId};
     pub use super::scopes::{
-        Answer, Answered, Decision, Known, ListChanges, Request, Slot, Standing, Upload, Wanted, WriterSecret,
+        Answer, Decision, Known, ListChanges, Request, Slot, Standing, Upload, Wanted, WriterSecret,
     };
 }

@@ -72,7 +72,7 @@ impl RecentContributions {
     }
 
     /// Removes the changes from a contribution if a patch is much shorter, and returns that patch.
-    pub(super) fn shorten(&mut self, row: &mut Row, has: impl Fn(WritePosition) -> bool) -> Option<RowPatch> {
+    fn shorten(&mut self, row: &mut Row, has: impl Fn(WritePosition) -> bool) -> Option<RowPatch> {
         let Content::Contribution(contribution) = &row.content else { return None };
         let mut earlier = self.versions.get(&row_key(row)).into_iter().flatten();
         let base = earlier.find(|version| version.position != row.position() && has(version.position));
@@ -89,21 +89,31 @@ impl RecentContributions {
         patch
     }
 
-    /// Like [`RowPatch::restore`], but first tries the last kept version, which may not be stored yet.
-    pub(super) fn restore(
-        &self,
-        row: &mut Row,
-        patch: &RowPatch,
+    /// Returns the whole rows of a push. `None` if a patch does not fit: the receiver then drops the push, and fetches.
+    pub(super) fn restore_all(
+        &mut self,
+        mut rows: Vec<Row>,
+        patches: &RowPatches,
         stored: &dyn Rows,
-        bytes_max: usize,
-    ) -> Option<usize> {
-        let kept = self.versions.get(&row_key(row)).and_then(VecDeque::front);
-        kept.and_then(|kept| patch.apply(row, kept.sequence, &kept.changes, bytes_max))
-            .or_else(|| patch.restore(row, stored, bytes_max))
+    ) -> Option<Vec<Row>> {
+        let mut patches = patches.iter().peekable();
+        let mut bytes_left = RESTORED_BYTES_MAX;
+        for (position, row) in (0..).zip(&mut rows) {
+            if let Some((_, patch)) = patches.next_if(|(patched, _)| *patched == position) {
+                // The previous push may not be stored yet.
+                let kept = self.versions.get(&row_key(row)).and_then(VecDeque::front);
+                let from_kept = kept.and_then(|kept| patch.apply(row, kept.sequence, &kept.changes, bytes_left));
+                // After a read error, the fetch fails and reports it.
+                let bytes = from_kept.or_else(|| patch.restore(row, stored, bytes_left))?;
+                bytes_left -= bytes;
+            }
+            self.keep(row);
+        }
+        if patches.next().is_some() { None } else { Some(rows) }
     }
 
     /// Keeps the contribution in a row.
-    pub(super) fn keep(&mut self, row: &Row) {
+    fn keep(&mut self, row: &Row) {
         let Content::Contribution(contribution) = &row.content else { return };
         if contribution.changes.len() < PATCHED_BYTES_MIN {
             return;

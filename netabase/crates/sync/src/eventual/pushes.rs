@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use self::gathering::Gathering;
 use super::exchange::{ExchangeParts, SILENCE_MAX};
 use super::message::Request;
-use super::pushed::Pushed;
+use super::patches::RecentContributions;
 use super::row::Row;
 use crate::collections::HashMap;
 use crate::network::Channel;
@@ -37,7 +37,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 impl ExchangeParts {
     pub(super) async fn push(&self, own_rows: mpsc::Receiver<Vec<Row>>) {
         let mut windows: HashMap<PeerId, Window> = HashMap::default();
-        let (mut unanswered, mut pushed) = (FuturesUnordered::new(), Pushed::new(self.records.memory()));
+        let mut unanswered = FuturesUnordered::new();
+        let mut pushed = RecentContributions::new(1, self.records.memory());
         let new_window = || Window::new(self.records.memory().budget().in_flight_bytes());
         let mut sweep = time::interval(SWEEP_INTERVAL);
         let mut own_rows = Gathering::new(own_rows, cfg!(target_family = "wasm"));
@@ -55,7 +56,10 @@ impl ExchangeParts {
                 rows = own_rows.next() => {
                     let Some(rows) = rows else { return };
                     self.pushing.note(&rows, Instant::now());
-                    let requests = messages(rows).into_iter().map(|rows| pushed.shorten(rows));
+                    let requests = messages(rows).into_iter().map(|mut rows| {
+                        let patches = pushed.shorten_all(&mut rows, |_| true);
+                        Request::Push { rows, patches }
+                    });
                     let payloads = Vec::from_iter(requests.filter_map(|request| self.encode(request).ok()));
                     let (receivers, now) = (self.peers.receivers(&self.network), Instant::now());
                     if receivers.is_empty() && self.peers.full_copy.is_some() {

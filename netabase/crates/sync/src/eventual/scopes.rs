@@ -42,7 +42,7 @@ pub(super) use self::follow::follow;
 pub(super) use self::goal::DeviceGoal;
 pub use self::member::MemberLink;
 pub(super) use self::message::{AHEAD_MS_MAX, Decided, EarlierForms, FORM_ROWS_MAX, ScopeNames, ScopePage};
-pub use self::message::{Answer, Answered, Decision, Known, ListChanges, Request, Slot, Standing, Upload, Wanted};
+pub use self::message::{Answer, Decision, Known, ListChanges, Request, Slot, Standing, Upload, Wanted};
 pub use self::serve::ScopeAccess;
 pub(super) use self::serve::Served;
 pub use self::serve::{DeviceUser, serve_device};

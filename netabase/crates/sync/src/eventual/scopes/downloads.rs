@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::contact::{Contacts, Turn};
 use super::earlier_forms::lacks_form;
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Answered, EarlierForms, REQUEST_SCOPES_MAX, Request, ScopePage, Wanted};
+use super::message::{Answer, EarlierForms, REQUEST_SCOPES_MAX, Request, ScopePage, Wanted};
 use super::progress::LongDownloads;
 use super::{ScopeId, States};
 use crate::error::{Error, Result};
@@ -76,18 +76,13 @@ impl<'d> Downloads<'d> {
 
         let mut turn = Turn::Asked;
         let mut fetched = Vec::new();
-        for ((scope, Wanted { above, .. }), Answered { answer, forms, goal }) in
-            ids.into_iter().zip(scopes).zip(answers)
-        {
-            let page = match answer {
-                Answer::Page(page, patches) => restore(page, &patches, &self.records.view()),
-                other => {
-                    turn = contacts.on_other_answer(scope, &other)?;
-                    continue;
-                }
+        for ((scope, Wanted { above, .. }), answer) in ids.into_iter().zip(scopes).zip(answers) {
+            let Answer::Page { page, patches, forms, goal } = answer else {
+                turn = contacts.on_other_answer(scope, &answer)?;
+                continue;
             };
             // The next request begins with this scope.
-            let Some(page) = page else {
+            let Some(page) = restore(*page, &patches, &self.records.view()) else {
                 self.takes_patches = false;
                 break;
             };

@@ -2,23 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::message::{Answer, EarlierForms, Slot};
+use super::message::EarlierForms;
 use crate::eventual::row::{Row, WritePosition, WriterId};
 use crate::schema::{Catalog, RecordId, ValueVersion, VersionGap, codec};
 
 /// A larger record is not converted, since the answer must have room for both forms.
 const FORM_BYTES_MAX: usize = 4 << 20;
-
-pub(super) fn rows_in(answer: &Answer) -> Vec<&Row> {
-    match answer {
-        Answer::Page(page, _) => page.rows.iter().collect(),
-        Answer::Decided(decided) => {
-            let slots = decided.decisions.iter().flatten().flat_map(|decision| &decision.slots);
-            slots.filter_map(|slot| if let Slot::Other(row) = slot { Some(row) } else { None }).collect()
-        }
-        _ => Vec::new(),
-    }
-}
 
 /// Returns the forms of the rows that their reader cannot read, but this program can, and the gaps of their record types. Each row
 /// comes with the version of its reader.

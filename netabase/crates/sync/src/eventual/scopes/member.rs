@@ -9,7 +9,7 @@ use futures::future::LocalBoxFuture;
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 
-use super::message::{AHEAD_MS_MAX, Answered, Request};
+use super::message::{AHEAD_MS_MAX, Answer, Request};
 use super::short_vectors::{SentVectors, convert_answers};
 use crate::error::{Error, Result};
 use crate::eventual::row::{HybridTime, Vector};
@@ -94,11 +94,11 @@ impl<'l, L: MemberLink> Member<'l, L> {
     }
 
     /// Sends a request with many scopes, and returns the answers for the first ones.
-    pub(super) async fn ask_many(&self, mut request: Request) -> Result<Vec<Answered>> {
+    pub(super) async fn ask_many(&self, mut request: Request) -> Result<Vec<Answer>> {
         let shortened = self.sent.borrow_mut().shorten(&mut request);
         if let Some((bases, whole)) = shortened {
             let short = Request::Short { bases, request: codec::encode(&request).map_err(|_| invalid())?.into() };
-            let mut answers: Vec<Answered> = self.ask(&short, Duration::ZERO).await?;
+            let mut answers: Vec<Answer> = self.ask(&short, Duration::ZERO).await?;
             if answers.is_empty() {
                 self.sent.take();
             }

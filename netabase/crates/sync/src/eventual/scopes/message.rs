@@ -27,7 +27,7 @@ pub enum Request {
     Names { scope: Bytes, from: WritePosition, bytes_max: u32 },
     /// Asks which scopes have another standing, with the changes to the scopes of the last such request. Waits this long for one at most.
     Compare { changes: ListChanges, wait_ms: u32 },
-    /// Asks for a page of each scope. The answer is a list of `Answered`, which ends when the pages have reached `bytes_max` together.
+    /// Asks for a page of each scope. The answer is a list of `Answer`s, which ends when the pages have reached `bytes_max` together.
     Fetch { scopes: Vec<Wanted>, bytes_max: u32, takes_patches: bool },
     /// Sends unsent writes. The answer is such a list, too. The positions of the patches count through the rows of all records in their upload.
     Upload(Vec<(Upload, RowPatches)>),
@@ -63,9 +63,15 @@ pub enum Answer {
         changed: Vec<(u32, Standing)>,
         now_ms: u64,
     },
-    Page(ScopePage, RowPatches),
+    Page {
+        page: Box<ScopePage>,
+        patches: RowPatches,
+        forms: EarlierForms,
+        /// The vector of the scope, if further pages follow.
+        goal: Vector,
+    },
     Names(ScopeNames),
-    Decided(Decided),
+    Decided(Decided, EarlierForms),
     /// Nothing of the upload was stored: repeat it after this time.
     Later {
         reason: String,
@@ -75,21 +81,6 @@ pub enum Answer {
     Unavailable,
     /// The member lacks the list or the contribution from which the request has the difference: send it whole.
     UnknownBase,
-}
-
-/// The answer for one scope of a request with many.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Answered {
-    pub answer: Answer,
-    pub(super) forms: EarlierForms,
-    /// The vector of the scope, if this is a page and further ones follow.
-    pub(super) goal: Vector,
-}
-
-impl From<Answer> for Answered {
-    fn from(answer: Answer) -> Self {
-        Answered { answer, forms: EarlierForms::new(), goal: Vector::default() }
-    }
 }
 
 /// The plain fields of the writes that a device cannot read, in its own version. `None` if they have no form there.

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libp2p::PeerId;
+use serde::Serialize;
 
 use super::ScopeId;
-use super::earlier_forms::{earlier_forms, rows_in};
+use super::earlier_forms::earlier_forms;
 use super::lists::KeptLists;
 use super::message::{
-    Answer, Answered, EarlierForms, FORM_ROWS_MAX, Known, REQUEST_SCOPES_MAX, Request, Standing, UPLOAD_ROWS_MAX,
-    Upload, Wanted,
+    Answer, EarlierForms, FORM_ROWS_MAX, Known, REQUEST_SCOPES_MAX, Request, Slot, Standing, UPLOAD_ROWS_MAX, Upload,
+    Wanted,
 };
 use super::short_vectors::{KeptVectors, convert_answers};
 use crate::clock;
@@ -103,59 +104,55 @@ pub async fn serve_device(records: &EventualRecords, user: &impl DeviceUser, req
         Ok(Request::Short { bases, request }) if bases.len() <= REQUEST_SCOPES_MAX => {
             let Ok(mut inner) = codec::decode(&request) else { return Ok(None) };
             let Some(whole) = lock(&records.served.vectors).restore(user.device(), &mut inner, &bases) else {
-                return Ok(codec::encode(&Vec::<Answered>::new()).ok().map(Bytes::from));
+                return Ok(encode(&Vec::<Answer>::new()));
             };
             (inner, whole)
         }
         Ok(other) => (other, Vec::new()),
         Err(_) => return Ok(None),
     };
-    let expects_list = matches!(decoded, Request::Fetch { .. } | Request::Upload(_));
     let limited = |bytes_max: u32| (bytes_max as usize).clamp(1, PAGE_BYTES_MAX);
+    let encode_list = |mut answers: Vec<Answer>| {
+        convert_answers(&mut answers, &whole_vectors, Vector::changes_to);
+        encode(&answers)
+    };
 
-    let mut answers: Vec<Answered> = match decoded {
+    Ok(match decoded {
         Request::Compare { changes, wait_ms } if changes.is_bounded() => {
             let scopes = lock(&records.served.lists).change(Instant::now(), user.device(), changes);
             match scopes {
-                Some(scopes) => vec![compare(records, user, &scopes, wait_ms).await?.into()],
-                None => vec![Answer::UnknownBase.into()],
+                Some(scopes) => encode(&compare(records, user, &scopes, wait_ms).await?),
+                None => encode(&Answer::UnknownBase),
             }
         }
         Request::Fetch { scopes, bytes_max, takes_patches } if scopes.len() <= REQUEST_SCOPES_MAX => {
-            pages(records, user, &scopes, limited(bytes_max), takes_patches).await?
+            encode_list(pages(records, user, &scopes, limited(bytes_max), takes_patches).await?)
         }
         Request::Names { scope, from, bytes_max } => {
             let view = records.durable_view();
             confirm_login(user).await?;
             if may_read(user, &scope) {
-                vec![Answer::Names(scope_names(&view, ScopeId::of(&scope), from, limited(bytes_max))?).into()]
+                encode(&Answer::Names(scope_names(&view, ScopeId::of(&scope), from, limited(bytes_max))?))
             } else {
-                vec![Answer::Unavailable.into()]
+                encode(&Answer::Unavailable)
             }
         }
         Request::Upload(uploads) if are_bounded(&uploads) => {
-            decide(records, user, uploads, request.len()).await?.into_iter().map(Answered::from).collect()
+            encode_list(decide(records, user, uploads, request.len()).await?)
         }
         Request::Forms(rows) if rows.len() <= FORM_ROWS_MAX => {
             let is_readable = |row: &&Row| {
                 let scope = records.catalog().record(row.record).and_then(|vtable| vtable.scope_of(&row.key));
                 scope.is_some_and(|scope| may_read(user, scope))
             };
-            let forms = forms_for(records, user, rows.iter().filter(is_readable).collect());
-            return Ok(codec::encode(&forms).ok().map(Bytes::from));
+            encode(&forms_for(records, user, rows.iter().filter(is_readable).collect()))
         }
-        _ => return Ok(None),
-    };
+        _ => None,
+    })
+}
 
-    if !expects_list {
-        return Ok(answers.first().and_then(|only| codec::encode(&only.answer).ok()).map(Bytes::from));
-    }
-
-    for Answered { answer, forms, .. } in &mut answers {
-        *forms = forms_for(records, user, rows_in(answer));
-    }
-    convert_answers(&mut answers, &whole_vectors, Vector::changes_to);
-    Ok(codec::encode(&answers).ok().map(Bytes::from))
+fn encode(answer: &impl Serialize) -> Option<Bytes> {
+    codec::encode(answer).ok().map(Bytes::from)
 }
 
 fn forms_for(records: &EventualRecords, user: &impl DeviceUser, rows: Vec<&Row>) -> EarlierForms {
@@ -186,7 +183,7 @@ async fn pages(
     scopes: &[Wanted],
     mut bytes_left: usize,
     takes_patches: bool,
-) -> Result<Vec<Answered>> {
+) -> Result<Vec<Answer>> {
     let view = records.durable_view();
     confirm_login(user).await?;
 
@@ -196,7 +193,7 @@ async fn pages(
             break;
         }
         if !may_read(user, scope) {
-            answers.push(Answer::Unavailable.into());
+            answers.push(Answer::Unavailable);
             continue;
         }
 
@@ -208,7 +205,8 @@ async fn pages(
         let has = |(writer, sequence)| takes_patches && above.covers(writer, sequence);
         let patches = lock(&records.served.sent).shorten_all(&mut page.rows, has);
         let goal = if page.is_last { Vector::default() } else { scope_vector(&view, ScopeId::of(scope))? };
-        answers.push(Answered { goal, ..Answer::Page(page, patches).into() });
+        let forms = forms_for(records, user, page.rows.iter().collect());
+        answers.push(Answer::Page { page: Box::new(page), patches, forms, goal });
     }
     Ok(answers)
 }
@@ -292,7 +290,12 @@ async fn decide(
             return Err(Error::ConnectionLost);
         }
     }
-    let mut decided = decided.await??.into_iter().map(Answer::Decided);
+    let mut decided = decided.await??.into_iter().map(|decided| {
+        let slots = decided.decisions.iter().flatten().flat_map(|decision| &decision.slots);
+        let rows = slots.filter_map(|slot| if let Slot::Other(row) = slot { Some(row) } else { None });
+        let forms = forms_for(records, user, rows.collect());
+        Answer::Decided(decided, forms)
+    });
     Ok(answers.into_iter().filter_map(|answer| answer.or_else(|| decided.next())).collect())
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use libp2p::PeerId;
 
 use super::ScopeId;
-use super::message::{Answer, Answered, Request};
+use super::message::{Answer, Request};
 use crate::batch_size::batch_size;
 use crate::eventual::row::Vector;
 use crate::memory::{Memory, Part, Share};
@@ -38,11 +38,11 @@ fn vectors_of(request: &mut Request) -> Vec<(ScopeId, &mut Vector)> {
 }
 
 /// Replaces the vector of each answer. `convert` gets the whole one of its request first.
-pub(super) fn convert_answers(answers: &mut [Answered], asked: &[Vector], convert: fn(&Vector, &Vector) -> Vector) {
-    for (Answered { answer, .. }, asked) in answers.iter_mut().zip(asked) {
+pub(super) fn convert_answers(answers: &mut [Answer], asked: &[Vector], convert: fn(&Vector, &Vector) -> Vector) {
+    for (answer, asked) in answers.iter_mut().zip(asked) {
         let vector = match answer {
-            Answer::Page(page, _) => &mut page.covered,
-            Answer::Decided(decided) => &mut decided.vector,
+            Answer::Page { page, .. } => &mut page.covered,
+            Answer::Decided(decided, _) => &mut decided.vector,
             _ => continue,
         };
         *vector = convert(asked, vector);

@@ -9,7 +9,7 @@ use super::ScopeId;
 use super::contact::{Contact, Contacts, STAYS_UNDECIDED, Turn, Undecided, WAITS_FOR_UPGRADE};
 use super::goal::Goals;
 use super::member::{Member, MemberLink, invalid};
-use super::message::{Answer, Answered, Decided, Decision, REQUEST_SCOPES_MAX, Request, Slot, Standing, Upload};
+use super::message::{Answer, Decided, Decision, REQUEST_SCOPES_MAX, Request, Slot, Standing, Upload};
 use crate::error::Result;
 use crate::eventual::EventualRecords;
 use crate::eventual::local_copy::{Batch, Subscription};
@@ -98,11 +98,11 @@ impl<'u> Uploads<'u> {
         let mut turn = Turn::Asked;
         let mut settled = Vec::new();
         let mut accepted = BTreeSet::new();
-        for (upload, Answered { answer, forms, .. }) in uploads.into_iter().zip(answers) {
+        for (upload, answer) in uploads.into_iter().zip(answers) {
             let scope = ScopeId::of(&upload.scope);
             let contact = contacts.get_mut(scope).ok_or_else(invalid)?;
             match answer {
-                Answer::Decided(decided) => {
+                Answer::Decided(decided, forms) => {
                     // The member may have had no time left for the last uploads. Those come first in the next request.
                     self.last = if decided.decisions.is_empty() { self.last } else { Some(scope) };
                     member.set_clock(decided.now_ms);

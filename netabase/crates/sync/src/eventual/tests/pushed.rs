@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::eventual::Basis;
 use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::message::Request;
-use crate::eventual::pushed::Pushed;
+use crate::eventual::patches::RecentContributions;
 use crate::eventual::row::Row;
 use crate::memory::Memory;
 use crate::schema::{Catalog, Key, Record, RecordId, codec, merge};
@@ -48,21 +48,29 @@ fn edit(copy: &mut LocalCopy, change: impl FnOnce(&mut Text)) -> Result<Vec<Row>
     batch.install()
 }
 
-/// Regression: each keystroke sent all the text that its writer had inserted.
-fn restore(received: &mut Pushed, request: Request, stored: &crate::storage::View) -> Option<Vec<Row>> {
-    let Request::Push { rows, patches } = request else { panic!("{request:?} is no push") };
-    received.restore(rows, &patches, stored)
+fn recent() -> RecentContributions {
+    RecentContributions::new(1, &Memory::default())
 }
 
+fn shorten(sent: &mut RecentContributions, mut rows: Vec<Row>) -> Request {
+    let patches = sent.shorten_all(&mut rows, |_| true);
+    Request::Push { rows, patches }
+}
+
+fn restore(received: &mut RecentContributions, request: Request, stored: &crate::storage::View) -> Option<Vec<Row>> {
+    let Request::Push { rows, patches } = request else { panic!("{request:?} is no push") };
+    received.restore_all(rows, &patches, stored)
+}
+
+/// Regression: each keystroke sent all the text that its writer had inserted.
 #[test]
 fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
     let mut random = Random::new(1);
     let prose: String = (0..10_000).map(|_| format!("{} ", random.below(9_999))).collect();
     for text in [prose, "some words".repeat(5_000)] {
-        let (mut copy, mut sent, mut received) =
-            (open()?, Pushed::new(&Memory::default()), Pushed::new(&Memory::default()));
+        let (mut copy, mut sent, mut received) = (open()?, recent(), recent());
         let (rows, nothing) = (edit(&mut copy, |body| body.push_str(&text))?, open()?.views().view());
-        assert_eq!(restore(&mut received, sent.shorten(rows.clone()), &nothing), Some(rows));
+        assert_eq!(restore(&mut received, shorten(&mut sent, rows.clone()), &nothing), Some(rows));
         for key in 0..60 {
             let at = random.index(text.len() - 100);
             let rows = edit(&mut copy, |body| match key % 3 {
@@ -70,7 +78,7 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
                 1 => body.insert(at, "x"),
                 _ => body.remove(at..at + 1),
             })?;
-            let request = sent.shorten(rows.clone());
+            let request = shorten(&mut sent, rows.clone());
             let bytes = codec::encode(&request).expect("it can be encoded").len();
             assert!(bytes <= 200, "keystroke {key}: {bytes} bytes");
             assert_eq!(restore(&mut received, request, &nothing), Some(rows));
@@ -81,7 +89,7 @@ fn a_keystroke_sends_few_bytes_in_a_long_text() -> Result<()> {
 
 #[test]
 fn a_patch_needs_the_previous_contribution() -> Result<()> {
-    let (mut copy, mut sent) = (open()?, Pushed::new(&Memory::default()));
+    let (mut copy, mut sent) = (open()?, recent());
     let mut pushes = Vec::new();
     for text in [
         "some words".repeat(100),
@@ -90,12 +98,12 @@ fn a_patch_needs_the_previous_contribution() -> Result<()> {
     ] {
         let before = copy.views().view();
         let rows = edit(&mut copy, |body| body.push_str(&text))?;
-        pushes.push((before, codec::encode(&sent.shorten(rows.clone())).expect("it can be encoded"), rows));
+        pushes.push((before, codec::encode(&shorten(&mut sent, rows.clone())).expect("it can be encoded"), rows));
     }
     let (_, request, rows) = &pushes[2];
     let restored = pushes.iter().map(|(stored, ..)| {
         let request = codec::decode(request).expect("it was encoded");
-        restore(&mut Pushed::new(&Memory::default()), request, stored).as_ref() == Some(rows)
+        restore(&mut recent(), request, stored).as_ref() == Some(rows)
     });
     assert!(restored.eq([false, false, true]), "with no contribution, with an older one, and with the previous one");
     Ok(())
