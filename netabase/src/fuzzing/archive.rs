@@ -1,14 +1,13 @@
 //! Snapshot files and backups: any bytes, any rows with a valid hash (which a lying peer can compute), or a valid file
 //! with changes.
 
-use std::cell::OnceCell;
 use std::sync::Arc;
 
 use redb::StorageBackend;
 
 use super::input::Input;
 use super::sample::{CLUSTER, exercise, machine};
-use crate::machine::SnapshotId;
+use crate::machine::{Machine, SnapshotId};
 use crate::schema::codec;
 use crate::storage::archive::{self, ArchiveReader, Header};
 use crate::storage::{Engine, MemoryEngine, Store, Sum};
@@ -59,14 +58,16 @@ fn file_of_rows(input: &mut Input<'_>) -> Vec<u8> {
 /// Returns a valid file. It is made once per thread.
 pub(super) fn valid_file() -> (SnapshotId, Vec<u8>) {
     thread_local! {
-        static FILE: OnceCell<(SnapshotId, Vec<u8>)> = const { OnceCell::new() };
+        static FILE: (SnapshotId, Vec<u8>) = pack(&machine());
     }
-    let made = || {
-        let file = ForgetfulDisk::new();
-        let packed = machine().durable_state().pack(CLUSTER, &file, &ON).expect("writes cannot fail");
-        (packed.id, bytes_of(&file))
-    };
-    FILE.with(|file| file.get_or_init(made).clone())
+    FILE.with(Clone::clone)
+}
+
+/// Returns the file of the durable state.
+pub(super) fn pack(machine: &Machine) -> (SnapshotId, Vec<u8>) {
+    let file = ForgetfulDisk::new();
+    let packed = machine.durable_state().pack(CLUSTER, &file, &ON).expect("writes cannot fail");
+    (packed.id, bytes_of(&file))
 }
 
 fn header() -> Header {

@@ -1,10 +1,9 @@
 //! A snapshot that arrives in pieces, with wrong pieces, restarts and power cuts. It must be built exactly if all of
 //! its bytes have arrived and are correct.
 
-use std::cell::OnceCell;
 use std::sync::Arc;
 
-use super::archive::valid_file;
+use super::archive::{pack, valid_file};
 use super::input::Input;
 use super::sample::{CLUSTER, SESSION, catalog, entry, execute, flush, founders, note, open, put};
 use crate::cluster::Epoch;
@@ -14,36 +13,31 @@ use crate::consensus::{Incoming, Installation};
 use crate::machine::{CHUNK_BYTES, SnapshotId};
 use crate::node::fuzz::Receiver;
 use crate::storage::MemoryEngine;
-use crate::testing::{ForgetfulDisk, Unsynced};
+use crate::testing::Unsynced;
 
 const OPERATIONS_MAX: usize = 40;
 
-/// Returns a snapshot of three pieces, since a large record, its index row and its change are in it. It is made once
-/// per thread.
+thread_local! {
+    static LARGE: (SnapshotId, Vec<u8>) = large();
+}
+
+/// Returns a snapshot of three pieces, since a large record, its index row and its change are in it.
 fn large() -> (SnapshotId, Vec<u8>) {
-    thread_local! {
-        static FILE: OnceCell<(SnapshotId, Vec<u8>)> = const { OnceCell::new() };
-    }
-    let made = || {
-        let mut machine = open(Arc::new(MemoryEngine::default()));
-        machine.apply(1, &entry(&[Command::Open { nonce: [1; 16] }])).expect("reads cannot fail");
-        assert_eq!(SESSION.round, 1);
-        let command = execute(1, 1, put(&note(1, "large", &[3; 800_000])).into());
-        machine.apply(2, &entry(&[command])).expect("reads cannot fail");
-        flush(&mut machine);
-        let file = ForgetfulDisk::new();
-        let packed = machine.durable_state().pack(CLUSTER, &file, &|| true).expect("writes cannot fail");
-        let mut bytes = vec![0; usize::try_from(packed.id.bytes).expect("the file fits in memory")];
-        redb::StorageBackend::read(&file, 0, &mut bytes).expect("reads cannot fail");
-        assert_eq!(packed.chunks.len(), 3);
-        (packed.id, bytes)
-    };
-    FILE.with(|file| file.get_or_init(made).clone())
+    let mut machine = open(Arc::new(MemoryEngine::default()));
+    machine.apply(1, &entry(&[Command::Open { nonce: [1; 16] }])).expect("reads cannot fail");
+    assert_eq!(SESSION.round, 1);
+    let command = execute(1, 1, put(&note(1, "large", &[3; 800_000])).into());
+    machine.apply(2, &entry(&[command])).expect("reads cannot fail");
+    flush(&mut machine);
+
+    let (id, bytes) = pack(&machine);
+    assert_eq!(bytes.len().div_ceil(CHUNK_BYTES), 3);
+    (id, bytes)
 }
 
 pub fn chunks(data: &[u8]) {
     let mut input = Input::new(data);
-    let (id, bytes) = if input.byte() % 8 == 7 { large() } else { valid_file() };
+    let (id, bytes) = if input.byte() % 8 == 7 { LARGE.with(Clone::clone) } else { valid_file() };
     let mut receiver = Receiver::new(CLUSTER, catalog(), founders());
     let mut incoming: Option<(SnapshotId, Box<dyn Incoming>)> = None;
     // The bytes that were accepted for the current snapshot, and every state of a part file so far: a power cut may

@@ -211,9 +211,7 @@ impl MachineTest {
 
     fn end(mut self) {
         self.end_round();
-        if self.flush_in_progress.is_some() {
-            self.end_flush();
-        }
+        self.end_flush();
         self.restart(false);
         for (view, oracle) in self.kept_views.iter().chain([&(self.machine.views().view(), self.applied.clone())]) {
             check_records(view, oracle);

@@ -1,7 +1,6 @@
 //! The schema of the fuzz targets, and a machine with records of it. It has a unique index, an optional one, one over
 //! two fields, and a record type with a composite key.
 
-use std::cell::OnceCell;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
@@ -180,23 +179,19 @@ pub(super) fn machine() -> Machine {
 /// Returns all rows of a store that has applied [`rounds`].
 pub(super) fn rows() -> Vec<(Bytes, Bytes)> {
     thread_local! {
-        static ROWS: OnceCell<Vec<(Bytes, Bytes)>> = const { OnceCell::new() };
+        static ROWS: Vec<(Bytes, Bytes)> = apply_rounds();
     }
-    ROWS.with(|rows| {
-        let made = || {
-            let engine = Arc::new(MemoryEngine::default());
-            let mut machine = open(Arc::clone(&engine) as Arc<dyn Engine>);
-            for (round, commands) in (1..).zip(rounds()) {
-                machine.apply(round, &entry(&commands)).expect("reads cannot fail");
-            }
-            flush(&mut machine);
-            all_rows(&*engine)
-        };
-        rows.get_or_init(made).clone()
-    })
+    ROWS.with(Clone::clone)
 }
 
-pub(super) fn all_rows(engine: &dyn Engine) -> Vec<(Bytes, Bytes)> {
+fn apply_rounds() -> Vec<(Bytes, Bytes)> {
+    let engine = Arc::new(MemoryEngine::default());
+    let mut machine = open(Arc::clone(&engine) as Arc<dyn Engine>);
+    for (round, commands) in (1..).zip(rounds()) {
+        machine.apply(round, &entry(&commands)).expect("reads cannot fail");
+    }
+    flush(&mut machine);
+
     let snapshot = engine.snapshot().expect("reads cannot fail");
     let rows = snapshot.scan(Bound::Unbounded, Bound::Unbounded, false).expect("reads cannot fail");
     rows.collect::<Result<_, _>>().expect("reads cannot fail")
@@ -234,24 +229,7 @@ fn read(view: &View) {
     for (record, vtable) in catalog.records() {
         let indexes = vtable.indexes.iter().map(|index| Some(crate::schema::IndexId::named(index.name)));
         for index in indexes.chain([None]) {
-            let (lower, upper) = (Bound::Unbounded, Bound::Unbounded);
-            let plan = Plan {
-                record,
-                index,
-                lower,
-                upper,
-                limit: Some(20),
-                reverse: false,
-                after: None,
-                version: None,
-                conditions: Vec::new(),
-                order: None,
-                offset: 0,
-                then_by: Vec::new(),
-                totals: None,
-                reading: None,
-                group_order: None,
-            };
+            let plan = Plan { index, limit: Some(20), ..Plan::all(record) };
             if let Ok(rows) = view.select(&plan, vtable) {
                 rows.flatten().for_each(|row| drop((vtable.rows)(&row.value)));
             }

@@ -200,21 +200,12 @@ fn has_city() -> Condition {
 
 fn plan(index: Option<&str>) -> Plan {
     Plan {
-        record: record_id::<Person>(),
         index: index.map(IndexId::named),
         lower: Bound::Included(b"Paris\0\0".to_vec()),
-        upper: Bound::Unbounded,
         limit: Some(5),
         reverse: index.is_none(),
         after: index.map(|_| After::Key(b"aa\0\0".to_vec())),
-        version: None,
-        conditions: Vec::new(),
-        order: None,
-        offset: 0,
-        then_by: Vec::new(),
-        totals: None,
-        reading: None,
-        group_order: None,
+        ..Plan::all(record_id::<Person>())
     }
 }
 
