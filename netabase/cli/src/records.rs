@@ -27,7 +27,7 @@ impl Session<'_> {
     pub(crate) async fn get(&self, RecordName { record_type, key }: RecordName) -> Result {
         let records = self.latest(&record_type).await?;
         let key = records.parse_key(&record_type, None, &key)?;
-        let value_type = records.value_type(&record_type)?;
+        let value_type = records.field_types(&record_type).await?;
         let record = records.get_record(&record_type, &key).await?.ok_or(Failure::NotFound { record_type, key })?;
         self.options.print(&record, || record_text(&record, &value_type))
     }
@@ -157,7 +157,7 @@ impl Session<'_> {
     pub(crate) async fn create(&self, record_type: &str, record: Option<String>) -> Result {
         let records = self.inspector.records();
         let record = records.with_new_key(record_type, self.read_record(record_type, record).await?).await?;
-        let value_type = records.value_type(record_type)?;
+        let value_type = records.field_types(record_type).await?;
         records.insert_record(record_type, &record).await?;
         self.options.print(&record, || record_text(&record, &value_type))
     }

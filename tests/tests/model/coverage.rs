@@ -40,10 +40,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("Netabase", "lock try_lock next_ids"),
     ("Tx", "check_lock next_ids"),
     // They use only the schema.
-    (
-        "JsonRecords",
-        "types describe value_type field_types generated_field example parse_key parse_query key_of as_stored",
-    ),
+    ("JsonRecords", "types describe field_types generated_field example parse_key parse_query key_of as_stored"),
     ("GET", "/openapi.json"),
 ];
 

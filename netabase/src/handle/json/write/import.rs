@@ -47,24 +47,13 @@ impl CheckedRecord {
 impl JsonRecords {
     /// Returns what the records of this type are in JSON. Needs the cargo feature `tools`.
     ///
-    /// # Errors
-    /// [`Error::InvalidCall`] if the schema has no such record type.
-    pub fn value_type(&self, record_type: &str) -> Result<ValueType> {
-        Ok(self.read_version(self.record_type(record_type)?)?.value_type())
-    }
-
-    /// Like [`value_type`](Self::value_type), but tells decimal numbers, dates, UUIDs and addresses from other texts. Needs the cargo
-    /// feature `tools`.
-    ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
-    /// Those of [`example`](Self::example).
+    /// [`Error::InvalidCall`] if the schema has no such record type.
     pub async fn field_types(&self, record_type: &str) -> Result<ValueType> {
-        let record_type = self.record_type(record_type)?;
-        let version = self.read_version(record_type)?;
-        Ok(version.field_types())
+        Ok(self.read_version(self.record_type(record_type)?)?.field_types())
     }
 
     /// Returns the name of the key field in JSON, if the key is generated. Needs the cargo feature `tools`.

@@ -10,18 +10,12 @@ const ARRAY_ELEMENTS_MAX: u64 = 16;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Purpose {
-    /// Without the meanings of texts, since released programs match on the other variants.
-    Plain,
     Files,
     /// With names for people. A page treats dates like other texts.
     Pages,
 }
 
 impl VersionDescriptor {
-    pub fn value_type(&self) -> ValueType {
-        self.unfold(Purpose::Plain)
-    }
-
     pub fn field_types(&self) -> ValueType {
         self.unfold(Purpose::Files)
     }
@@ -102,21 +96,19 @@ impl Unfolding<'_> {
                 self.named(name, value)
             }
             Node::Meant { stored, is_text: false, .. } => self.of(stored),
-            Node::Meant { meaning, stored, .. } => self.text(*meaning, stored),
+            Node::Meant { meaning, .. } => self.text(*meaning),
             Node::Any | Node::Untraced => self.named("JSON", ValueType::Other),
         }
     }
 
-    fn text(&self, meaning: Meaning, stored: &Node) -> ValueType {
-        let (name, kind) = match (meaning, self.purpose) {
-            (_, Purpose::Plain) if matches!(stored, Node::Any) => ("", ValueType::Other),
-            (_, Purpose::Plain) => ("", ValueType::Text),
-            (Meaning::Uuid, _) => ("Uuid", ValueType::Uuid),
-            (Meaning::Decimal, _) => ("Decimal", ValueType::Decimal),
-            (Meaning::Address(_), _) => ("Address", ValueType::Address),
-            (Meaning::Date, _) => ("Date", ValueType::Date),
-            (Meaning::LocalTime, _) => ("DateTime", ValueType::LocalTime),
-            (Meaning::Instant, _) => ("DateTime", ValueType::Instant),
+    fn text(&self, meaning: Meaning) -> ValueType {
+        let (name, kind) = match meaning {
+            Meaning::Uuid => ("Uuid", ValueType::Uuid),
+            Meaning::Decimal => ("Decimal", ValueType::Decimal),
+            Meaning::Address(_) => ("Address", ValueType::Address),
+            Meaning::Date => ("Date", ValueType::Date),
+            Meaning::LocalTime => ("DateTime", ValueType::LocalTime),
+            Meaning::Instant => ("DateTime", ValueType::Instant),
         };
         self.named(name, kind)
     }

@@ -3,7 +3,7 @@
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// What a record, or a value in it, is in JSON. Returned by `JsonRecords::value_type`.
+/// What a record, or a value in it, is in JSON. Returned by `JsonRecords::field_types`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ValueType {
@@ -13,11 +13,11 @@ pub enum ValueType {
     Integer,
     /// A number, or one of the strings `NaN`, `inf` and `-inf`.
     Float,
-    /// A string: also types that are written as text, such as dates.
+    /// A string: also other types that are written as text.
     Text,
     /// Bytes, as a string in hex.
     Hex,
-    /// A decimal number as a string, which keeps all of its digits. Only `JsonRecords::field_types` returns this and the next five.
+    /// A decimal number as a string, which keeps all of its digits.
     Decimal,
     /// A string such as `2026-01-31`.
     Date,
