@@ -21,7 +21,7 @@ use crate::cluster::client_message::{
 use crate::command::{Refusal, Transaction, Write, entry_bytes_max};
 use crate::read::Part;
 use crate::rights::{Completion, GuardedTransaction};
-use crate::schema::RecordId;
+use crate::schema::{After, RecordId};
 use crate::tasks::time::{self, Instant};
 
 /// How much a read takes in an entry, in addition to its key.
@@ -183,7 +183,8 @@ impl Transactions {
             let (mut rows, next) = run.open_transaction.page(&plan, vtable)?;
             convert_selected(run.open_transaction.versions(), client, (&plan, vtable), &mut rows)?;
 
-            let range_bytes = READ_BYTES + next.as_ref().map_or(0, after_bytes);
+            let (index_key, key) = next.as_ref().map(After::keys).unwrap_or_default();
+            let range_bytes = READ_BYTES + index_key.len() + key.len();
             run.add_bytes(range_bytes, entry_bytes_max(self.parts.record_bytes_max))?;
             Ok(Part { rows, next })
         })
@@ -208,12 +209,5 @@ impl Transactions {
         let concluded = self.step(client, writes, |run| Ok(run.notes())).await?;
         self.leases.borrow_mut().take(client.peer, id);
         Ok(concluded)
-    }
-}
-
-fn after_bytes(after: &crate::schema::After) -> usize {
-    match after {
-        crate::schema::After::Key(key) => key.len(),
-        crate::schema::After::Row { index_key, key } => index_key.len() + key.len(),
     }
 }

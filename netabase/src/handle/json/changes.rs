@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::handle::change::Cursor;
 use crate::handle::watch::Source;
-use crate::schema::{After, KeyForm, RecordDescriptor, key_to_json};
+use crate::schema::{KeyForm, RecordDescriptor, key_to_json};
 use crate::storage::ChangePosition;
 
 /// A write that a watch reports, as JSON.
@@ -105,11 +105,8 @@ impl JsonRecords {
             }
             (None, None) => without_cursor,
             (Some(cursor), Some(last)) if cursor.position() == ChangePosition::of_current(cursor.round()) => {
-                let (index_key, key) = match last {
-                    After::Key(key) => (Vec::new(), key),
-                    After::Row { index_key, key } => (index_key, key),
-                };
-                Start::Rest { base: cursor.round(), last: Some((index_key, key.into())) }
+                let (index_key, key) = last.keys();
+                Start::Rest { base: cursor.round(), last: Some((index_key.to_vec(), key.to_vec().into())) }
             }
             (Some(cursor), _) => Start::At(cursor.position().next()),
         };
