@@ -187,7 +187,7 @@ impl Acceptor {
     }
 
     fn is_write_buffer_full(&self) -> bool {
-        self.context.replica.machine().overlay_bytes()
+        self.context.replica.machine().store().overlay_bytes()
             >= self.context.config.memory.budget().bytes_of(Part::WriteBuffer)
     }
 

@@ -59,7 +59,8 @@ impl Replica {
         checkpoint_rounds: Round,
     ) -> Self {
         let applied = watch::Sender::new(machine.applied());
-        let (flushed, free_bytes) = (watch::Sender::new((0, machine.durable_round())), AtomicU64::new(u64::MAX));
+        let (flushed, free_bytes) =
+            (watch::Sender::new((0, machine.store().durable_round())), AtomicU64::new(u64::MAX));
         let roster = watch::Sender::new(Arc::clone(machine.roster()));
         let (machine, log, checkpoints) = (Mutex::new(machine), Mutex::new(log), Checkpoints::new(checkpoint_rounds));
         let checkpoints = Mutex::new(checkpoints);
@@ -152,7 +153,7 @@ impl Replica {
             let own_transaction = |session, number| self.submitter.own_transaction(session, number);
             let answers =
                 machine.apply_with(round, entry, own_transaction).map_err(|error| ReplicaFailed(Arc::new(error)))?;
-            lock(&self.checkpoints).on_applied(round, || machine.sum());
+            lock(&self.checkpoints).on_applied(round, || machine.store().sum());
             self.submitter.turns.on_attempts(machine.attempts());
             self.submitter.locks.on_applied(machine.locks());
             (answers, Arc::clone(machine.roster()))
@@ -170,7 +171,7 @@ impl Replica {
         let roster = {
             let mut machine = self.machine();
             machine.apply(round, entry).map_err(|error| ReplicaFailed(Arc::new(error)))?;
-            lock(&self.checkpoints).on_applied(round, || machine.sum());
+            lock(&self.checkpoints).on_applied(round, || machine.store().sum());
             Arc::clone(machine.roster())
         };
         self.publish_roster(&roster);
@@ -213,7 +214,7 @@ impl Replica {
     pub(crate) fn end_flush(&self, done: FlushDone) -> Result<RetiredRows, Error> {
         let mut machine = self.machine();
         let retired = machine.end_flush(done)?;
-        self.flushed.send_modify(|flushed| *flushed = (flushed.0 + 1, machine.durable_round()));
+        self.flushed.send_modify(|flushed| *flushed = (flushed.0 + 1, machine.store().durable_round()));
         Ok(retired)
     }
 

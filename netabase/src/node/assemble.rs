@@ -225,7 +225,7 @@ impl NodeParts {
         } else if votes_reset {
             start_log_at_store(&log, &machine, machine.applied()).await?;
         }
-        let kept = machine.durable_round();
+        let kept = machine.store().durable_round();
         let rebuilding = metadata.quarantine.is_some() || machine.must_start_from_snapshot();
         let snapshot_files = snapshot_files::NodeSnapshotFiles::new(
             Arc::clone(&self.volume),

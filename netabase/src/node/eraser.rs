@@ -120,7 +120,7 @@ impl Eraser {
             return Err(Error::Storage { reason, source: None });
         }
 
-        let engine = replica.machine().scrubbed();
+        let engine = replica.machine().store().scrubbed();
         replica.machine().trim_history(0, round)?;
         replica.flush().await;
         self.volume.remove_snapshot_file(SnapshotFile::Outgoing)?;

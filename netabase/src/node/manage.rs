@@ -73,7 +73,7 @@ impl ManagedNode for Node {
 
     fn damaged_rows(&self) -> Option<String> {
         let (replica, eventual) = self.status_sources().ok()?;
-        let store = replica.machine().scrubbed().upgrade()?;
+        let store = replica.machine().store().scrubbed().upgrade()?;
         let is_damaged = store.has_found_damage() || eventual.is_some_and(|exchanged| exchanged.records.is_damaged());
         self.damage().pop().filter(|_| is_damaged)
     }

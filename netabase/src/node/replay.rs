@@ -43,7 +43,7 @@ pub(super) async fn replay(replica: &Replica, log: &Log, metadata: &NodeMetadata
 
 /// The last run may have had a larger budget, as after the kernel has killed it for lack of memory.
 async fn flush_if_too_large(replica: &Replica, log: &Log, volume: &dyn Volume) -> Result<()> {
-    let bytes = replica.machine().overlay_bytes();
+    let bytes = replica.machine().store().overlay_bytes();
     // With the same budget, a crash leaves two buffers and the writes in progress. That start needs no flush.
     if bytes < volume.memory().budget().write_buffer_bytes() / 2 * 5 {
         return Ok(());

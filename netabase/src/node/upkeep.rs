@@ -44,7 +44,7 @@ impl Upkeep {
             let _ = replica.log().rewrite().await;
         }
 
-        let engine = replica.machine().scrubbed();
+        let engine = replica.machine().store().scrubbed();
         replica.set_compacting(true);
         let compacted = compact(&engine, urgency).await;
         // A replaced file takes its space until the next flush, so that compaction counts until the next call.

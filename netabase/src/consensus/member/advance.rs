@@ -211,7 +211,7 @@ impl ConsensusTask {
 
     /// A small write buffer may fill several times between two runs of the housekeeping.
     pub(super) fn flush_if_full(&mut self) {
-        let unflushed = self.context.replica.machine().unflushed();
+        let unflushed = self.context.replica.machine().store().unflushed();
         if is_buffer_full(unflushed, write_buffer_bytes(&self.context)) {
             self.flush();
         }

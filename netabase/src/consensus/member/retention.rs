@@ -99,7 +99,7 @@ impl Retention {
 
     /// After a restart, this node needs no log rows up to this round.
     pub(super) fn durable_round(&self, context: &EpochContext) -> Round {
-        if self.store_is_durable { context.replica.machine().durable_round() } else { self.snapshot_round }
+        if self.store_is_durable { context.replica.machine().store().durable_round() } else { self.snapshot_round }
     }
 
     pub(super) fn on_snapshot_installed(&mut self, round: Round) {
@@ -148,7 +148,7 @@ impl Retention {
             self.prune_history(now, context);
         }
 
-        let unflushed = context.replica.machine().unflushed();
+        let unflushed = context.replica.machine().store().unflushed();
         if context.replica.is_flush_awaited() {
             self.flush_schedule.check_at(now);
         }
@@ -312,7 +312,7 @@ impl Retention {
 /// applied faster than they can be written at random keys, so memory would grow without bound.
 pub(super) fn is_store_lagging(context: &EpochContext) -> bool {
     let buffer_bytes = write_buffer_bytes(context);
-    context.replica.machine().overlay_bytes() >= buffer_bytes / 2 * 3
+    context.replica.machine().store().overlay_bytes() >= buffer_bytes / 2 * 3
 }
 
 pub(super) fn store_awaits_space(context: &EpochContext) -> bool {

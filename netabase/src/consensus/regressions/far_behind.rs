@@ -200,7 +200,7 @@ async fn a_follower_with_a_slow_store_falls_behind_instead_of_filling_its_memory
     for id in 0..200 {
         cluster.node(leader).put_record(Item { id, name: "n".repeat(20_000) }).await.unwrap();
     }
-    let bytes = cluster.replica(slow).machine().overlay_bytes();
+    let bytes = cluster.replica(slow).machine().store().overlay_bytes();
     cluster.crash((leader + 2) % 3).await;
     cluster.store_disk(slow).hold_syncs(false);
     // One fetched page, with its index rows and changes, may exceed the limit.
@@ -220,7 +220,7 @@ fn spilled_changes_are_equal_on_all_nodes_after_a_snapshot_and_a_power_cut() {
         let mut write_until_spilled = async |cluster: &Cluster<Item>, node| {
             // The keys differ, so only a spill frees this much.
             let has_spilled = |unflushed: Unflushed| unflushed.written - unflushed.memory > 60_000;
-            while !has_spilled(cluster.replica(node).machine().unflushed()) {
+            while !has_spilled(cluster.replica(node).machine().store().unflushed()) {
                 let id = ids.next().filter(|id| *id < 2_000).expect("the node spills");
                 let _ = cluster.node(other).put_record(Item { id, name: "n".repeat(10_000) }).await;
                 // Otherwise the write buffer may be full before the node checks whether to spill.
@@ -228,10 +228,10 @@ fn spilled_changes_are_equal_on_all_nodes_after_a_snapshot_and_a_power_cut() {
             }
         };
         write_until_spilled(&cluster, away).await;
-        until(|| cluster.replica(away).machine().unflushed().written == 0).await;
+        until(|| cluster.replica(away).machine().store().unflushed().written == 0).await;
         cluster.crash(away).await;
         let needed = cluster.replica(other).applied() + 1;
-        until(|| cluster.replica(other).machine().unflushed().written == 0).await;
+        until(|| cluster.replica(other).machine().store().unflushed().written == 0).await;
         write_until_spilled(&cluster, other).await;
         wait_until_pruned(&cluster, needed, [leader, other]).await;
         cluster.restart(away).await.unwrap();

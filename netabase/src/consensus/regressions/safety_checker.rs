@@ -118,7 +118,7 @@ impl Observer {
                 row.round
             );
         }
-        let (stored, logged) = (replica.machine().durable_round(), log.durable(Mirror::chosen));
+        let (stored, logged) = (replica.machine().store().durable_round(), log.durable(Mirror::chosen));
         assert!(stored <= logged || !status.votes, "D10: the store has round {stored}, and the log only {logged}");
         assert_eq!(status.instance_restarts, 0, "D12: the Paxos instance has stopped");
     }

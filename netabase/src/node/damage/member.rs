@@ -25,6 +25,6 @@ impl DamageHandler {
                 let _ = control.try_send(Control::StoreDamaged);
             }
         };
-        scrub(|| replica.upgrade()?.machine().scrubbed().upgrade(), interval, on_damage).await;
+        scrub(|| replica.upgrade()?.machine().store().scrubbed().upgrade(), interval, on_damage).await;
     }
 }

@@ -43,7 +43,7 @@ impl OldLogs {
             let Some(found) = found.filter(is_wanted) else { return Ok(()) };
 
             machine.apply(round, &found.entry)?;
-            if machine.overlay_bytes() > overlay_bytes_max {
+            if machine.store().overlay_bytes() > overlay_bytes_max {
                 machine.flush()?;
             }
         }

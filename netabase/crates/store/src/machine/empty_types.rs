@@ -88,7 +88,7 @@ impl EmptyTypes {
         let mut machine = Machine::with_versions(store, catalog.clone(), founders, SessionLimits::default(), versions)?;
         for entry in entries {
             machine.apply(machine.applied() + 1, entry)?;
-            if machine.overlay_bytes() >= batch_bytes {
+            if machine.store().overlay_bytes() >= batch_bytes {
                 machine.flush()?;
             }
         }

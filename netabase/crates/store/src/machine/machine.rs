@@ -31,7 +31,7 @@ use crate::schema::{Catalog, RecordId, RecordVtable};
 #[cfg(any(test, feature = "testing"))]
 use crate::storage::archive::ArchiveSource;
 use crate::storage::{
-    self, ConversionPass, FlushDone, PendingRemoval, RetiredRows, RowsExt, Store, StoreError, Sum, View, Views,
+    self, ConversionPass, FlushDone, PendingRemoval, RetiredRows, RowsExt, Store, StoreError, View, Views,
 };
 
 /// The result of a command, for the client that sent it.
@@ -132,16 +132,6 @@ impl Machine {
         self.store.applied()
     }
 
-    /// Returns the last durable round, at which a restart would open the state.
-    pub fn durable_round(&self) -> u64 {
-        self.store.durable_round()
-    }
-
-    /// Returns roughly how much memory is used by applied rounds that are not durable yet.
-    pub fn overlay_bytes(&self) -> usize {
-        self.store.overlay_bytes()
-    }
-
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -230,11 +220,6 @@ impl Machine {
         move || removal::next_step(&write_rules, &view, &pending)
     }
 
-    /// Returns the engine, to check its rows.
-    pub fn scrubbed(&self) -> std::sync::Weak<crate::storage::ScrubbedEngine> {
-        self.store.scrubbed()
-    }
-
     /// Returns whether this program lacks versions that the cluster began with. It cannot apply the first round then
     /// and must start from a snapshot.
     pub fn must_start_from_snapshot(&self) -> bool {
@@ -254,11 +239,6 @@ impl Machine {
     /// Returns the expiry clock of the log.
     pub fn clock_ms(&self) -> Result<u64, Error> {
         self.store.view().clock_ms()
-    }
-
-    /// Returns the checksum of the rows as of the last applied round.
-    pub fn sum(&self) -> Sum {
-        self.store.sum()
     }
 
     /// Returns the source of the newest view, for readers.
@@ -431,10 +411,6 @@ impl Machine {
         }
         let store = self.store.begin_flush()?;
         Some(Flush { store, sessions: self.sessions.take_dirty() })
-    }
-
-    pub fn unflushed(&self) -> storage::Unflushed {
-        self.store.unflushed()
     }
 
     pub fn store(&self) -> &Store {

@@ -69,7 +69,7 @@ impl Replica {
                 drop(machine.end_flush(flush.run().expect("the flush succeeds")).expect("a flush is running"));
             }
             Step::Restart => {
-                let durable = machine.durable_round();
+                let durable = machine.store().durable_round();
                 // Drop all handles first: a store on disk is locked while one exists.
                 (self.flush, self.machine, self.engine) = (None, None, None);
                 let engine = (self.reopen)();
@@ -83,7 +83,7 @@ impl Replica {
             assert_eq!(machine.state_hash().expect("it reads"), expected[before as usize].1);
             let view = machine.views().view();
             assert_eq!(
-                machine.sum(),
+                machine.store().sum(),
                 Sum::of_view(&view, &|| true).expect("it reads"),
                 "the incremental sum equals the sum over all rows"
             );

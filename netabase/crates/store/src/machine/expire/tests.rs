@@ -379,7 +379,7 @@ fn the_clocks_of_nodes_do_not_affect_the_state() {
     }
     let [one, other] = nodes;
     assert_eq!(one.machine.state_hash().expect("in-memory read"), other.machine.state_hash().expect("in-memory read"));
-    assert_eq!((one.machine.sum(), one.clock_ms()), (other.machine.sum(), other.clock_ms()));
+    assert_eq!((one.machine.store().sum(), one.clock_ms()), (other.machine.store().sum(), other.clock_ms()));
     assert!(one.clock_ms() > start && one.stores(199) && !one.stores(3));
 }
 

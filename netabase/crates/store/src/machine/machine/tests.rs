@@ -110,7 +110,7 @@ fn sessions_survive_a_restart_as_of_the_flush() {
     assert_eq!(reply(&apply(&mut machine, &second)), done(3, false));
     let at_3 = machine.state_hash().expect("in-memory read");
     drop(machine.end_flush(flush.run().expect("the flush succeeds")).expect("a flush is running"));
-    assert_eq!((machine.applied(), machine.durable_round()), (3, 2));
+    assert_eq!((machine.applied(), machine.store().durable_round()), (3, 2));
     drop(machine);
 
     let mut machine = open(Arc::clone(&engine));

@@ -202,7 +202,7 @@ fn old_and_new_programs_agree_until_a_version_is_activated() {
         assert_eq!(node.versions(), (1, 1), "the other member cannot read version 2");
     }
     assert_eq!(old.machine.state_hash().unwrap(), new.machine.state_hash().unwrap());
-    assert_eq!(old.machine.sum(), new.machine.sum());
+    assert_eq!(old.machine.store().sum(), new.machine.store().sum());
     assert_eq!(new.found(two::Account::by_city("city 1")).unwrap().len(), 6, "an index of both versions");
     assert_eq!(new.found(two::Account::by_name("another")).unwrap().len(), 1, "an index that is not built yet");
     old.is_in_order::<one::Account>();

@@ -92,7 +92,7 @@ fn an_index_in_a_later_version_does_not_affect_earlier_ones() {
             .unwrap()
             .unwrap();
     }
-    assert_eq!(old.machine.sum(), new.machine.sum());
+    assert_eq!(old.machine.store().sum(), new.machine.store().sum());
     assert_eq!(old.machine.state_hash().unwrap(), new.machine.state_hash().unwrap());
 }
 

@@ -83,7 +83,7 @@ fn nodes_stay_equal_although_each_conversion_gives_other_bytes() {
     }
     assert_eq!((follower.versions(), follower.found(Numbered::all()).unwrap().len()), ((2, 2), 301));
     assert_eq!(leader.machine.state_hash().unwrap(), follower.machine.state_hash().unwrap());
-    assert_eq!(leader.machine.sum(), follower.machine.sum());
+    assert_eq!(leader.machine.store().sum(), follower.machine.store().sum());
     follower.is_in_order::<Numbered>();
 }
 
