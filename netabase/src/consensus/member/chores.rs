@@ -172,8 +172,7 @@ impl Chores {
             *pauses.entry(record).or_insert_with(|| now + pause) <= now
         };
         let Some((record, due)) = machine.due_upgrade(may) else { return };
-        let Some(action) = action_of(record, machine.expires(record), agreed_ms) else { return };
-        let now_ms = if let Action::UpgradeAt { now_ms, .. } = action { now_ms } else { 0 };
+        let Some(now_ms) = conversion_time_ms(machine.expires(record), agreed_ms) else { return };
         let conversion = machine.next_conversion(record, now_ms, context.config.record_bytes_max);
         drop(machine);
         if due == DueUpgrade::Stuck {
@@ -186,7 +185,7 @@ impl Chores {
             let upgraded = async {
                 let action = match conversion {
                     Some(convert) => Action::Convert(Arc::new(tasks::spawn_blocking(convert).await??)),
-                    None => action,
+                    None => Action::Upgrade(record),
                 };
                 submitter.submit(action).await
             };
@@ -303,16 +302,10 @@ fn addresses_to_announce(context: &EpochContext, addresses: &Addresses) -> Vec<S
     addresses
 }
 
-/// Returns the command for this step. Converting records that can expire needs the time of a majority, which is known
-/// after the first answers to heartbeats: `None` until then.
-fn action_of(record: RecordId, expires: bool, agreed_ms: Option<u64>) -> Option<Action> {
-    if expires {
-        // With the time, `apply` removes expired records. Otherwise they would reappear if the new version does not
-        // expire them.
-        agreed_ms.map(|now_ms| Action::UpgradeAt { record, now_ms })
-    } else {
-        Some(Action::Upgrade(record))
-    }
+/// Returns the time by which a conversion removes expired records. They would reappear if the new version does not expire
+/// them. It is that of a majority, which is known after the first answers to heartbeats: `None` until then.
+fn conversion_time_ms(expires: bool, agreed_ms: Option<u64>) -> Option<u64> {
+    if expires { agreed_ms } else { Some(0) }
 }
 
 /// The time that the clocks of a majority of the voters have reached; `None` if too few of them are known.
@@ -350,10 +343,9 @@ mod tests {
 
     #[test]
     fn expiring_rows_are_not_converted_without_a_majority_time() {
-        let record = RecordId(7);
-        assert_eq!(action_of(record, true, Some(9)), Some(Action::UpgradeAt { record, now_ms: 9 }));
-        assert_eq!(action_of(record, true, None), None, "the time of a majority is unknown");
-        assert_eq!(action_of(record, false, None), Some(Action::Upgrade(record)));
+        assert_eq!(conversion_time_ms(true, Some(9)), Some(9));
+        assert_eq!(conversion_time_ms(true, None), None, "the time of a majority is unknown");
+        assert_eq!(conversion_time_ms(false, None), Some(0));
     }
 
     /// A voter that had been down for weeks, and whose clock was ahead, caused records to be removed early.

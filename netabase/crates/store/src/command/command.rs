@@ -61,7 +61,7 @@ pub enum Action {
     /// type. At protocol level 1, it also converts more rows to the active version.
     Upgrade(RecordId),
     /// The same for a record type that expires. Records that have expired by `now_ms` are removed and not converted,
-    /// since they may not expire in the new version.
+    /// since they may not expire in the new version. Only the logs of 0.1 have it.
     UpgradeAt {
         record: RecordId,
         now_ms: u64,
