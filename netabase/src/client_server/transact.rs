@@ -197,11 +197,7 @@ impl Transactions {
         DependOnType { writes, record }: DependOnType,
     ) -> Result<StepResult<()>, ServerError> {
         record_vtable(&self.parts.catalog, record)?;
-        self.step(client, writes, |run| {
-            run.open_transaction.depend_on_whole_type(record);
-            Ok(())
-        })
-        .await
+        self.step(client, writes, |run| Ok(run.open_transaction.depend_on_whole_type(record)?)).await
     }
 
     pub(super) async fn conclude(&self, client: &Client, writes: StepWrites) -> Result<StepResult<Bytes>, ServerError> {

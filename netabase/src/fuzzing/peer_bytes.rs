@@ -139,7 +139,7 @@ fn request(bytes: &[u8]) {
             page(&view, step.plan);
         }
         Request::DependOnType(step) => {
-            OpenTransaction::new(view).depend_on_whole_type(step.record);
+            OpenTransaction::new(view).depend_on_whole_type(step.record).expect("reads cannot fail");
         }
         Request::Conclude(step) => drop(transaction(step.writes.bytes)),
         Request::WriteEventual(request) => apply_any(&eventual_catalog(), &request.write),

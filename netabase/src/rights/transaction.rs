@@ -55,8 +55,8 @@ impl GuardedTransaction {
         self.open.page(plan, vtable, extent)
     }
 
-    pub(crate) fn depend_on_whole_type(&mut self, record: RecordId) {
-        self.open.depend_on_whole_type(record);
+    pub(crate) fn depend_on_whole_type(&mut self, record: RecordId) -> Result<()> {
+        self.open.depend_on_whole_type(record)
     }
 
     /// See [`Access::forbidden`].

@@ -118,8 +118,8 @@ impl OpenTransaction {
     }
 
     /// Makes each write to this record type a conflict, so that the transaction may read any number of its records.
-    pub fn depend_on_whole_type(&mut self, record: RecordId) {
-        self.read_set.add_whole_type(&self.branch, record);
+    pub fn depend_on_whole_type(&mut self, record: RecordId) -> Result<(), Error> {
+        self.read_set.add_whole_type(&self.branch, record)
     }
 
     /// Makes the commit also depend on these reads, which may come from another view.

@@ -22,6 +22,7 @@ use self::found::{Attempt, Found};
 use super::versions::Versions;
 use crate::Error;
 use crate::command::{Digest, HIDDEN_ROWS_MAX, RANGE_ROWS_MAX, RangeRead, Read, Refusal, Write};
+use crate::level::Level;
 use crate::schema::{After, IndexId, Plan, RecordId, RecordVtable};
 use crate::storage::{
     Doomed, Lifetimes, MayRead, MixedIndex, ReadRange, Rows, RowsExt, TransactionView, as_slice, layout, own_range,
@@ -109,7 +110,7 @@ impl ReadSet {
         if let Some(index) = &mixed
             && may_get_other_keys(branch, plan.record, index)?
         {
-            self.add_whole_type(branch, plan.record);
+            self.add_whole_type(branch, plan.record)?;
         }
         let is_whole = self.whole_types.contains_key(&plan.record);
 
@@ -220,9 +221,12 @@ impl ReadSet {
         }
     }
 
-    /// Notes all records of a type, in place of the ranges that follow.
-    pub(super) fn add_whole_type(&mut self, branch: &TransactionView, record: RecordId) {
-        self.whole_types.insert(record, branch.below().applied());
+    /// Notes all records of a type, in place of the ranges that follow. Has no effect below protocol level 3.
+    pub(super) fn add_whole_type(&mut self, branch: &TransactionView, record: RecordId) -> Result<(), Error> {
+        if has_quiet_periods(branch)? {
+            self.whole_types.insert(record, branch.below().applied());
+        }
+        Ok(())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -317,6 +321,10 @@ fn may_get_other_keys(rows: &dyn Rows, record: RecordId, index: &MixedIndex) -> 
     let takes_old_values =
         versions.get(record).is_some_and(|stored| versions.oldest_writable(stored) < index.version());
     Ok(takes_old_values || index.has_other_keys())
+}
+
+fn has_quiet_periods(rows: &dyn Rows) -> Result<bool, Error> {
+    Ok(rows.versions_of(RecordId::LEVEL)?.is_some_and(|(_, level)| Level::new(level) >= Level::THIRD))
 }
 
 /// Replaces the usual advice for a transaction that has read all records instead of an index.
