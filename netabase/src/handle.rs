@@ -59,6 +59,8 @@ mod request;
 #[cfg(feature = "client")]
 mod scopes;
 #[cfg(feature = "client")]
+mod stale;
+#[cfg(feature = "client")]
 mod stored_result;
 #[cfg(feature = "client")]
 mod transaction;
@@ -206,6 +208,7 @@ use crate::schema::Schema;
 /// | --- | --- |
 /// | change several records at once | [`transaction`](Self::transaction), [`try_transaction`](Self::try_transaction) |
 /// | read the latest writes of all nodes | [`linearizable`](Self::linearizable), [`caught_up`](Self::caught_up) |
+/// | read without a majority | [`stale`](Self::stale) |
 /// | repeat a write safely | [`request_id`](Self::request_id) |
 /// | take locks and numbers | `lock`, `try_lock` and `next_ids`, with the cargo feature `coordination` |
 /// | compare the replicated data | [`state_hash`](Self::state_hash) |
@@ -244,9 +247,9 @@ use crate::schema::Schema;
 ///
 /// # Which writes a read returns
 ///
-/// A read on a node uses the node's own copy and sends nothing. It returns everything that this handle wrote, but it
-/// may miss recent writes of other nodes. [`linearizable`](Self::linearizable) reads miss nothing, and cost a round
-/// trip.
+/// A read on a node uses the node's own copy and sends nothing. It returns everything that this handle wrote, and each write of
+/// other nodes that is older than a few seconds. A node that is cut off for longer fails its reads, except [`stale`](Self::stale) ones.
+/// [`linearizable`](Self::linearizable) reads miss nothing, and cost a round trip.
 pub struct Netabase<S: Schema> {
     pub(crate) origin: Origin,
     /// How far this node has published its records in the DHT. `None` if it does not publish any.

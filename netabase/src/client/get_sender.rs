@@ -6,7 +6,7 @@
 //! A get is sent immediately if few requests are in progress. Otherwise it waits for one of them to end, together with all
 //! gets that arrive meanwhile. So the number of requests does not grow with the number of callers.
 //!
-//! Linearizable gets have a queue of their own: without a quorum they wait, and must not delay the others.
+//! Each `Age` has a queue of its own: a get that waits for a quorum must not delay those that need none.
 
 use std::sync::Arc;
 

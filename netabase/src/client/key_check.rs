@@ -119,7 +119,7 @@ impl KeyCheck {
         start: Start,
     ) -> Result<Option<Watched>, RequestFailure> {
         let wait_ms = if matches!(start, Start::Now | Start::At(_)) { 0 } else { CURRENT_WAIT_MS };
-        let request = Watch { plan: Plan::all(self.record), log, start, wait_ms, follower: None };
+        let request = Watch { plan: Plan::all(self.record), log, start, wait_ms, follower: None, is_stale: true };
         match shared.ask_unchanged(member, request, shared.timeout()).await {
             Ok(watched) => Ok(Some(watched).filter(|it| it.lagged.is_none() && log.is_none_or(|log| log == it.log))),
             Err(RequestFailure::ServerError(ServerError::Compacted { .. })) => Ok(None),

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::ask::{RETRY_DELAY, ask_node, into_error};
 use super::failure::RequestFailure;
 use super::shared::Shared;
-use crate::cluster::client_message::{Execute, Release, Request, ServerError, Source};
+use crate::cluster::client_message::{Age, Execute, Release, Request, ServerError, Source};
 use crate::cluster::rpc::{Head, Rpc};
 use crate::cluster::tool_message::{BACKUP_LEASE, Describe, Description, HasCheck, Health, Report, StuckRecords};
 use crate::error::{Error, Result};
@@ -40,7 +40,8 @@ impl Shared {
     }
 
     pub(crate) async fn history_start_at(&self, member: PeerId, record: RecordId) -> Result<u64> {
-        let request = Execute { source: Source::Newest, plan: Plan::all(record), read: HistoryStart {}.into() };
+        let request =
+            Execute { source: Source::Newest(Age::Stale), plan: Plan::all(record), read: HistoryStart {}.into() };
         HistoryStart::output(
             ask_node(&self.network(), member, request, self.timeout()).await.map_err(into_error)?.result,
         )

@@ -13,8 +13,8 @@ use super::older_member::{SCANNED_RECORDS_MAX, select_among};
 use super::shared::{PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
-    Confirm, Execute, FindRecorded, Get, LaterFields, LeaseRef, Load, PageWithTargets, Release, Request, ServerError,
-    Source, StateHash, Welcome,
+    Age, Confirm, Execute, FindRecorded, Get, LaterFields, LeaseRef, Load, PageWithTargets, Release, Request,
+    ServerError, Source, StateHash, Welcome,
 };
 use crate::cluster::rpc::{Head, Rpc};
 use crate::command::{Call, RequestId};
@@ -43,8 +43,7 @@ const KEYS_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub(crate) struct MemberReader {
     pub(crate) shared: Arc<Shared>,
-    /// Whether reads include every write that was acknowledged anywhere before the call.
-    pub(crate) linearizable: bool,
+    pub(crate) age: Age,
 }
 
 impl MemberReader {
@@ -52,7 +51,7 @@ impl MemberReader {
     pub(crate) async fn get(&self, record: RecordId, key: Vec<u8>) -> Result<Option<Bytes>> {
         let (value, answer) = oneshot::channel();
         let get = PendingGet { record, key: key.into(), value };
-        self.shared.get_queue(self.linearizable).send(get).await.map_err(|_| self.shared.end_error())?;
+        self.shared.get_queue(self.age).send(get).await.map_err(|_| self.shared.end_error())?;
         let value = answer.await.unwrap_or(Err(ReadFailure::Ended));
         value.map_err(|failure| self.shared.read_error(failure))
     }
@@ -176,7 +175,7 @@ impl MemberReader {
     }
 
     fn source(&self) -> Source {
-        if self.linearizable { Source::Linearizable } else { Source::Newest }
+        Source::Newest(self.age)
     }
 }
 
@@ -298,7 +297,7 @@ impl ReadSnapshot {
         }
     }
 
-    /// If the read is linearizable, so was its first request, outside of the snapshot. The seen round is enough here.
+    /// The first request of the read, outside of the snapshot, has had its age. The seen round is enough here.
     fn source(&mut self) -> Source {
         Source::Leased(LeaseRef { id: self.id, new: !std::mem::replace(&mut self.asked, true) })
     }

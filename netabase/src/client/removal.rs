@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::older_member::select_among;
 use super::read::MemberReader;
 use super::shared::Shared;
+use crate::cluster::client_message::Age;
 use crate::cluster::client_message::{EndRemoval, MarkRemoval};
 use crate::cluster::rpc::Rpc;
 use crate::cluster::{MarkedRemoval, Roots};
@@ -34,7 +35,7 @@ impl Shared {
     async fn mark_selected(self: &Arc<Self>, plan: &Plan, error: Error) -> Result<MarkedRemoval> {
         let Some(vtable) = self.scannable(plan, &error) else { return Err(error) };
         let selector = Selector::new(plan, vtable)?;
-        let reader = MemberReader { shared: Arc::clone(self), linearizable: true };
+        let reader = MemberReader { shared: Arc::clone(self), age: Age::Linearizable };
         let mut selected = reader.query(plan.clone()).await?;
 
         // Each repetition has fewer records.

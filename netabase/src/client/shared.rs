@@ -22,6 +22,7 @@ use super::own_marks::OwnMarks;
 use super::permits::Permits;
 use super::token::Token;
 use super::write_slots::WriteSlots;
+use crate::cluster::client_message::Age;
 use crate::cluster::client_message::{AtRound, Hello, Permission, TokenHash, Welcome};
 use crate::cluster::{ErrorFactory, Event, Round, Submitter};
 use crate::error::{Error, Result};
@@ -171,8 +172,8 @@ impl Shared {
         &self.farewell
     }
 
-    pub(super) fn get_queue(&self, linearizable: bool) -> &mpsc::Sender<PendingGet> {
-        if linearizable { &self.gets.linearizable } else { &self.gets.local }
+    pub(super) fn get_queue(&self, age: Age) -> &mpsc::Sender<PendingGet> {
+        &self.gets[age as usize]
     }
 
     pub(super) fn set_copy(&self, copy: Arc<EventualStore>) {
@@ -407,9 +408,5 @@ pub(super) struct PendingGet {
     pub(super) value: oneshot::Sender<Result<Option<Bytes>, ReadFailure>>,
 }
 
-/// The queues of the two kinds of gets.
-#[derive(Debug)]
-pub(super) struct GetQueues {
-    pub(super) local: mpsc::Sender<PendingGet>,
-    pub(super) linearizable: mpsc::Sender<PendingGet>,
-}
+/// One queue for each of [`Age::ALL`].
+pub(super) type GetQueues = [mpsc::Sender<PendingGet>; 3];

@@ -15,6 +15,7 @@ use super::member_selector::MemberSelector;
 use super::read::MemberReader;
 use super::shared::{GetQueues, Shared};
 use super::{ClientTarget, get_sender};
+use crate::cluster::client_message::Age;
 use crate::cluster::{Invite, MembersFile, NetworkSource, Role};
 use crate::error::{Cause, Error, HandleKind, Reason, Result};
 use crate::memory::Memory;
@@ -213,14 +214,13 @@ async fn run(
             return;
         }
     };
-    let (local, local_gets) = mpsc::channel(get_sender::QUEUE_GETS);
-    let (linearizable, linearizable_gets) = mpsc::channel(get_sender::QUEUE_GETS);
-    let gets = GetQueues { local, linearizable };
+    let queues = Age::ALL.map(|_| mpsc::channel(get_sender::QUEUE_GETS));
+    let gets: GetQueues = queues.each_ref().map(|(sender, _)| sender.clone());
     let ClientParts { catalog, request_timeout, memory, token, has_stored_key, members_file, .. } = parts;
     let shared = Arc::new(Shared::new(link, catalog, request_timeout, &memory, token, has_stored_key, gets));
     tasks::spawn_local(CommandSender::new(Arc::clone(&shared)).run());
-    for (linearizable, queue) in [(false, local_gets), (true, linearizable_gets)] {
-        let reader = MemberReader { shared: Arc::clone(&shared), linearizable };
+    for (age, (_, queue)) in Age::ALL.into_iter().zip(queues) {
+        let reader = MemberReader { shared: Arc::clone(&shared), age };
         tasks::spawn_local(get_sender::run(reader, queue));
     }
     let member_selector = MemberSelector::new(Arc::clone(&shared), events, members_file);

@@ -45,7 +45,7 @@ type Asking = BoxFuture<'static, Asked>;
 
 enum Asked {
     Answered(Result<Watched>),
-    /// The members refuse this client at the moment, for example because of its token.
+    /// No member answers at the moment, for example because they refuse the token, or lack a majority.
     Refused(Error),
     ShutDown,
 }
@@ -64,6 +64,8 @@ pub(crate) struct Watch {
     follower: Follower,
     /// The token of the client when `asking` began.
     token: TokenHash,
+    /// Whether it waits through an outage without an error.
+    is_stale: bool,
     ended: bool,
     _slot: OwnedSemaphorePermit,
 }
@@ -75,13 +77,25 @@ impl Watch {
     /// # Errors
     /// [`Error::Compacted`] if the requested changes are no longer kept; [`Error::Overloaded`] if there are too many
     /// watches.
-    pub(crate) async fn begin(shared: Arc<Shared>, plan: Plan, log: Option<ClusterId>, start: Start) -> Result<Watch> {
+    pub(crate) async fn begin(
+        shared: Arc<Shared>,
+        plan: Plan,
+        log: Option<ClusterId>,
+        start: Start,
+        is_stale: bool,
+    ) -> Result<Watch> {
         plan.check_parts()?;
         let slot = shared.permits().watch()?;
         let token = shared.token().hash();
         let follower = Follower { id: entropy::bytes(), notices: 0, token: None };
-        let first =
-            WatchRequest { plan: plan.clone(), log, start: start.clone(), wait_ms: 0, follower: Some(follower) };
+        let first = WatchRequest {
+            plan: plan.clone(),
+            log,
+            start: start.clone(),
+            wait_ms: 0,
+            follower: Some(follower),
+            is_stale,
+        };
         let selector = own_selector(&shared, &plan)?;
         let watched = shared.read(first).await?;
         let mut watch = Watch {
@@ -94,6 +108,7 @@ impl Watch {
             asking: None,
             follower,
             token,
+            is_stale,
             ended: false,
             _slot: slot,
         };
@@ -134,6 +149,7 @@ impl Watch {
                     start: self.next.clone(),
                     wait_ms,
                     follower: Some(self.follower),
+                    is_stale: self.is_stale,
                 };
                 Box::pin(ask(Arc::clone(&self.shared), watch))
             });
@@ -223,8 +239,9 @@ fn own_selector(shared: &Shared, plan: &Plan) -> Result<Option<Box<Selector>>> {
     vtable.map(|vtable| Selector::new(plan, vtable).map(Box::new)).transpose()
 }
 
-/// Asks one member after the other, for as long as an outage takes.
+/// Asks one member after the other. Only a stale watch does that for as long as an outage takes.
 async fn ask(shared: Arc<Shared>, watch: WatchRequest) -> Asked {
+    let began = time::now();
     let mut lacking = Vec::new();
     loop {
         let member = match time::timeout(shared.timeout(), shared.member()).await {
@@ -233,7 +250,8 @@ async fn ask(shared: Arc<Shared>, watch: WatchRequest) -> Asked {
             Ok(Err(error)) => return Asked::Answered(Err(error)),
             Err(_) => match shared.submitter().unavailable_error() {
                 Some(error @ Error::NotAuthorized { .. }) => return Asked::Refused(error),
-                _ => continue,
+                _ if watch.is_stale => continue,
+                _ => return Asked::Refused(Error::NoQuorum),
             },
         };
         let answer = shared.ask(member, watch.clone(), WAIT_MAX + ANSWER_TIMEOUT).await;
@@ -252,7 +270,16 @@ async fn ask(shared: Arc<Shared>, watch: WatchRequest) -> Asked {
             Err(RequestFailure::ServerError(ServerError::MigrationPending { .. })) => {
                 time::sleep(MIGRATION_PAUSE).await
             }
-            Err(failure) => return Asked::Answered(Err(into_error(failure))),
+            Err(failure) => {
+                return match into_error(failure) {
+                    Error::NoQuorum => {
+                        // A leader without a majority refuses at once.
+                        time::sleep_until(began + shared.timeout()).await;
+                        Asked::Refused(Error::NoQuorum)
+                    }
+                    error => Asked::Answered(Err(error)),
+                };
+            }
         }
         time::sleep(RETRY_DELAY).await;
     }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::client::Client;
 use super::managed_node::NodeSlot;
 use super::replica_status::ReplicaStatus;
-use crate::cluster::client_message::ServerError;
+use crate::cluster::client_message::{Age, ServerError};
 use crate::cluster::rpc::Rpc;
 use crate::cluster::{Invite, Round, Submitter};
 use crate::command::{Refusal, Write};
@@ -61,6 +61,22 @@ impl ClientServerParts {
     pub(super) async fn confirm(&self) -> Result<Round, ServerError> {
         self.reads.wait().await.ok_or_else(stopping_error)??;
         Ok(self.gate.applied())
+    }
+
+    /// Waits until the records of this type are recent enough for a read.
+    pub(super) async fn reach(&self, age: Age, access: &Access, vtable: &RecordVtable) -> Result<(), ServerError> {
+        let is_recent_enough = match age {
+            Age::Linearizable => self.reads.freshness().is_alone(),
+            _ if vtable.eventual => true,
+            // The rules would give a user their old rights.
+            Age::Stale if access.is_unlimited() => true,
+            Age::Fresh | Age::Stale => self.reads.freshness().is_fresh(),
+        };
+        if !is_recent_enough {
+            // In a box, so that the future of a get stays small.
+            Box::pin(self.confirm()).await?;
+        }
+        Ok(())
     }
 
     /// Waits briefly for all agreed writes so far, and returns whether there are any after `round`. Then a rule that has refused a

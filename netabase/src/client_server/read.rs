@@ -14,7 +14,8 @@ use super::upgrading::{convert_answer, convert_changes, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use super::watch::Watches;
 use crate::cluster::client_message::{
-    AtRound, Execute, FindRecorded, Get, LaterFields, Load, PAGE_BYTES, PageWithTargets, ReadText, ServerError, Source,
+    Age, AtRound, Execute, FindRecorded, Get, LaterFields, Load, PAGE_BYTES, PageWithTargets, ReadText, ServerError,
+    Source,
 };
 use crate::eventual::TextRead;
 use crate::machine::Recorded;
@@ -60,12 +61,18 @@ impl Reads {
     /// Returns the view from which to read records of this type.
     async fn view(&self, client: &Client, source: Source, record: RecordId) -> Result<Reader, ServerError> {
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        if source == Source::Linearizable {
-            // In a box, so that the future of a get stays small.
-            Box::pin(self.parts.confirm()).await?;
-        }
+        let lease_ref = match source {
+            Source::Newest(age) => {
+                self.parts.reach(age, &client.access, vtable).await?;
+                return self.parts.reader_of(client, vtable).await;
+            }
+            Source::Leased(lease_ref) => lease_ref,
+        };
 
-        let Source::Leased(lease_ref) = source else { return self.parts.reader_of(client, vtable).await };
+        // A client could skip the first request, which has the age.
+        if !client.access.is_unlimited() {
+            self.parts.reach(Age::Fresh, &client.access, vtable).await?;
+        }
         let newest = if lease_ref.new { Some(self.parts.reader_of(client, vtable).await?) } else { None };
         let make = || Lease::View(newest.expect("only a new lease is created"));
         match self.leases.borrow_mut().find(Instant::now(), client.peer, client.access.user(), lease_ref, make)? {
@@ -226,7 +233,7 @@ impl Reads {
 
     pub(super) async fn is_removable(&self, client: &Client, plan: Plan) -> Result<bool, ServerError> {
         let turn = self.long_reads.take(&client.access).await;
-        let view = self.view(client, Source::Newest, plan.record).await?;
+        let view = self.view(client, Source::Newest(Age::Fresh), plan.record).await?;
         let vtable = vtable(&self.parts.catalog, view.versions(), &plan, client)?;
         Ok(view.patiently(turn, move |view| view.is_removable(&plan, vtable)).await?)
     }

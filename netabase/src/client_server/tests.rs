@@ -11,7 +11,7 @@ use libp2p::PeerId;
 
 use crate::cluster::Role;
 use crate::cluster::client_message::{
-    COMMANDS_IN_PROGRESS_MAX, CommandStatus, Conclude, Confirm, Execute, Get, Hello, LEASES_MAX, LeaseRef,
+    Age, COMMANDS_IN_PROGRESS_MAX, CommandStatus, Conclude, Confirm, Execute, Get, Hello, LEASES_MAX, LeaseRef,
     REQUESTS_MAX, Release, Request, ServerError, Source, StateHash, StepGet, StepPage, StepResult, StepWrites, Submit,
     Watch, Watched,
 };
@@ -86,11 +86,11 @@ fn encoded(request: impl Into<Request>) -> Bytes {
 }
 
 fn read(plan: Plan, kind: impl Into<Read>) -> Execute {
-    Execute { source: Source::Newest, plan, read: kind.into() }
+    Execute { source: Source::Newest(Age::Fresh), plan, read: kind.into() }
 }
 
 fn watch(plan: Plan, start: Start, wait_ms: u32) -> Watch {
-    Watch { plan, log: None, start, wait_ms, follower: None }
+    Watch { plan, log: None, start, wait_ms, follower: None, is_stale: false }
 }
 
 fn submit(commands: Vec<Bytes>) -> Submit {
@@ -183,8 +183,12 @@ fn invalid_requests_are_refused() {
         let huge = vec![0xee; 1 << 20];
         let plan = Plan { lower: Bound::Included(huge.clone()), upper: Bound::Included(huge), limit: Some(0), ..all() };
         assert_eq!(peer.page(plan).await.unwrap().rows.len(), 0);
-        let lookup =
-            |record| Get { source: Source::Newest, record, keys: vec![Bytes::new(); 100_000], as_written: false };
+        let lookup = |record| Get {
+            source: Source::Newest(Age::Fresh),
+            record,
+            keys: vec![Bytes::new(); 100_000],
+            as_written: false,
+        };
         let unknown = peer.ask(lookup(RecordId(3))).await;
         assert!(matches!(unknown, Err(ServerError::Malformed { .. })), "{unknown:?}");
         let lookup = peer.ask(lookup(RecordId::named("item"))).await.unwrap();
@@ -212,7 +216,7 @@ fn a_client_without_rights_reads_and_writes_nothing() {
         let (item, key) = (RecordId::named("item"), Bytes::from_static(&[0; 8]));
         let requests: [Request; _] = [
             read(all(), Values {}).into(),
-            Get { source: Source::Newest, record: item, keys: vec![key.clone()], as_written: false }.into(),
+            Get { source: Source::Newest(Age::Fresh), record: item, keys: vec![key.clone()], as_written: false }.into(),
             read(all(), Count {}).into(),
             StateHash {}.into(),
             Confirm {}.into(),

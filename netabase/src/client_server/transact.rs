@@ -62,6 +62,10 @@ impl Transactions {
         if !lease.new && first == 0 {
             self.wait_for_lease(client, lease.id).await;
         }
+        // The client sees what its closure reads, also if its login has ended.
+        if lease.new && !client.access.is_unlimited() && !self.parts.reads.freshness().is_fresh() {
+            Box::pin(self.parts.confirm()).await?;
+        }
         let newest = if lease.new { Some(self.parts.reader_since(&client.access, client.seen).await?) } else { None };
         let mut leases = self.leases.borrow_mut();
         let make = || {

@@ -21,7 +21,7 @@ use super::parts::{ClientServerParts, stopping_error};
 use super::upgrading::convert_changes;
 use super::vtables::{check_watched_fields, record_vtable, vtable};
 use super::watch_table::{Earlier, WatchTable};
-use crate::cluster::client_message::{Follower, PAGE_BYTES, ServerError, TokenHash, Watch, Watched};
+use crate::cluster::client_message::{Age, Follower, PAGE_BYTES, ServerError, TokenHash, Watch, Watched};
 use crate::error::Error;
 use crate::event::Start;
 use crate::read::execute::PlacedChange;
@@ -69,10 +69,11 @@ impl Watches {
     }
 
     async fn next_changes(&self, client: &Client, request: Watch) -> Result<Watched, ServerError> {
-        let Watch { plan, log: client_log, start, wait_ms, follower } = request;
+        let Watch { plan, log: client_log, start, wait_ms, follower, is_stale } = request;
         let wait = Duration::from_millis(wait_ms.into());
         let base = if let Start::Rest { base, .. } = &start { *base } else { 0 };
         let newest = record_vtable(&self.parts.catalog, plan.record)?;
+        self.parts.reach(if is_stale { Age::Stale } else { Age::Fresh }, &client.access, newest).await?;
         let (log, view) = match newest.eventual {
             true => self.parts.gate.durable_eventual(&client.access)?,
             false => (self.parts.cluster, self.parts.reader_since(&client.access, client.seen.max(base)).await?),

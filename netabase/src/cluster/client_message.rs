@@ -95,6 +95,8 @@ requests! {
         wait_ms: u32,
         /// With it, the answer reports a change of the user's rights.
         follower: Option<Follower>,
+        /// Whether a member that is not fresh may answer.
+        is_stale: bool,
     } -> Watched;
     /// The hash of the replicated state.
     StateHash {} -> AtRound<[u8; 32]>;
@@ -154,7 +156,7 @@ impl Request {
                 | Request::MarkRemoval(_)
                 | Request::EndRemoval(_)
                 | Request::Scopes(Scopes { waits: true, .. })
-                | Request::Execute(Execute { source: Source::Newest | Source::Linearizable, .. })
+                | Request::Execute(Execute { source: Source::Newest(_), .. })
                 | Request::Load(_)
                 | Request::StateHash(_)
                 | Request::IsRemovable(_)
@@ -165,10 +167,24 @@ impl Request {
 /// The view that a request reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Source {
-    Newest,
-    /// The newest one, once it includes everything that was acknowledged before the request.
-    Linearizable,
+    Newest(Age),
     Leased(LeaseRef),
+}
+
+/// Which acknowledged writes a read of agreed records may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Age {
+    /// Those of the last seconds.
+    Fresh,
+    /// Any, unless rules limit the client.
+    Stale,
+    /// None from before the request.
+    Linearizable,
+}
+
+impl Age {
+    /// In the order of their values.
+    pub(crate) const ALL: [Age; 3] = [Age::Fresh, Age::Stale, Age::Linearizable];
 }
 
 /// A result, and the round of its view. That is 0 for eventually consistent records, since each member numbers its own batches.

@@ -42,6 +42,7 @@ mod paxos;
 mod peers;
 mod probes;
 mod receive;
+mod renewal;
 mod report;
 mod retention;
 mod rivals;

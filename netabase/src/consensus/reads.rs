@@ -17,6 +17,7 @@
 //!
 //! The member drives this module (`member::confirm`). No disk is involved.
 
+mod freshness;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+pub(crate) use self::freshness::Freshness;
 pub(crate) use self::queue::{PendingRead, ReadInbox, ReadQueue};
 use super::id::{Ballot, Round};
 use crate::tasks::time::Instant;

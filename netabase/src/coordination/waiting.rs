@@ -145,7 +145,7 @@ async fn removal(changes: Option<&mut Changes<Lock>>) -> Result<()> {
     loop {
         match changes.next().await.ok_or(Error::ShutDown)? {
             Ok(Change::Put { .. }) => {}
-            Ok(Change::Remove { .. }) | Err(Error::Lagged { .. }) => return Ok(()),
+            Ok(Change::Remove { .. }) | Err(Error::Lagged { .. } | Error::NoQuorum) => return Ok(()),
             Err(error) => return Err(error),
         }
     }

@@ -235,7 +235,9 @@ fn requests(commands: &[Bytes]) -> Vec<(Head, Request)> {
     let key = Bytes::from_static(b"aa\0\0");
     let writes = || StepWrites { lease: LeaseRef { id: 4, new: true }, first: 0, bytes: transaction().to_bytes() };
     let log = Some(ClusterId([1; 16]));
-    let watch = |index, start| Request::from(Watch { plan: plan(index), log, start, wait_ms: 100, follower: None });
+    let watch = |index, start| {
+        Request::from(Watch { plan: plan(index), log, start, wait_ms: 100, follower: None, is_stale: false })
+    };
     let id = WriteId { client: 1, slot: 2, number: 3, repeated: true };
     let written = |write, basis| Request::from(WriteEventual { id, request: None, basis, write });
     let page = RecordId::named(WebPage::NAME);

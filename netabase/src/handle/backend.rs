@@ -8,7 +8,8 @@
 //! InCluster        x        x                                    agreed writes, transactions
 //! ```
 //! Invariants:
-//! - A read of records in this process goes directly to a view. It completes without waiting, unless it is a long one.
+//! - A read of records in this process goes directly to a view. It completes without waiting, unless it is a long one, or
+//!   the node is not fresh (`consensus/reads/freshness.rs`).
 //! - Everything here works on bytes.
 
 #[cfg(feature = "client")]
@@ -19,6 +20,7 @@ mod eventual;
 pub(super) mod local;
 #[cfg(feature = "paxos")]
 mod member;
+mod outages;
 #[cfg(feature = "native")]
 mod private_node;
 mod reads;
@@ -58,6 +60,12 @@ pub(crate) trait Backend: Any + Debug + Send + Sync {
     /// `None` for a copy outside the members: it has all that was read from it, and no read rules.
     #[cfg(feature = "json")]
     fn kept_stamps(&self, _: RecordId) -> Option<super::json::KeptStamps> {
+        None
+    }
+
+    /// Returns the same backend with reads that need no majority. `None` if they never do.
+    #[cfg(feature = "client")]
+    fn stale(&self) -> Option<Origin> {
         None
     }
 

@@ -72,6 +72,7 @@ pub struct Connect<S: Schema> {
     is_scoped: bool,
     accepts_restored_cluster: bool,
     user: Option<String>,
+    has_stale_reads: bool,
     request_timeout: Duration,
     /// Whether `tuning` has a setting that only nodes have.
     has_node_tuning: bool,
@@ -96,7 +97,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// The handle reads and writes like that of a node, through a member of the cluster. If this member fails, the
     /// client continues at another one: each write happens once, watches miss nothing, and transactions run again.
-    /// Local reads return the member's copy, which is never older than what this handle has already read. Only a node
+    /// Reads return the member's copy, which is never older than a few seconds, or than what this handle has already read.
+    /// Only a node
     /// can change the list of members and write backups.
     ///
     /// The invite must be for a [`Role::Client`], a [`Role::Reader`] or a [`Role::Admin`]. It names the members at the time of its
@@ -151,6 +153,7 @@ impl<S: Schema> Netabase<S> {
             is_scoped: false,
             accepts_restored_cluster: false,
             user: None,
+            has_stale_reads: false,
             request_timeout: REQUEST_TIMEOUT,
             has_node_tuning: false,
             memory_bytes: None,
@@ -311,6 +314,12 @@ impl<S: Schema> Connect<S> {
         self
     }
 
+    /// Makes each read of the handle a [`stale`](Netabase::stale) one, which needs no majority.
+    pub fn stale_reads(mut self) -> Self {
+        self.has_stale_reads = true;
+        self
+    }
+
     /// Sets the token with which the user of this client logs in, if the cluster has [`ClientRules`](crate::ClientRules).
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = token.into();
@@ -406,7 +415,7 @@ impl<S: Schema> Connect<S> {
             .identity_file
             .as_deref()
             .map(|path| OsString::from_iter([path.as_os_str(), ".members".as_ref()]).into());
-        let Connect { mut invite, request_timeout, token, .. } = self;
+        let Connect { mut invite, request_timeout, token, has_stale_reads, .. } = self;
         let members_file = invite.load_members(&identity, next_to_key);
         sockets.search_for(invite.cluster());
         let target = match files.as_ref().map(|files| files.target(&invite)).transpose()?.flatten() {
@@ -438,7 +447,8 @@ impl<S: Schema> Connect<S> {
             files,
             members_file,
         };
-        Client::connect(parts).await.map(Netabase::of)
+        let db = Netabase::of(Client::connect(parts).await?);
+        Ok(if has_stale_reads { db.stale() } else { db })
     }
 }
 

@@ -240,6 +240,16 @@ impl JsonRecords {
         JsonRecords { readable: Some(Arc::new(self.catalog.descriptor().readable())), ..self.clone() }
     }
 
+    /// Returns records whose reads need no majority, as those of [`Netabase::stale`](crate::Netabase::stale).
+    #[cfg(feature = "client")]
+    #[must_use]
+    pub fn stale(&self) -> JsonRecords {
+        match self.backend.stale() {
+            Some(origin) => JsonRecords { backend: origin.0, ..self.clone() },
+            None => self.clone(),
+        }
+    }
+
     /// Lets writes drop the members of a record that are no fields of its type. Otherwise a write refuses them, since they are
     /// often misspelled fields.
     #[must_use]

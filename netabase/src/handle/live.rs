@@ -201,6 +201,9 @@ impl LiveValues {
                         continue;
                     }
                 }
+                if matches!(values, Err(Error::NoQuorum)) {
+                    self.result = None;
+                }
                 let values = values?;
                 if self.result.as_ref() != Some(&values) {
                     self.end = self.end_of(&values);
@@ -253,6 +256,12 @@ impl LiveValues {
                     self.is_stale = self.is_stale || watch > 0 || self.is_affected_by(&event.change)
                 }
                 Poll::Ready(Some(Err(Error::Lagged { .. }))) => self.is_stale = true,
+                // The next result shows the caller that the outage is over, also if it equals the last one.
+                Poll::Ready(Some(Err(Error::NoQuorum))) => {
+                    self.result = None;
+                    self.is_stale = true;
+                    return Err(Error::NoQuorum);
+                }
                 Poll::Ready(Some(Err(error))) => return Err(error),
             }
         }

@@ -31,6 +31,12 @@ impl Origin {
         &*self.0
     }
 
+    /// Returns an origin whose reads need no majority.
+    #[cfg(feature = "client")]
+    pub(crate) fn stale(&self) -> Origin {
+        self.backend().stale().unwrap_or_else(|| self.clone())
+    }
+
     /// Returns the window for a bulk call.
     pub(super) fn window(&self) -> Window {
         Window::new(self.memory().budget())

@@ -246,7 +246,9 @@ fn start_node(options: Options, catalog: Catalog) -> BoxFuture<'static, Result<O
         }
         #[cfg(feature = "paxos")]
         {
-            Ok(member::start_member(options, catalog).await?.into())
+            let has_stale_reads = options.cluster.stale_reads;
+            let origin = Origin::from(member::start_member(options, catalog).await?);
+            Ok(if has_stale_reads { origin.stale() } else { origin })
         }
         #[cfg(not(feature = "paxos"))]
         {

@@ -91,9 +91,6 @@ impl<S: Schema> Netabase<S> {
     /// has nothing to commit, so the call waits like a [linearizable](Self::linearizable) read. If the cluster has newer
     /// writes than the run has seen, the closure runs again. Without a majority, the call fails with [`Error::NoQuorum`].
     ///
-    /// A closure that only reads, or aborts before its first write, sees the records of its node, which can lag. To
-    /// prevent that, call `db.caught_up().await?` first. That call waits for as long as no majority answers.
-    ///
     /// On a client, await reads together. Each read is a round trip, but `get_records` or a `try_join!` of several
     /// reads takes only one. A closure that runs again gets up to 256 records of its last run in one round trip, unless they expire
     /// or the cluster has rules for clients. So if closures with six or more such reads contend for their first record, each runs
@@ -136,7 +133,7 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Limits
-    /// - A transaction that only reads needs no consensus: it reads this node's records as of one moment.
+    /// - A transaction that only reads writes nothing to the log. It asks a majority as a [linearizable](Self::linearizable) read does.
     /// - One run can read for 5 seconds. After that, its next read or write makes the closure run again, once.
     /// - A client runs 40 transactions at a time. Calls inside the closure do not wait for a place, but tasks that it
     ///   spawns do.

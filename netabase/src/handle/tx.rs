@@ -196,7 +196,6 @@ impl<S: Schema> Tx<S> {
         key: impl IntoKey<R::Key>,
         change: impl FnOnce(&mut R),
     ) -> Result<Option<R>> {
-        self.run.note_write_call();
         let stored_type = StoredType::of::<S, R>();
         let key = key.into_key().to_bytes();
         let stored = self.run.get(stored_type, key).await?;
@@ -220,7 +219,6 @@ impl<S: Schema> Tx<S> {
         query: Query<R>,
         mut change: impl FnMut(&mut R),
     ) -> Result<u64> {
-        self.run.note_write_call();
         let selected = self.run.query(query.for_removal().plan::<S>(), &R::__VTABLE).await?;
         for stored in &selected {
             let record = apply_change(R::__decode(stored)?, &mut change)?;

@@ -59,7 +59,6 @@ fn update(
         let updated: &RecordKey = &(stored_type.id, key.into());
         let change = &change;
         let closure = move |run: Arc<Run>| async move {
-            run.note_write_call();
             let stored = run.snapshot.get(stored_type, updated.1.to_vec()).await?;
             let Some(Replacement { value, record }) = change(&run.origin, stored.as_deref())? else { return Ok(None) };
             run.write(Write::Put { record: stored_type.id, value })?;

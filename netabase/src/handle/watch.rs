@@ -219,6 +219,8 @@ impl<R: Record> Changes<R> {
     /// - [`Error::Lagged`] if changes were discarded before they were read, or if the
     ///   [rights of a client](crate::docs::watches#when-rights-change) show or hide other records now. Read the watched records again.
     /// - [`Error::Codec`] if one record cannot be decoded.
+    /// - [`Error::NoQuorum`] each time that no majority has answered for the timeout of a call. The watched records may be
+    ///   outdated then. The changes arrive after the outage, and none is missed. A [`stale`](crate::Netabase::stale) handle only waits.
     /// - [`Error::NotAuthorized`] each time that the members have refused the token of a client for the timeout of a call.
     ///   Renew it with `set_token`: no change is missed.
     ///

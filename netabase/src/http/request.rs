@@ -141,7 +141,9 @@ impl Call {
 
     /// Makes the next read include all acknowledged writes, unless the parameter `stale` is set.
     pub(super) async fn catch_up(&mut self) -> Result<(), Problem> {
-        if !self.take_flag("stale")? {
+        if self.take_flag("stale")? {
+            self.caller = self.caller.stale();
+        } else {
             self.caller.catch_up(&self.record_type).await?;
         }
         Ok(())

@@ -91,10 +91,13 @@ async fn start(call: &mut Call) -> Result<CallerChanges, Problem> {
     // Only a node has users of the rules, and it has room for all watches.
     let mut further = call.api.further_clients.iter().filter(|_| call.caller.rules().is_none());
     loop {
-        if !is_stale {
+        let reader = if is_stale {
+            caller.stale()
+        } else {
             caller.catch_up(&call.record_type).await?;
-        }
-        match (caller.watch(&call.record_type, &query, after, with_current).await, further.next()) {
+            caller.clone()
+        };
+        match (reader.watch(&call.record_type, &query, after, with_current).await, further.next()) {
             (Err(Error::Overloaded { .. }), Some(next)) => caller = next,
             (changes, _) => return Ok(changes?),
         }

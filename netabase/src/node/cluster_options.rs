@@ -38,6 +38,8 @@ pub(crate) struct ClusterOptions {
     pub(crate) rebuild: Option<u64>,
     /// Whether `start()` returns before the node has caught up with its cluster.
     pub(crate) without_waiting: bool,
+    /// Whether the reads of the handle need no majority.
+    pub(crate) stale_reads: bool,
     pub(crate) store: StoreKind,
     /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
@@ -185,6 +187,7 @@ impl ClusterOptions {
             ("recover_alone", self.recover_alone.is_some()),
             ("store", self.store != StoreKind::Redb),
             ("without_waiting", self.without_waiting),
+            ("stale_reads", self.stale_reads),
             ("Tuning::heartbeat", tuning.cluster.timing != default.timing),
             ("Tuning::log_bytes_max", tuning.cluster.log_bytes_max != default.log_bytes_max),
             ("Tuning::request_timeout", tuning.cluster.request_timeout != default.request_timeout),

@@ -249,10 +249,19 @@ impl Node {
 
     /// Resolves when later local reads include every write that any node acknowledged before the call.
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
+        if self.reads.freshness().is_alone() && self.thread.failure().is_none() {
+            return Ok(());
+        }
         match self.reads.wait().await {
             Some(result) => result,
             None => Err(self.reason_of_end().await),
         }
+    }
+
+    /// Resolves when the agreed records of this node are recent enough for a plain read.
+    #[cfg(feature = "http")]
+    pub(crate) async fn until_fresh(&self) -> Result<()> {
+        if self.reads.freshness().is_fresh() { Ok(()) } else { self.confirm_reads().await }
     }
 
     /// Returns the newest view of the records.

@@ -20,7 +20,7 @@ use libp2p::{Multiaddr, noise, yamux};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::cluster::client_message::{Execute, Request, Source, Watch};
+use crate::cluster::client_message::{Age, Execute, Request, Source, Watch};
 use crate::cluster::rpc::Head;
 use crate::cluster::{Envelope, Epoch, Greeting, HeartbeatMessage};
 use crate::consensus::{HeartbeatRequest, PaxosRequest};
@@ -314,7 +314,7 @@ impl VoterCredentials {
 /// If `S` is not a valid schema.
 #[must_use]
 pub fn page<S: Schema>() -> Vec<u8> {
-    request(Execute { source: Source::Newest, plan: plan::<S>(), read: Values {}.into() })
+    request(Execute { source: Source::Newest(Age::Fresh), plan: plan::<S>(), read: Values {}.into() })
 }
 
 /// Returns a client's request to watch all current and future records of the first record type.
@@ -323,7 +323,14 @@ pub fn page<S: Schema>() -> Vec<u8> {
 /// If `S` is not a valid schema.
 #[must_use]
 pub fn watch<S: Schema>() -> Vec<u8> {
-    request(Watch { plan: plan::<S>(), log: None, start: Start::Current, wait_ms: 30_000, follower: None })
+    request(Watch {
+        plan: plan::<S>(),
+        log: None,
+        start: Start::Current,
+        wait_ms: 30_000,
+        follower: None,
+        is_stale: false,
+    })
 }
 
 fn request(request: impl Into<Request>) -> Vec<u8> {

@@ -101,7 +101,7 @@ impl<S: Schema> Netabase<S> {
 impl Inspector {
     fn new(backend: Arc<dyn Backend>, catalog: Catalog) -> Self {
         Inspector {
-            records: JsonRecords::new(Arc::clone(&backend), catalog),
+            records: JsonRecords::new(Arc::clone(&backend), catalog).stale(),
             backend,
             connect_by: tasks::time::now() + CONNECT_WAIT,
             allows_incomplete_backup: false,
@@ -196,7 +196,7 @@ impl Inspector {
         Ok(Inspector::new(Arc::new(node), catalog))
     }
 
-    /// Returns the records. In a directory, they cannot be written or watched.
+    /// Returns the records as one node has them, however old: call [`catch_up`](Self::catch_up) first. In a directory, they cannot be written or watched.
     #[must_use]
     pub fn records(&self) -> &JsonRecords {
         &self.records

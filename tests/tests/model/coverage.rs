@@ -14,8 +14,8 @@ use crate::ways::Place::{self, Client, Copy, Device, Follower, Leader, Store, To
 /// The public calls that the model leaves to other tests.
 const OTHER_CALLS: &[(&str, &str)] = &[
     // They return another handle.
-    ("Netabase", "start connect json linearizable request_id inspector"),
-    ("JsonRecords", "request_id readable ignoring_unknown_fields"),
+    ("Netabase", "start connect json linearizable stale request_id inspector"),
+    ("JsonRecords", "request_id stale readable ignoring_unknown_fields"),
     ("Store", "open options open_in_browser open_with_migrations"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),

@@ -11,6 +11,7 @@ mod devices;
 mod editors;
 mod empty_types;
 mod expiring;
+mod fresh_reads;
 mod fuzz_corpus;
 mod groups;
 mod locks;

@@ -134,7 +134,7 @@ async fn write_and_read(db: &Netabase<Parcel>) -> Result<()> {
     Ok(())
 }
 
-/// Imports through a node or a client, while each node keeps writing. Returns the records.
+/// Imports through a node or a client, while each node keeps writing and reading. Returns the records.
 async fn import(cluster: &Cluster<Parcel>, conditions: &Conditions, random: &mut Random) -> Result<Vec<Parcel>> {
     let nodes = running(cluster);
     let (count, record_bytes) = [(1, 900_000), (20, 50_000), (300, 3_000)][random.index(3)];
@@ -155,7 +155,14 @@ async fn import(cluster: &Cluster<Parcel>, conditions: &Conditions, random: &mut
         }
         Ok(())
     };
-    futures::try_join!(bulk, try_join_all(nodes.iter().map(small)))?;
+    let read = async |node: &usize| {
+        while !is_done.get() {
+            assert!(cluster.node(*node).get_record::<Parcel>(0).await?.is_some());
+            sleep(Duration::from_millis(500)).await;
+        }
+        Ok(())
+    };
+    futures::try_join!(bulk, try_join_all(nodes.iter().map(small)), try_join_all(nodes.iter().map(read)))?;
 
     // A record goes from a client to its member, from there to the leader, and then to each other node.
     let hops = nodes.len() - 1 + source.map_or(2, |node| usize::from(*node != leader));

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+use super::renewal::Renewal;
 use super::report::{Report, Reporter};
 use super::wire::{answer_with, ask_leader, decode_heartbeat, encode_heartbeat};
 use crate::consensus::context::EpochContext;
@@ -36,21 +37,24 @@ pub(super) struct ReadConfirmer {
     /// The reads that the handle requested, and below, those in progress.
     inbox: ReadInbox,
     reads: Reads<PendingRead>,
+    renewal: Renewal,
     submitter: Arc<Submitter>,
     reporter: Reporter,
 }
 
 impl ReadConfirmer {
     pub(super) fn new(inbox: ReadInbox, submitter: Arc<Submitter>, reporter: Reporter) -> Self {
-        ReadConfirmer { inbox, reads: Reads::default(), submitter, reporter }
+        let renewal = Renewal::new(Instant::now(), inbox.freshness());
+        ReadConfirmer { inbox, reads: Reads::default(), renewal, submitter, reporter }
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
         self.reads.due()
     }
 
+    /// Returns whether no call waits for a read index.
     pub(super) fn is_idle(&self) -> bool {
-        self.reads.len() == 0
+        self.reads.len() == usize::from(self.renewal.is_waiting())
     }
 
     /// Resolves when the handle requests a read, unless too many are in progress.
@@ -72,6 +76,11 @@ impl ReadConfirmer {
         majority_answers: bool,
     ) {
         self.inbox.take(self.reads.free_slots()).into_iter().for_each(|reader| self.reads.join(reader));
+        let leads = matches!(leadership.role(), LeadershipRole::Leader { .. });
+        if self.renewal.take_due(now, context, leads, leadership.timing().election_timeout) {
+            self.reads.join(PendingRead::Renewal { asked_at: now });
+        }
+
         let answer_timeout = leadership.timing().answer_timeout();
         match leadership.role() {
             LeadershipRole::Leader { ballot } => {
@@ -219,22 +228,27 @@ impl ReadConfirmer {
         for reader in self.reads.take(|reader| reader.is_over(now, &self.submitter)) {
             self.answer_reader(context, reader, ForwardAnswer::NoQuorum);
         }
+
+        let timeout = self.inbox.timeout() + self.submitter.patience.for_several_rounds();
+        self.renewal.detect_outage(now, context.replica.applied(), timeout);
     }
 
     /// A local reader gets only `Index` or `NoQuorum`.
-    fn answer_reader(&self, context: &EpochContext, reader: PendingRead, index: ForwardAnswer) {
-        match (reader, index) {
-            (PendingRead::Local { answer, .. }, ForwardAnswer::Index(_)) => _ = answer.send(Ok(())),
-            (PendingRead::Local { answer, .. }, _) => _ = answer.send(Err(self.submitter.no_quorum())),
-            (PendingRead::Remote(reply), index) => answer_with(context, reply, index),
+    fn answer_reader(&mut self, context: &EpochContext, reader: PendingRead, index: ForwardAnswer) {
+        let is_applied = matches!(index, ForwardAnswer::Index(_));
+        match reader {
+            PendingRead::Local { answer, asked_at, .. } if is_applied => {
+                self.renewal.on_confirmed(asked_at);
+                let _ = answer.send(Ok(()));
+            }
+            PendingRead::Local { answer, .. } => _ = answer.send(Err(self.submitter.no_quorum())),
+            PendingRead::Renewal { asked_at } => {
+                self.renewal.on_answer(asked_at);
+                if is_applied {
+                    self.renewal.on_confirmed(asked_at);
+                }
+            }
+            PendingRead::Remote(reply) => answer_with(context, reply, index),
         }
     }
-}
-
-/// Decodes a voter's answer: the incarnation of its directory, and the greatest ballot that it has used.
-fn promise(context: &EpochContext, peer: &PeerId, bytes: &[u8]) -> Option<(Incarnation, Ballot)> {
-    let envelope =
-        decode_heartbeat(context, bytes).filter(|envelope| !context.is_other_process(peer, envelope.start))?;
-    let HeartbeatAnswer::Confirm { promised } = envelope.body else { return None };
-    Some((envelope.incarnation, promised))
 }

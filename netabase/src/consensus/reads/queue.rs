@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use super::READERS_MAX;
+use super::{Freshness, READERS_MAX};
 use crate::cluster::Submitter;
 use crate::error::{Error, Result};
 use crate::network::Reply;
@@ -21,7 +21,9 @@ use crate::timing::Histogram;
 #[derive(Debug)]
 pub(crate) enum PendingRead {
     /// A read of this node's handle, which times out at `until` unless the cluster advances.
-    Local { answer: oneshot::Sender<Result<()>>, until: Instant },
+    Local { answer: oneshot::Sender<Result<()>>, asked_at: Instant, until: Instant },
+    /// The node itself, which keeps its records fresh.
+    Renewal { asked_at: Instant },
     /// A follower, which asks for all its readers.
     Remote(Reply),
 }
@@ -30,8 +32,10 @@ impl PendingRead {
     /// Returns whether the reader has timed out or no longer waits.
     pub(crate) fn is_over(&self, now: Instant, submitter: &Submitter) -> bool {
         match self {
-            PendingRead::Local { answer, until } => submitter.patience.extended(*until) <= now || answer.is_closed(),
-            PendingRead::Remote(_) => false,
+            PendingRead::Local { answer, until, .. } => {
+                submitter.patience.extended(*until) <= now || answer.is_closed()
+            }
+            PendingRead::Renewal { .. } | PendingRead::Remote(_) => false,
         }
     }
 }
@@ -40,7 +44,6 @@ impl PendingRead {
 #[derive(Clone, Debug)]
 pub(crate) struct ReadQueue {
     shared: Arc<Shared>,
-    timeout: Duration,
 }
 
 /// The member's end of the queue. Dropping it closes the queue.
@@ -52,6 +55,8 @@ struct Shared {
     /// `None` once the member has ended.
     readers: Mutex<Option<Vec<PendingRead>>>,
     joined: Notify,
+    timeout: Duration,
+    freshness: Arc<Freshness>,
     timings: ReadTimings,
 }
 
@@ -69,13 +74,19 @@ impl ReadQueue {
         let shared = Arc::new(Shared {
             readers: Mutex::new(Some(Vec::new())),
             joined: Notify::new(),
+            timeout,
+            freshness: Arc::new(Freshness::new()),
             timings: ReadTimings::default(),
         });
-        (ReadQueue { shared: Arc::clone(&shared), timeout }, ReadInbox(shared))
+        (ReadQueue { shared: Arc::clone(&shared) }, ReadInbox(shared))
     }
 
     pub(crate) fn timings(&self) -> &ReadTimings {
         &self.shared.timings
+    }
+
+    pub(crate) fn freshness(&self) -> &Freshness {
+        &self.shared.freshness
     }
 
     /// Returns once a local read contains every write that was acknowledged on any node before this call. `None` if the
@@ -83,7 +94,8 @@ impl ReadQueue {
     pub(crate) async fn wait(&self) -> Option<Result<()>> {
         let _timer = self.timings().confirmations.start();
         let (answer, answered) = oneshot::channel();
-        let reader = PendingRead::Local { answer, until: time::now() + self.timeout };
+        let asked_at = time::now();
+        let reader = PendingRead::Local { answer, asked_at, until: asked_at + self.shared.timeout };
         let first = {
             let mut queue = lock(&self.shared.readers);
             let readers = queue.as_mut()?;
@@ -101,6 +113,14 @@ impl ReadQueue {
 }
 
 impl ReadInbox {
+    pub(crate) fn freshness(&self) -> Arc<Freshness> {
+        Arc::clone(&self.0.freshness)
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.0.timeout
+    }
+
     /// Resolves when readers have joined since the queue was last emptied.
     pub(crate) async fn woken(&self) {
         self.0.joined.notified().await;

@@ -12,6 +12,7 @@ use self::snapshot::RemoteSnapshot;
 use super::cluster::InCluster;
 use super::{Backend, RecordSource, Running};
 use crate::client::{Client, EarlierRuns, MemberReader, Run};
+use crate::cluster::client_message::Age;
 use crate::cluster::{Event, Invite, MarkedRemoval, Roots, Submitter};
 use crate::command::{Call, RequestId, RequestOwner};
 use crate::error::{Error, HandleKind, Result};
@@ -28,33 +29,34 @@ use crate::network::Network;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::Ticket;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ClientBackend {
     client: Arc<Client>,
     remote: RemoteRecords,
-    queues: Queues,
+    queues: Arc<Queues>,
     number_pool: Arc<NumberPool>,
     #[cfg(feature = "json")]
     stamps: KeptStamps,
 }
 
 impl ClientBackend {
-    fn origin(client: Arc<Client>, linearizable: bool) -> Origin {
-        let remote = RemoteRecords(MemberReader { shared: Arc::clone(&client.shared), linearizable });
-        Origin(Arc::new(ClientBackend {
-            client,
-            remote,
-            queues: Queues::default(),
-            number_pool: Arc::default(),
-            #[cfg(feature = "json")]
-            stamps: KeptStamps::default(),
-        }))
+    fn with_age(&self, age: Age) -> Origin {
+        let remote = RemoteRecords(MemberReader { shared: Arc::clone(&self.client.shared), age });
+        Origin(Arc::new(ClientBackend { remote, ..self.clone() }))
     }
 }
 
 impl From<Arc<Client>> for Origin {
     fn from(client: Arc<Client>) -> Self {
-        ClientBackend::origin(client, false)
+        let remote = RemoteRecords(MemberReader { shared: Arc::clone(&client.shared), age: Age::Fresh });
+        Origin(Arc::new(ClientBackend {
+            client,
+            remote,
+            queues: Arc::default(),
+            number_pool: Arc::default(),
+            #[cfg(feature = "json")]
+            stamps: KeptStamps::default(),
+        }))
     }
 }
 
@@ -82,6 +84,10 @@ impl Backend for ClientBackend {
             Some(copy) if copy.stores(vtable) => &**copy,
             _ => &self.remote,
         }
+    }
+
+    fn stale(&self) -> Option<Origin> {
+        Some(self.with_age(Age::Stale))
     }
 
     fn active(&self, record: RecordId) -> Result<Option<u8>> {
@@ -190,7 +196,7 @@ impl InCluster for ClientBackend {
     }
 
     fn linearizable(&self) -> Option<Origin> {
-        Some(ClientBackend::origin(Arc::clone(&self.client), true))
+        Some(self.with_age(Age::Linearizable))
     }
 
     fn snapshot(&self, earlier_runs: Arc<Mutex<EarlierRuns>>) -> BoxFuture<'_, Result<Box<dyn Snapshot>>> {

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use tokio::sync::watch;
 
+use super::outages::Outages;
 use super::{Reads, RecordSource};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::event::{Event, Hub, Watcher};
 use crate::eventual::{EventualStore, check_not_stuck};
 use crate::handle::Answer;
@@ -29,6 +31,11 @@ pub(crate) trait LocalRecords: Send + Sync {
 
     /// Starts to measure a read, if there are metrics.
     fn read_timer(&self) -> Option<Timer<'_>> {
+        None
+    }
+
+    /// Returns a receiver that changes when the watches of this type must report an outage.
+    fn outages_of(&self, _: &RecordVtable) -> Option<watch::Receiver<bool>> {
         None
     }
 }
@@ -122,11 +129,12 @@ impl<L: LocalRecords> RecordSource for L {
 
     fn watch(&self, vtable: &'static RecordVtable) -> StartWatch {
         let changes = self.changes_of(vtable);
+        let outages = self.outages_of(vtable);
         StartWatch::new(move |plan, start, cursor_log| {
             Answer::ready(changes.and_then(|(hub, log)| {
                 check_log(cursor_log.unwrap_or(log), log)?;
                 let watcher = Watcher::start(hub, &plan, *vtable, start)?;
-                Ok(Source::of(LocalFeed { watcher, log }))
+                Ok(Source::of(LocalFeed { watcher, log, outages: outages.map(Outages::new) }))
             }))
         })
     }
@@ -140,11 +148,16 @@ impl<L: LocalRecords> RecordSource for L {
 struct LocalFeed {
     watcher: Watcher,
     log: ClusterId,
+    outages: Option<Outages>,
 }
 
 impl Feed for LocalFeed {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
-        self.watcher.poll_next(cx)
+        let next = self.watcher.poll_next(cx);
+        if next.is_pending() && self.outages.as_mut().is_some_and(|outages| outages.poll_next(cx).is_ready()) {
+            return Poll::Ready(Some(Err(Error::NoQuorum)));
+        }
+        next
     }
 
     fn first_unread(&self) -> Option<ChangePosition> {

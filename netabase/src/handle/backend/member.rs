@@ -1,11 +1,14 @@
 //! A member of a cluster in this process.
 
+mod confirmed;
 mod snapshot;
 
 use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
+use tokio::sync::watch;
 
+use self::confirmed::ConfirmedRecords;
 use self::snapshot::LocalSnapshot;
 use super::cluster::InCluster;
 use super::local::LocalRecords;
@@ -31,20 +34,33 @@ use crate::storage::{RowsExt, Ticket, View};
 use crate::tasks;
 use crate::timing::Timer;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct MemberBackend {
     node: Arc<Node>,
-    queues: Queues,
+    records: NodeRecords,
+    confirmed: ConfirmedRecords,
+    queues: Arc<Queues>,
     number_pool: Arc<NumberPool>,
     #[cfg(feature = "json")]
     stamps: KeptStamps,
 }
 
+/// The records as the node has them now.
+#[derive(Clone, Debug)]
+struct NodeRecords {
+    node: Arc<Node>,
+    /// Whether the caller accepts records of any age.
+    is_stale: bool,
+}
+
 impl From<Arc<Node>> for Origin {
     fn from(node: Arc<Node>) -> Self {
+        let records = NodeRecords { node: Arc::clone(&node), is_stale: false };
         Origin(Arc::new(MemberBackend {
             node,
-            queues: Queues::default(),
+            confirmed: ConfirmedRecords(records.clone()),
+            records,
+            queues: Arc::default(),
             number_pool: Arc::default(),
             #[cfg(feature = "json")]
             stamps: KeptStamps::default(),
@@ -65,7 +81,7 @@ impl Origin {
     }
 }
 
-impl LocalRecords for MemberBackend {
+impl LocalRecords for NodeRecords {
     fn view_of(&self, vtable: &RecordVtable) -> Result<View> {
         self.node.view_of(vtable)
     }
@@ -77,11 +93,24 @@ impl LocalRecords for MemberBackend {
     fn read_timer(&self) -> Option<Timer<'_>> {
         self.node.reads().timings().reads.start()
     }
+
+    fn outages_of(&self, vtable: &RecordVtable) -> Option<watch::Receiver<bool>> {
+        if vtable.eventual || self.is_stale { None } else { Some(self.node.reads().freshness().outages()) }
+    }
 }
 
 impl Backend for MemberBackend {
-    fn records(&self, _: &RecordVtable) -> &dyn RecordSource {
-        self
+    fn records(&self, vtable: &RecordVtable) -> &dyn RecordSource {
+        if vtable.eventual || self.records.is_stale || self.node.reads().freshness().is_fresh() {
+            &self.records
+        } else {
+            &self.confirmed
+        }
+    }
+
+    fn stale(&self) -> Option<Origin> {
+        let records = NodeRecords { is_stale: true, ..self.records.clone() };
+        Some(Origin(Arc::new(MemberBackend { records, ..self.clone() })))
     }
 
     fn active(&self, record: RecordId) -> Result<Option<u8>> {

@@ -48,7 +48,6 @@ fn exceeds_limit(error: &Error) -> bool {
 
 async fn commit(update: &Update<'_, '_>, step: &UpdateStep, keys: &[Vec<u8>]) -> Result<u64> {
     let closure = |run: Arc<Run>| async move {
-        run.note_write_call();
         let selected = run.query(step.plan_for(keys), update.record.vtable).await?;
         let count = selected.len() as u64;
         for stored in selected {

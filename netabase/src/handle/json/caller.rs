@@ -42,6 +42,11 @@ impl Caller {
         Caller { records, access: Access::UNLIMITED, long_reads: Turns::new(LONG_READS_MAX) }
     }
 
+    /// Returns a caller whose reads need no majority, unless rules limit it.
+    pub(crate) fn stale(&self) -> Caller {
+        if self.access.is_unlimited() { Caller { records: self.records.stale(), ..self.clone() } } else { self.clone() }
+    }
+
     pub(crate) fn rules(&self) -> Option<&Arc<Rules>> {
         self.records.backend.as_member()?.program().client_rules.as_ref()
     }
@@ -158,7 +163,7 @@ impl Caller {
     ) -> Result<CallerChanges> {
         let (record_type, version) = (self.records.record_type(name)?, self.version(name)?);
         // Taken before the watch starts, so that none of its changes is earlier.
-        let next_round = self.reader(record_type.vtable)?.map_or(0, |reader| reader.applied() + 1);
+        let next_round = self.fresh_reader(record_type.vtable).await?.map_or(0, |reader| reader.applied() + 1);
         let first_round = after.map_or(next_round, |cursor| cursor.position().next().round);
         let changes = match after {
             None if !with_current => self.records.watch_from_now(name, query).await?,
@@ -178,7 +183,7 @@ impl Caller {
 
     /// Returns the stored value of a record, unless the rules hide it.
     async fn stored(&self, record_type: RecordType<'_>, key: Vec<u8>) -> Result<Option<Bytes>> {
-        match self.reader(record_type.vtable)? {
+        match self.fresh_reader(record_type.vtable).await? {
             Some(reader) => {
                 let reader = reader.confirmed(record_type.vtable, self.confirm()).await?;
                 reader.get(record_type.id, record_type.vtable, &key, ValueForm::Converted)
@@ -193,8 +198,16 @@ impl Caller {
         view.map(|view| Reader::new(view?, &self.access)).transpose()
     }
 
+    /// Also for a stale read, since the rules would give a user their old rights.
+    async fn fresh_reader(&self, vtable: &RecordVtable) -> Result<Option<Reader>> {
+        if self.access.user().is_some() && !vtable.eventual {
+            self.records.origin("http")?.node("with_client_rules")?.until_fresh().await?;
+        }
+        self.reader(vtable)
+    }
+
     async fn read<K: ReadKind>(&self, plan: Plan, vtable: &'static RecordVtable, kind: K) -> Result<K::Output> {
-        let Some(reader) = self.reader(vtable)? else {
+        let Some(reader) = self.fresh_reader(vtable).await? else {
             return self.records.backend.records(vtable).read(plan, vtable, kind).await;
         };
         let reader = reader.confirmed(vtable, self.confirm()).await?;

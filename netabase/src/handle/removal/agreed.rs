@@ -91,7 +91,6 @@ pub(in crate::handle) fn remove_values(
     vtable: &RecordVtable,
     values: &[Bytes],
 ) -> Result<u64> {
-    run.note_write_call();
     let keys = values.iter().map(|value| Ok(vtable.stored_rows(value)?.1.key));
     let keys: Result<Vec<_>, String> = keys.collect();
     let keys = keys.map_err(|reason| Error::Codec { record: vtable.name.to_owned(), reason })?;

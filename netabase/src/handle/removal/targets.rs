@@ -67,7 +67,6 @@ impl Resolved {
                     return Ok(false);
                 }
             }
-            run.note_write_call();
             run.write(write.clone()).map(|()| true)
         };
         match transact(origin, TransactOptions::default(), closure).await {

@@ -210,6 +210,13 @@ impl<S: Schema> Start<S> {
         self
     }
 
+    /// Makes each read of the handle a [`stale`](crate::Netabase::stale) one, which needs no majority. That does not affect the clients
+    /// of this node.
+    pub fn stale_reads(mut self) -> Self {
+        self.options.cluster.stale_reads = true;
+        self
+    }
+
     /// Sets the migration steps of this program.
     ///
     /// A single node returns from its start after the pending steps, and serves no clients until then. Or it fails with

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - No write is sent before the closure has returned `Ok`.
-//! - The result of a run that called a write is checked: by the log if it commits, and otherwise at a read index.
+//! - The result of each run is checked: by the log if it commits, and otherwise at a read index.
 //! - A run that has seen the writes of a group ends with that group, or is discarded.
 
 use std::mem::take;
@@ -353,7 +353,7 @@ impl<'c> TransactionCall<'c> {
         }
     }
 
-    /// On a follower that lags, an update may have missed its record.
+    /// On a node that lags, the closure may have read old records.
     async fn end_without_writes(&mut self, run: &Run, result: Result<()>) -> Result<RunEnd> {
         // After `NoQuorum`, a second wait is of no use.
         if matches!(result, Err(Error::NoQuorum)) {
@@ -361,7 +361,7 @@ impl<'c> TransactionCall<'c> {
         }
         self.open_turn.end();
 
-        if run.has_called_write() && !self.options.is_confirmed {
+        if !self.options.is_confirmed {
             self.contender.leave_queue();
             self.origin.confirm_reads().await?;
             // Every later run has the writes that were acknowledged before the call, so this repeats only once.

@@ -30,7 +30,7 @@ pub(super) enum Again {
     Queued,
     /// It cannot be part of a group.
     Alone,
-    /// It has found nothing to write on a node that lags.
+    /// It has nothing to write, and its node may have lagged.
     Stale,
     /// On a client, it must get a refusal that the member has reported.
     NewRefusal,

@@ -1,7 +1,7 @@
 //! One run of the closure of a transaction, without the types of the user.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -67,8 +67,6 @@ type BeginSnapshot = dyn Fn(Arc<Mutex<EarlierRuns>>) -> Box<dyn Snapshot> + Send
 pub(in crate::handle) struct Run {
     pub(in crate::handle) origin: Origin,
     pub(in crate::handle) snapshot: Box<dyn Snapshot>,
-    /// Whether the closure has called a write, an update or a removal, whatever the result.
-    has_called_write: AtomicBool,
     /// The size of its writes so far.
     write_bytes: AtomicUsize,
     pub(super) renewable_reads: Mutex<RenewableReads>,
@@ -89,7 +87,6 @@ impl Run {
         Arc::new(Run {
             origin: origin.clone(),
             snapshot,
-            has_called_write: AtomicBool::new(false),
             write_bytes: AtomicUsize::new(0),
             renewable_reads: Mutex::default(),
             generated_keys,
@@ -109,7 +106,6 @@ impl Run {
 
     /// Adds a write, which later reads of the closure see. Returns the refusal that the write would get now.
     pub(in crate::handle) fn write(&self, write: Write) -> Result<()> {
-        self.note_write_call();
         write.check(self.origin.catalog()?)?;
         let bytes = write.payload_bytes();
         check_size(&self.origin, self.write_bytes.load(Ordering::Relaxed) + bytes)?;
@@ -121,15 +117,6 @@ impl Run {
         lock(&self.stored_keys).extend(key.map(|key| (record, key)));
         self.write_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
-    }
-
-    /// Notes a call that writes, or that would write if it found a record. The run must then act on current records.
-    pub(in crate::handle) fn note_write_call(&self) {
-        self.has_called_write.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn has_called_write(&self) -> bool {
-        self.has_called_write.load(Ordering::Relaxed)
     }
 
     /// Sets the encoded value that a repetition under the same request id returns.

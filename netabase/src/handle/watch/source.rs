@@ -27,6 +27,17 @@ impl StartWatch {
         StartWatch(Box::new(begin))
     }
 
+    /// Lets the start wait for something else first.
+    #[cfg(feature = "paxos")]
+    pub(in crate::handle) fn after(self, first: impl Future<Output = Result<()>> + Send + 'static) -> Self {
+        // The mutex only makes the future `Sync`.
+        let first = std::sync::Mutex::new(Answer::pending(first));
+        StartWatch::new(move |plan, start, log| {
+            let first = first.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+            first.then(move |()| (self.0)(plan, start, log))
+        })
+    }
+
     /// Starts the watch. The start follows from `cursor`, if there is one.
     pub(in crate::handle) fn start(self, plan: Plan, start: Start, cursor: Option<Cursor>) -> Answer<Source> {
         (self.0)(plan, start, cursor.map(Cursor::log))

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 
 use crate::client::{MemberReader, Watch};
+use crate::cluster::client_message::Age;
 use crate::error::Result;
 use crate::event::Event;
 use crate::handle::Answer;
@@ -20,7 +21,7 @@ use crate::storage::ChangePosition;
 use crate::sync::lock;
 
 /// The records at the member. A read does not keep the client running.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct RemoteRecords(pub(super) MemberReader);
 
 impl Reads for RemoteRecords {
@@ -51,12 +52,13 @@ impl RecordSource for RemoteRecords {
         Answer::pending(async move { reader.load(&load).await })
     }
 
-    fn watch(&self, _: &'static RecordVtable) -> StartWatch {
+    fn watch(&self, vtable: &'static RecordVtable) -> StartWatch {
         let shared = Arc::clone(&self.0.shared);
+        let is_stale = vtable.eventual || self.0.age == Age::Stale;
         StartWatch::new(move |plan, start, cursor_log| {
             Answer::pending(async move {
                 // The member names the log in its answer.
-                let watch = Watch::begin(shared, plan, cursor_log, start).await?;
+                let watch = Watch::begin(shared, plan, cursor_log, start, is_stale).await?;
                 check_log(cursor_log.unwrap_or(watch.log()), watch.log())?;
                 Ok(Source::of(Mutex::new(watch)))
             })

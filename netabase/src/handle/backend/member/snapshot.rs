@@ -21,13 +21,19 @@ pub(super) struct LocalSnapshot {
     node: Arc<Node>,
     /// The last round in the view.
     round: u64,
+    /// Whether the view has each write that was acknowledged before it was taken.
+    is_current: bool,
     state: Mutex<State>,
 }
 
 impl LocalSnapshot {
     pub(super) fn new(node: Arc<Node>, earlier_runs: Arc<Mutex<EarlierRuns>>) -> Result<Self> {
+        let is_current = node.reads().freshness().is_alone();
         let view = node.view()?;
-        Ok(LocalSnapshot::of(node, view.applied(), OpenTransaction::new(view), earlier_runs))
+        Ok(LocalSnapshot {
+            is_current,
+            ..LocalSnapshot::of(node, view.applied(), OpenTransaction::new(view), earlier_runs)
+        })
     }
 
     fn of(node: Arc<Node>, round: u64, transaction: OpenTransaction, earlier_runs: Arc<Mutex<EarlierRuns>>) -> Self {
@@ -38,7 +44,7 @@ impl LocalSnapshot {
             again: false,
             earlier_runs,
         };
-        LocalSnapshot { node, round, state: Mutex::new(state) }
+        LocalSnapshot { node, round, is_current: false, state: Mutex::new(state) }
     }
 
     fn read<T>(&self, read: impl FnOnce(&mut OpenTransaction) -> Result<T>) -> Answer<T> {
@@ -103,7 +109,7 @@ impl Snapshot for LocalSnapshot {
     }
 
     fn may_be_stale(&self) -> Result<bool> {
-        Ok(self.node.view()?.applied() > self.round)
+        Ok(!self.is_current && self.node.view()?.applied() > self.round)
     }
 
     #[cfg(feature = "http")]

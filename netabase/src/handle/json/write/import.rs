@@ -213,7 +213,6 @@ impl JsonRecords {
 
         let (key, value, is_met) = (&key, &value, &is_met);
         let put = |run: Arc<Run>| async move {
-            run.note_write_call();
             if !is_met(run.snapshot.get(record_type.stored_type(), key.clone()).await?) {
                 return Ok(false);
             }

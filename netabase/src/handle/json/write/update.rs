@@ -88,7 +88,6 @@ impl JsonRecords {
 
         let key = &key;
         let update = |run: std::sync::Arc<Run>| async move {
-            run.note_write_call();
             let Some(stored) = run.snapshot.get(record_type.stored_type(), key.clone()).await? else {
                 return Ok(false);
             };

@@ -1,0 +1,102 @@
+//! Keeps the records of this node fresh for plain reads (`reads/freshness.rs`), and detects when that fails.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::membership::other_holders;
+use crate::consensus::context::EpochContext;
+use crate::consensus::id::Round;
+use crate::consensus::reads::Freshness;
+use crate::machine::Roster;
+use crate::tasks::time::Instant;
+
+/// How often a node asks for a read index without a reader.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Renewal {
+    freshness: Arc<Freshness>,
+    /// `None` while the last request has no answer.
+    due: Option<Instant>,
+    /// The roster with which this node has last led as the only voter.
+    led_alone_with: Option<Arc<Roster>>,
+    election_timeout: Duration,
+    applied: Round,
+    /// When this node was last fresh, has applied a round, or has reported an outage.
+    worked_at: Instant,
+}
+
+impl Renewal {
+    pub(super) fn new(now: Instant, freshness: Arc<Freshness>) -> Self {
+        Renewal {
+            freshness,
+            due: Some(now),
+            led_alone_with: None,
+            election_timeout: Duration::ZERO,
+            applied: 0,
+            worked_at: now,
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.due.is_none()
+    }
+
+    /// Returns whether to ask for a read index now. [`on_answer`](Self::on_answer) must follow.
+    pub(super) fn take_due(
+        &mut self,
+        now: Instant,
+        context: &EpochContext,
+        leads: bool,
+        election_timeout: Duration,
+    ) -> bool {
+        self.election_timeout = election_timeout;
+        let is_only_voter = context.config.voters.len() == 1 && !context.may_be_sealed();
+        // The only voter decides each write, so it also stays fresh while its disk keeps it from leading.
+        if is_only_voter && (leads || self.led_alone_with.is_some()) {
+            self.follow_roster(now, context);
+            return false;
+        }
+
+        self.led_alone_with = None;
+        if self.freshness.is_alone() {
+            self.freshness.renew(now, election_timeout);
+        }
+        self.due.take_if(|due| *due <= now).is_some()
+    }
+
+    fn follow_roster(&mut self, now: Instant, context: &EpochContext) {
+        let roster = context.replica.roster();
+        let is_known = self.led_alone_with.as_ref().is_some_and(|known| Arc::ptr_eq(known, &roster));
+        let is_alone = if is_known { self.freshness.is_alone() } else { other_holders(context).is_empty() };
+        self.led_alone_with = Some(roster);
+
+        if is_alone {
+            self.freshness.set_alone();
+        } else {
+            self.freshness.renew(now, self.election_timeout);
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, asked_at: Instant) {
+        self.due = Some(asked_at + INTERVAL);
+    }
+
+    /// Notes that this node has applied a read index for which somebody asked at this time.
+    pub(super) fn on_confirmed(&self, asked_at: Instant) {
+        if !self.freshness.is_alone() {
+            self.freshness.renew(asked_at, self.election_timeout);
+        }
+    }
+
+    /// A node that lags but applies rounds has no outage: its watches advance.
+    pub(super) fn detect_outage(&mut self, now: Instant, applied: Round, timeout: Duration) {
+        let has_advanced = std::mem::replace(&mut self.applied, applied) != applied;
+        if has_advanced || self.freshness.is_fresh() {
+            self.worked_at = now;
+            self.freshness.end_outage();
+        } else if now >= self.worked_at + timeout {
+            self.worked_at = now;
+            self.freshness.report_outage();
+        }
+    }
+}
