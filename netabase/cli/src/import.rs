@@ -268,8 +268,8 @@ impl Importer<'_> {
 async fn skip_numbers(records: &JsonRecords, last_numbers: &[(String, u64)], report: &Report<'_>) -> Result {
     for (name, last) in last_numbers {
         match records.skip_numbers(name, *last).await {
-            Err(Error::NotAuthorized { .. } | Error::UpgradePending { .. }) => {
-                let advice = "To prevent that, repeat the import as an admin (of an export, the last line is enough), once all nodes run 0.1.3.";
+            Err(Error::NotAuthorized { .. }) => {
+                let advice = "To prevent that, repeat the import as an admin (of an export, the last line is enough).";
                 report.notice(&format!("The numbers of `{name}` up to {last} may be used again. {advice}"));
             }
             skipped => skipped?,

@@ -127,12 +127,8 @@ impl Session<'_> {
         }
         if writes.next().is_some() {
             eprintln!("There are earlier writes. A higher --limit shows them.");
-        } else if let Some(round) = records.history_start(record_type).await? {
-            note_history_start(round);
         } else {
-            note(
-                "The history may lack earlier writes. This node has an earlier release of Netabase, which does not tell.",
-            );
+            note_history_start(records.history_start(record_type).await?);
         }
         Ok(())
     }

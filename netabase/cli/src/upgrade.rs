@@ -12,15 +12,11 @@ impl Session<'_> {
             checked @ (Ok(()) | Err(Error::ConversionStuck { .. })) => checked,
             Err(error) => return Err(error.into()),
         };
-        let plan = match self.inspector.upgrade_plan().await {
-            // A node has an earlier release of Netabase, which only checks.
-            Err(Error::InvalidCall { .. }) => None,
-            plan => Some(plan?),
-        };
+        let plan = self.inspector.upgrade_plan().await?;
 
         self.options.print(&json!({"checked": checked.is_ok(), "plan": plan}), || {
             let verdict = checked.is_ok().then(|| "No record prevents the upgrade.".to_owned());
-            Vec::from_iter(plan.iter().flatten().map(shown).chain(verdict)).join("\n\n")
+            Vec::from_iter(plan.iter().map(shown).chain(verdict)).join("\n\n")
         })?;
         Ok(checked?)
     }

@@ -71,9 +71,8 @@ async fn content(site: &Site, name: &RecordName) -> Result<Markup> {
                 p.note {
                     @match history_start {
                         _ if history.len() > WRITES_MAX => { "These are the last " (WRITES_MAX) " writes." }
-                        Some(0 | 1) => { "These are all writes on this node." }
-                        Some(round) => { "The history was cut: it lacks the writes before round " (number(round)) "." }
-                        None => { "The history may lack earlier writes." }
+                        0 | 1 => { "These are all writes on this node." }
+                        round => { "The history was cut: it lacks the writes before round " (number(round)) "." }
                     }
                 }
             }

@@ -225,7 +225,7 @@ fn a_removal_whose_beginning_was_pruned_is_refused() {
 
         let (removals, rounds) = find(&cluster, "team").await?;
         assert!(removals.history_start() > 1);
-        assert_eq!(cluster.tool().await?.history_start("team").await?, Some(removals.history_start()));
+        assert_eq!(cluster.tool().await?.history_start("team").await?, removals.history_start());
         for rounds in [1..=*rounds.end(), rounds.clone()] {
             assert!(removals.undo(rounds).await.is_err_and(|error| error.to_string().contains("history begins")));
         }

@@ -121,7 +121,7 @@ async fn a_cluster_continues_a_store_of_each_engine() -> Result {
         assert_eq!(second.create_record(order("c")).await?.1.id, 3);
         assert!(matches!(second.create_record(order("a")).await, Err(Error::UniqueViolation { .. })));
         assert_eq!(second.count(Offer::all()).await?, 1);
-        assert!(first.json()?.history_start("order").await? > Some(3), "the writes of the store have no history");
+        assert!(first.json()?.history_start("order").await? > 3, "the writes of the store have no history");
         Cli::of(&first, Role::Admin).await?.text("verify").await?;
         stop([first, second]).await?;
     }

@@ -281,17 +281,16 @@ impl JsonRecords {
     }
 
     /// Returns the round at which the [`history`](Self::history) of this record type begins. If that is greater than 1, the history
-    /// was cut, and lacks the earlier writes. It can be cut at any time, so call this after you have read it. The result is always
-    /// `Some`.
+    /// was cut, and lacks the earlier writes. It can be cut at any time, so call this after you have read it.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the records, and frees what the call holds.
     ///
     /// # Errors
     /// As for [`history`](Self::history).
-    pub async fn history_start(&self, record_type: &str) -> Result<Option<u64>> {
+    pub async fn history_start(&self, record_type: &str) -> Result<u64> {
         let record_type = self.record_type(record_type)?;
-        self.source(record_type).read(Plan::all(record_type.id), record_type.vtable, HistoryStart {}).await.map(Some)
+        self.source(record_type).read(Plan::all(record_type.id), record_type.vtable, HistoryStart {}).await
     }
 
     #[cfg(feature = "tools")]

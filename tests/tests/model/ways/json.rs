@@ -45,7 +45,7 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
             let before = last.as_ref().ok().and_then(Option::as_ref);
             let earlier = covered!(place, db.history_page(name, Some(&json_key(key)), before, 2)).await?;
             let last = last?;
-            assert!(start?.is_none_or(|round| round >= 1));
+            assert!(start? >= 1);
             assert!(last.iter().all(|last| earlier.iter().all(|write| write.round <= last.round && write != last)));
             Outcome::of(last.and_then(|write| write.record).filter(|row| !is_expired(row)))
         }

@@ -280,7 +280,7 @@ async fn changes_older_than_a_day_stay_only_within_the_minimum() -> netabase::Re
         cluster.skew_clock_of(0, 25 * 3_600);
         sleep(Duration::from_secs(15)).await;
         assert_eq!(db.watch(Note::all()).from_round(first).await.is_ok(), is_kept);
-        assert_eq!(db.json()?.history_start("note").await?.is_some_and(|start| start > first), !is_kept);
+        assert_eq!(db.json()?.history_start("note").await? > first, !is_kept);
         cluster.shutdown().await?;
     }
     Ok(())
