@@ -310,6 +310,13 @@ impl EpochContext {
         self.log.durable(|log| log.seen(peer)).is_some_and(|seen| seen.start != start)
     }
 
+    /// Returns whether `peer` may fetch rounds and forward commands. Clients use the client server, and removed members may do
+    /// neither.
+    pub(crate) fn takes_part_in_log(&self, peer: &PeerId) -> bool {
+        let (roster, member) = (self.replica.roster(), member_id(peer));
+        roster.is_voter(&member) || roster.member(&member).is_some_and(|member| member.role.is_node())
+    }
+
     /// Returns whether `peer` was removed, and is not a voter of this epoch any more.
     pub(crate) fn has_left(&self, peer: &PeerId) -> bool {
         self.config.voters.position(peer).is_none() && self.replica.roster().has_left(&member_id(peer))

@@ -220,6 +220,7 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
     add(2, codec::encode(&HeartbeatMessage::InEpoch(envelope(probe))));
     add(4, sealed(ForwardRequest::Operator(LeaderRequest::MoveTo(node))));
     add(7, sealed(SyncAnswer::UnderWay));
+    add(7, sealed(SyncAnswer::Removed { as_of: 12 }));
     seeds
 }
 

@@ -256,6 +256,8 @@ pub(crate) enum SyncAnswer {
     NoSnapshot,
     /// The proposal and the commit of the requested round are on their way from this leader.
     UnderWay,
+    /// The asking peer is a removed member as of this round, and no voter needs its rows any more.
+    Removed { as_of: Round },
 }
 
 #[cfg(test)]

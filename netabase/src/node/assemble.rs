@@ -217,6 +217,9 @@ impl NodeParts {
     /// Replays the chosen rounds, starts the network and builds the member.
     pub(super) async fn member(mut self, opened: OpenedDirectory, damage: &Arc<DamageReports>) -> Result<BuiltNode> {
         let OpenedDirectory { mut metadata, log, mut machine, installing, votes_reset, is_new, admitted } = opened;
+        // A removed node returns with its old directory, whose roster may still name it.
+        let readmitted = self.bootstrap_options.admission.as_ref().map_or(0, |admission| admission.applied);
+        let admitted = admitted.max(readmitted);
         machine.set_observer(self.observers.replicated.clone());
         if let Some(Installation { round, .. }) = installing {
             // The last step of an installation that a crash interrupted (D10). The marker may be removed only after it.

@@ -82,8 +82,8 @@ impl Membership<'_> {
     pub(crate) async fn remove_member(self, member: PeerId) -> Result<()> {
         let leaving = Leaving { node: self.node };
         match leaving.remove_keeping_records(member).await {
-            // This node stopped because of its removal before the call returned.
-            Err(Error::Removed) if member == self.node.peer_id() => Ok(()),
+            // This node stopped because of its removal before the call returned. It need not have applied that round.
+            Err(_) if member == self.node.peer_id() && matches!(self.node.failure(), Some(Error::Removed)) => Ok(()),
             result => result,
         }
     }

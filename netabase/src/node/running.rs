@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use libp2p::PeerId;
 use tokio::sync::watch;
 
@@ -238,8 +239,11 @@ impl Node {
         timeout: Duration,
         is_done: impl FnMut(&T) -> bool,
     ) -> Result<()> {
-        let waited = time::timeout(timeout, state.wait_for(is_done)).await.map_err(|_| Error::Timeout)?;
-        waited.map(drop).map_err(|_| self.failure().unwrap_or(Error::ShutDown))
+        match time::timeout(timeout, state.wait_for(is_done).map_ok(drop)).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) => Err(self.reason_of_end().await),
+            Err(_) => Err(Error::Timeout),
+        }
     }
 
     /// Resolves when the action is applied here.

@@ -9,6 +9,7 @@ use netabase_tests::{Note, test_in_simulation, wait_until};
 test_in_simulation!(
     a_cluster_grows_to_five_nodes_and_shrinks_to_three,
     a_learner_has_all_records_but_no_vote,
+    a_node_that_was_removed_in_its_absence_stops_without_later_records,
     a_voter_that_is_needed_for_a_majority_cannot_be_removed
 );
 
@@ -80,6 +81,30 @@ async fn a_learner_has_all_records_but_no_vote() -> netabase::Result<()> {
     cluster.node(learner).remove_member(cluster.peer_id(learner)).await?;
     cluster.crash(learner).await;
     cluster.shutdown().await
+}
+
+async fn a_node_that_was_removed_in_its_absence_stops_without_later_records() -> netabase::Result<()> {
+    for role in [Role::Learner, Role::Voter] {
+        let mut cluster = Cluster::<Note>::start(3).await?;
+        let gone = cluster.join(0, role).await?;
+        cluster.node(0).put_record(note(1)).await?;
+        cluster.converged().await?;
+
+        cluster.partition([&[0, 1, 2], &[gone]]);
+        cluster.node(0).put_record(note(2)).await?;
+        cluster.node(0).remove_member(cluster.peer_id(gone)).await?;
+        cluster.node(0).put_record(note(3)).await?;
+        let removed = cluster.node(gone);
+        let applied = removed.status().await?.applied_round;
+
+        cluster.heal();
+        wait_until(|| async { matches!(removed.failure(), Some(Error::Removed)) }).await;
+        assert_eq!(removed.status().await?.applied_round, applied);
+        cluster.crash(gone).await;
+        assert!(matches!(cluster.restart(gone).await, Err(Error::Removed)));
+        cluster.shutdown().await?;
+    }
+    Ok(())
 }
 
 async fn a_voter_that_is_needed_for_a_majority_cannot_be_removed() -> netabase::Result<()> {

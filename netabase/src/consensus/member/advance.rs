@@ -12,7 +12,7 @@ use super::report::Report;
 use super::retention::{is_store_lagging, write_buffer_bytes};
 use crate::consensus::flush_schedule::is_buffer_full;
 use crate::consensus::message::HeartbeatRequest;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::machine::Machine;
 use crate::tasks::time::Instant;
 
@@ -64,6 +64,11 @@ impl ConsensusTask {
                 AfterFetch::Ignore => {}
                 AfterFetch::FetchSnapshot(peer) => self.fetch_snapshot(peer),
                 AfterFetch::ResumeCampaign => self.start_election(now),
+                AfterFetch::Removed { as_of } if self.membership.was_admitted_after(as_of) => {}
+                AfterFetch::Removed { .. } => {
+                    self.identity.store().depart()?;
+                    return Err(Error::Removed);
+                }
             },
             Report::Exported { peer, export } => self.snapshot_server.on_exported(now, peer, export),
             Report::Withdrawn => self.snapshot_server.on_withdrawn(),

@@ -10,13 +10,12 @@ use super::wire::{answer_heartbeat, answer_with};
 use crate::clock;
 use crate::cluster::StallCause;
 use crate::cluster::client_message::ServerError;
-use crate::consensus::addresses::member_id;
 use crate::consensus::id::{Ballot, Incarnation};
 use crate::consensus::leadership::LeadershipRole;
 use crate::consensus::log::Mirror;
 use crate::consensus::message::{
     Envelope, ForwardAnswer, ForwardRequest, Greeting, HeartbeatAnswer, HeartbeatMessage, HeartbeatRequest,
-    LeaderRequest, PaxosRequest, SyncRequest,
+    LeaderRequest, PaxosRequest, SyncAnswer, SyncRequest,
 };
 use crate::error::Result;
 use crate::network::{Channel, Inbound, NetworkEvent, RefusalReason, Reply};
@@ -56,7 +55,9 @@ impl ConsensusTask {
             Channel::Client => send_client_elsewhere(reply),
             _ if !self.peers.has_greeted(&from) => reply.refuse("send a greeting first"),
             Channel::Paxos => self.on_paxos(from, &payload, reply),
-            Channel::Forward if !self.takes_part_in_log(&from) => reply.refuse("only nodes may propose commands"),
+            Channel::Forward if !self.context.takes_part_in_log(&from) => {
+                reply.refuse("only nodes may propose commands")
+            }
             Channel::Forward => self.on_forward(from, &payload, reply),
             Channel::Sync => self.on_sync(from, &payload, reply),
             Channel::Records => reply.refuse("this node does not exchange eventually consistent records"),
@@ -78,13 +79,6 @@ impl ConsensusTask {
                 answer_with(&self.context, reply, answer);
             }
         }
-    }
-
-    /// Whether this peer may forward commands as a node does. Clients use the client server, and removed members may
-    /// not write.
-    fn takes_part_in_log(&self, peer: &PeerId) -> bool {
-        let (roster, member) = (self.context.replica.roster(), member_id(peer));
-        roster.is_voter(&member) || roster.member(&member).is_some_and(|member| member.role.is_node())
     }
 
     /// Decodes a message. Returns `None` if it is malformed, or of another cluster or epoch.
@@ -130,8 +124,7 @@ impl ConsensusTask {
             return Ok(());
         };
         match message {
-            // Clients and holders of an invite use other messages. A completed greeting would give them access to log
-            // rows.
+            // Clients and holders of an invite use other messages.
             HeartbeatMessage::Greeting(_) if !is_node() => {}
             HeartbeatMessage::Greeting(theirs) => {
                 // Answer even if the two nodes do not belong together, so that both can report the reason.
@@ -210,7 +203,7 @@ impl ConsensusTask {
                         .stalls
                         .retain(|stall| stall.node == from && !matches!(stall.cause, StallCause::OpenRound { .. }));
                 }
-                if self.takes_part_in_log(&from) {
+                if self.context.takes_part_in_log(&from) {
                     self.probes.on_condition(now, from, condition);
                 }
                 HeartbeatAnswer::Probe(self.probes.own().clone())
@@ -292,7 +285,27 @@ impl ConsensusTask {
                 self.report_bad_message(&from, RefusalReason::Foreign)
             }
             Ok(_) if self.integrity.is_rebuilding() => reply.refuse("this node is rebuilding its records"),
+            Ok(_) if !self.context.takes_part_in_log(&from) => self.refuse_rows(&from, reply),
             Ok(envelope) => self.snapshot_server.on_request(Instant::now(), &self.context, from, envelope.body, reply),
         }
+    }
+
+    /// A removed member does not even get the rounds before its removal, since it may have been a client under rules.
+    ///
+    /// A removed node stops at the answer. So that waits until a majority has entered this epoch, and needs no seal from it.
+    fn refuse_rows(&self, peer: &PeerId, reply: Reply) {
+        let context = &self.context;
+        if context.has_left(peer) && self.has_majority_in_newest_epoch() {
+            answer_with(context, reply, SyncAnswer::Removed { as_of: context.replica.applied() });
+        } else {
+            reply.refuse("only nodes may fetch rounds");
+        }
+    }
+
+    /// The context lags behind the roster until this task has followed a seal.
+    fn has_majority_in_newest_epoch(&self) -> bool {
+        let context = &self.context;
+        context.replica.roster().epoch == context.config.epoch.0
+            && self.peers.is_entered_by_majority(context, self.identity.votes())
     }
 }

@@ -7,6 +7,8 @@
 //! - Only one fetch runs at a time.
 //! - A peer that has no rows, or lies about its progress, causes only a pause. Once every peer was asked, its claim is
 //!   dropped.
+//! - A removed node gets no rows, and so may never apply its removal. It stops when a peer reports that, unless another one has
+//!   claimed a later round, which may have admitted it again.
 //!
 //! A row that a voter calls chosen is trusted (SAFETY.md).
 
@@ -78,6 +80,8 @@ pub(super) enum AfterFetch {
     FetchSnapshot(PeerId),
     /// Continue a campaign that waited for the rows.
     ResumeCampaign,
+    /// The peer serves no rows, since this node is a removed member as of that round.
+    Removed { as_of: Round },
 }
 
 /// A peer's answer.
@@ -85,6 +89,7 @@ enum Page {
     Rows(Vec<Accepted>),
     Compacted,
     UnderWay,
+    Removed { as_of: Round },
 }
 
 impl Fetch {
@@ -208,6 +213,7 @@ impl Fetch {
                 _ = cancelled => None,
             };
             let is_under_way = matches!(page, Some(Page::UnderWay));
+            let removed_as_of = if let Some(Page::Removed { as_of }) = page { Some(as_of) } else { None };
             let (answered, compacted) = (page.is_some(), matches!(page, Some(Page::Compacted)));
             let rows = if let Some(Page::Rows(rows)) = page { rows } else { Vec::new() };
             let applied_rows = apply(&context, acceptor.as_deref(), rows).await;
@@ -218,6 +224,7 @@ impl Fetch {
                 answered,
                 compacted,
                 is_under_way,
+                removed_as_of,
             })
         });
     }
@@ -279,13 +286,17 @@ impl Fetch {
         self.applied_round = context.replica.applied();
         // A page with rows may not have been the last one: ask for the next one immediately.
         self.due = (self.applied_round < context.fetch_target()).then(|| if rows > 0 { now } else { now + PAUSE });
-        Ok(AfterFetch::ResumeCampaign)
+        Ok(match fetched.removed_as_of {
+            Some(as_of) => AfterFetch::Removed { as_of },
+            None => AfterFetch::ResumeCampaign,
+        })
     }
 }
 
 /// Asks `peer` for a page of chosen rows that begins with the first missing round and has no gap.
 async fn ask(context: &EpochContext, peer: PeerId) -> Option<Page> {
     let from = context.replica.applied() + 1;
+    let target = context.fetch_target();
     let payload = context.envelope(SyncRequest::Rows { from, bytes_max: FETCH_BYTES_MAX }).encode().ok()?;
     let answer =
         context.network.request_while_answering(peer, Channel::Sync, payload, SILENCE_MAX, READ_TIME_MAX).await.ok()?;
@@ -299,6 +310,10 @@ async fn ask(context: &EpochContext, peer: PeerId) -> Option<Page> {
             return Some(Page::Compacted);
         }
         SyncAnswer::UnderWay => return Some(Page::UnderWay),
+        SyncAnswer::Removed { as_of } if as_of >= target && !context.has_left(&peer) => {
+            return Some(Page::Removed { as_of });
+        }
+        SyncAnswer::Removed { .. } => return Some(Page::Rows(Vec::new())),
         _ => return None,
     };
     context.note_claim(through);

@@ -123,8 +123,14 @@ impl Membership {
         let me = member_id(&context.config.me);
         let roster = context.replica.roster();
         // A node that was admitted again may not have applied that round yet.
-        let is_current = !self.just_admitted && context.replica.applied() >= context.fetch_target();
+        let newest_round = context.fetch_target().max(self.admitted_round);
+        let is_current = !self.just_admitted && context.replica.applied() >= newest_round;
         roster.has_left(&me) && !roster.is_voter(&me) && is_current
+    }
+
+    /// Whether a peer at this round lacks the admission of this node, and may still have an earlier removal.
+    pub(super) fn was_admitted_after(&self, round: Round) -> bool {
+        round < self.admitted_round
     }
 
     /// Whether the roster is at least as new as this node's admission. An older one may lack the peer that asks.

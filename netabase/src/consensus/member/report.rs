@@ -89,6 +89,8 @@ pub(crate) struct FetchResult {
     pub(super) compacted: bool,
     /// Whether the peer leads, and has sent the rows already.
     pub(super) is_under_way: bool,
+    /// The round as of which the peer calls this node a removed member.
+    pub(super) removed_as_of: Option<Round>,
 }
 
 /// Sends reports to the consensus task.

@@ -129,9 +129,9 @@ impl SnapshotServer {
                 let crossing = CROSSING_TIME + context.network.link(peer).round_trips(2);
                 let under_way_from = context.deliveries().under_way_from(now, &peer, crossing);
                 match under_way_from {
-                    Some(end) if from < end => serve_rows(Arc::clone(context), from..end, bytes_max, reply),
+                    Some(end) if from < end => serve_rows(Arc::clone(context), peer, from..end, bytes_max, reply),
                     Some(_) if from <= context.decided() + 1 => answer_with(context, reply, SyncAnswer::UnderWay),
-                    _ => serve_rows(Arc::clone(context), from..Round::MAX, bytes_max, reply),
+                    _ => serve_rows(Arc::clone(context), peer, from..Round::MAX, bytes_max, reply),
                 }
             }
             SyncRequest::Snapshot { above } => answer_with(context, reply, self.offer(now, context, peer, above)),
@@ -287,12 +287,14 @@ impl SnapshotServer {
 }
 
 /// Reads the rows on another thread: a page takes milliseconds, which would delay heartbeats.
-fn serve_rows(context: Arc<EpochContext>, rounds: Range<Round>, bytes_max: u64, reply: Reply) {
+fn serve_rows(context: Arc<EpochContext>, peer: PeerId, rounds: Range<Round>, bytes_max: u64, reply: Reply) {
     let from = rounds.start;
     let bytes_max = usize::try_from(bytes_max.min(FETCH_BYTES_MAX)).unwrap_or(0);
     drop(tasks::spawn_blocking(move || {
         let through = context.log.durable(Mirror::chosen);
         match context.log.read_chosen(from, bytes_max) {
+            // The rows may include its removal, and later rounds.
+            Ok(_) if !context.takes_part_in_log(&peer) => reply.refuse("this peer was removed during its request"),
             // The round is chosen, but its row was pruned or replaced by a snapshot.
             Ok(rows) if rows.is_empty() && (1..=through).contains(&from) => {
                 answer_with(&context, reply, SyncAnswer::Compacted { through });

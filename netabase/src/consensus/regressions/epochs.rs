@@ -13,7 +13,7 @@ use crate::command::{Batch, Command, MemberId, MembershipChange, Seal};
 use crate::consensus::fixture::{accepted, batch, entry, entry_of};
 use crate::consensus::id::{Epoch, Incarnation, Round};
 use crate::consensus::log::{LastSeen, Mirror};
-use crate::consensus::message::{Envelope, Greeting, PaxosAnswer, PaxosRequest};
+use crate::consensus::message::{Envelope, Greeting, PaxosAnswer, PaxosRequest, SyncAnswer, SyncRequest};
 use crate::network::Channel;
 use crate::node::Tuning;
 use crate::testing::fixture::Item;
@@ -140,6 +140,33 @@ fn a_false_greeting_of_a_removed_member_changes_nothing() {
         wait_for_epoch(&harness, &peers[..1], 1).await;
         assert!(harness.node().local_status().votes);
         assert_eq!(stays.prepare(4, 1).await, Ok(PaxosAnswer::Promise(Vec::new())));
+    });
+}
+
+/// A removed member once got all rounds and snapshots, for as long as it asked.
+#[test]
+fn a_removed_member_gets_no_rounds_and_no_snapshot() {
+    simulated(async || {
+        let (harness, peers) = Harness::start(3, 0, passive()).await;
+        let [stays, leaves] = &peers[..] else { panic!("there are two peers") };
+        let id = |peer: &PeerId| MemberId::new(peer.to_bytes());
+        let action = MembershipChange::Remove { member: id(&leaves.peer) }.into();
+        let removal = batch(3, &[Command::Execute { session: session(1), number: 0, floor: 0, action }]);
+        let voters = vec![id(&harness.me()), id(&stays.peer)];
+        let seal = entry_of(2, Batch::seal(Seal { epoch: 0, voters, first: id(&stays.peer) }));
+        commit_all(stays, &[open_session_entry(1), removal, seal]).await;
+        until(|| harness.node().local_status().epoch == Epoch(1)).await;
+
+        // The other voter may still need the seal from it, so it gets no answer that stops it.
+        leaves.greet().await;
+        assert!(!leaves.is_served_rows().await);
+
+        wait_for_epoch(&harness, &peers[..1], 1).await;
+        assert!(stays.is_served_rows().await);
+        let rows_from = |from| SyncRequest::Rows { from, bytes_max: 1 << 20 };
+        for request in [rows_from(1), rows_from(4), SyncRequest::Snapshot { above: 0 }] {
+            assert_eq!(leaves.ask_sync(request).await, SyncAnswer::Removed { as_of: 3 });
+        }
     });
 }
 
