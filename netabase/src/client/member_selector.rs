@@ -256,6 +256,11 @@ impl MemberSelector {
                     let error = move || Error::Network { reason: Cause::LoginFailed.into() };
                     self.shared.submitter().set_unavailable_error(Some(Arc::new(error)));
                 }
+                Err(RequestFailure::ServerError(ServerError::Elsewhere { reason }))
+                    if reason.cause() == Some(&Cause::RulesMissing) =>
+                {
+                    self.on_missing_rules(peer);
+                }
                 Err(RequestFailure::NotSent) => {}
                 // A copy reports a first sync as the reason why it has no member.
                 Err(RequestFailure::ServerError(ServerError::Elsewhere { reason }))
@@ -301,6 +306,18 @@ impl MemberSelector {
         self.shared.submitter().set_unavailable_error(Some(Arc::clone(&error)));
         let first = || Refusals { since: Instant::now(), members: HashSet::default(), error };
         self.refusals.get_or_insert_with(first).members.insert(peer);
+    }
+
+    /// The refusal of a member with rules, such as that of the token, says more than this one.
+    fn on_missing_rules(&mut self, peer: PeerId) {
+        self.is_refused = true;
+        if let Some(refusals) = &mut self.refusals {
+            refusals.members.insert(peer);
+        }
+        if self.shared.submitter().unavailable_error().is_none() {
+            let error = || Error::Network { reason: Cause::RulesMissing.into() };
+            self.shared.submitter().set_unavailable_error(Some(Arc::new(error)));
+        }
     }
 
     fn refuse_calls_if_refused(&self) {

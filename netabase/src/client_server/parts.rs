@@ -10,14 +10,15 @@ use tokio::sync::watch;
 use super::client::Client;
 use super::managed_node::NodeSlot;
 use super::replica_status::ReplicaStatus;
-use crate::cluster::client_message::ServerError;
+use crate::cluster::client_message::{Permission, ServerError};
 use crate::cluster::rpc::Rpc;
 use crate::cluster::{Invite, Round, Submitter};
 use crate::command::{Refusal, Write};
 use crate::consensus::{Addresses, LocalStatus, ReadQueue, invite_of, member_id};
+use crate::error::Cause;
 use crate::machine::{Rehearsals, WriteRules};
 use crate::network::{ClusterId, Network, Reply};
-use crate::rights::{Access, Gate, LargeRemovals, Reader};
+use crate::rights::{Access, Gate, LargeRemovals, MissingRules, Reader};
 use crate::schema::{Catalog, RecordVtable, codec};
 
 /// How long a request waits until this member has applied what the client has seen.
@@ -34,6 +35,7 @@ pub(crate) struct ClientServerParts {
     pub(crate) addresses: Addresses,
     pub(crate) network: Network,
     pub(crate) gate: Gate,
+    pub(crate) missing_rules: MissingRules,
     pub(crate) removals: LargeRemovals,
     pub(crate) write_rules: WriteRules,
     pub(crate) replica: ReplicaStatus,
@@ -44,8 +46,17 @@ pub(crate) struct ClientServerParts {
 }
 
 impl ClientServerParts {
+    /// Sends all clients but admins to another member, if this one lacks the rules of the cluster.
+    pub(super) fn check_rules(&self, permission: Permission) -> Result<(), ServerError> {
+        if permission != Permission::Admin && self.missing_rules.are_missing() {
+            return Err(ServerError::Elsewhere { reason: Cause::RulesMissing.into() });
+        }
+        Ok(())
+    }
+
     /// Fails if the client has lost its access while its request waited. Its next greeting is refused with the cause.
     pub(super) fn check_still_admitted(&self, client: &Client) -> Result<(), ServerError> {
+        self.check_rules(client.permission)?;
         let roster = self.replica.roster();
         let is_admitted = match client.shared.as_ref().and_then(invite_of) {
             Some(invite) => roster.shared_invite(&invite).is_some_and(|(_, at_ms)| !Invite::has_expired(at_ms)),

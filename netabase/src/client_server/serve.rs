@@ -182,6 +182,9 @@ impl Router {
                 _ => self.refuse_stranger(from, roster, reply),
             };
         };
+        if let Err(error) = self.parts.check_rules(permission) {
+            return send_error(reply, error);
+        }
         request.find_referrers(&self.parts.catalog);
 
         // A copy then selects another member at once. Other clients can use the agreed records here.

@@ -58,6 +58,8 @@ pub(crate) struct Greeting {
     /// The progress of the receiver when the sender last received it.
     pub(crate) seen: Option<LastSeen>,
     pub(crate) applied: Round,
+    /// Whether the cluster has rules for clients. A node that lags or joins must not wait for the round that stores this.
+    pub(crate) has_rules: bool,
 }
 
 /// The last known progress of a peer. If its directory turns out to be older, it is an old copy (D9).

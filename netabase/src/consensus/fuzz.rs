@@ -139,6 +139,7 @@ pub(crate) fn seeds(entry: &Entry, commands: Vec<Bytes>) -> Vec<(u8, Vec<u8>)> {
         remembered: life,
         seen: Some(LastSeen { incarnation: Incarnation([3; 16]), start: 11, durable: 9 }),
         applied: 10,
+        has_rules: true,
     };
     let records = [(RecordId::named("note"), 1)].into();
     let founder = |peer| Founder { peer, incarnation: Incarnation([2; 16]) };

@@ -158,6 +158,7 @@ pub(crate) fn greeting(context: &EpochContext, schema: &Summary, peer: &PeerId) 
         remembered: context.incarnation_of(peer),
         seen: context.log.durable(|log| log.seen(peer)),
         applied: context.replica.applied(),
+        has_rules: context.replica.has_rules(),
     }
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct Replica {
     /// The free space before the running compaction; 0 without one.
     free_bytes_before_copy: AtomicU64,
     roster: watch::Sender<Arc<Roster>>,
+    /// Whether the cluster has rules for clients. A greeting reports that before the log does.
+    has_rules: watch::Sender<bool>,
     checkpoints: Mutex<Checkpoints>,
     /// The durations of the flushes of the store.
     pub(crate) flushes: Histogram,
@@ -61,6 +63,7 @@ impl Replica {
         let applied = watch::Sender::new(machine.applied());
         let (flushed, free_bytes) = (watch::Sender::new((0, machine.durable_round())), AtomicU64::new(u64::MAX));
         let roster = watch::Sender::new(Arc::clone(machine.roster()));
+        let has_rules = watch::Sender::new(machine.requires_rules());
         let (machine, log, checkpoints) = (Mutex::new(machine), Mutex::new(log), Checkpoints::new(checkpoint_rounds));
         let checkpoints = Mutex::new(checkpoints);
         Replica {
@@ -73,6 +76,7 @@ impl Replica {
             free_bytes,
             free_bytes_before_copy: AtomicU64::new(0),
             roster,
+            has_rules,
             checkpoints,
             flushes: Histogram::default(),
         }
@@ -127,6 +131,22 @@ impl Replica {
         });
     }
 
+    /// Returns whether the cluster has rules for clients, according to the log, a peer or the program of this node.
+    pub(crate) fn has_rules(&self) -> bool {
+        *self.has_rules.borrow()
+    }
+
+    pub(crate) fn follow_rules(&self) -> watch::Receiver<bool> {
+        self.has_rules.subscribe()
+    }
+
+    /// Follows one source of [`has_rules`](Self::has_rules). None can revoke what another one has reported.
+    pub(crate) fn note_rules(&self, has_rules: bool) {
+        if has_rules && !self.has_rules() {
+            self.has_rules.send_replace(true);
+        }
+    }
+
     /// Returns the last checkpoints.
     pub(crate) fn checkpoints(&self) -> Vec<Checkpoint> {
         lock(&self.checkpoints).to_vec()
@@ -153,6 +173,7 @@ impl Replica {
             let answers =
                 machine.apply_with(round, entry, own_transaction).map_err(|error| ReplicaFailed(Arc::new(error)))?;
             lock(&self.checkpoints).on_applied(round, || machine.sum());
+            self.note_rules(machine.requires_rules());
             self.submitter.turns.on_attempts(machine.attempts());
             self.submitter.locks.on_applied(machine.locks());
             (answers, Arc::clone(machine.roster()))
@@ -171,6 +192,7 @@ impl Replica {
             let mut machine = self.machine();
             machine.apply(round, entry).map_err(|error| ReplicaFailed(Arc::new(error)))?;
             lock(&self.checkpoints).on_applied(round, || machine.sum());
+            self.note_rules(machine.requires_rules());
             Arc::clone(machine.roster())
         };
         self.publish_roster(&roster);
@@ -221,6 +243,7 @@ impl Replica {
     /// the skipped rounds get their outcomes when they are sent again.
     pub(crate) fn replace_with(&self, next: Machine) {
         let (round, roster) = (next.applied(), Arc::clone(next.roster()));
+        self.note_rules(next.requires_rules());
         let before = self.machine().replace_with(next);
         lock(&self.checkpoints).forget();
         self.publish_roster(&roster);

@@ -316,11 +316,25 @@ impl<S, U> fmt::Debug for ClientRules<S, U> {
 }
 
 impl<S: Schema> Start<S> {
-    /// Sets what clients may read and write. Without rules, every client with an invite may access all records.
+    /// Sets what clients may read and write. In a cluster that has never had rules, every client with an invite may access all
+    /// records. Nodes themselves are not limited.
     ///
-    /// A client uses any member, so start all members with the same rules. Nodes themselves are not limited.
+    /// The cluster stores that it has rules, and so do its backups. From then on, a node that starts without them serves only admins,
+    /// and sends other clients to the nodes with rules. If none of these runs, their calls fail with
+    /// [`Cause::RulesMissing`](crate::Cause::RulesMissing).
+    ///
+    /// Rules are code, so nodes cannot compare them. A client uses any node that has some: give all of them the same.
     pub fn client_rules<U>(mut self, rules: ClientRules<S, U>) -> Self {
         self.options.cluster.client_rules = Some(rules.into_rules());
+        self
+    }
+
+    /// Lets every client with an invite access all records through this node, although the cluster has had
+    /// [`client_rules`](Self::client_rules). To remove the rules on purpose, start each node with this option from now on.
+    ///
+    /// **A client uses any node, so the first such node ends the privacy of all records.**
+    pub fn without_client_rules(mut self) -> Self {
+        self.options.cluster.without_client_rules = true;
         self
     }
 }

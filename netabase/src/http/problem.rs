@@ -56,7 +56,9 @@ impl Problem {
         }
         let conflict = |code| (StatusCode::CONFLICT, code);
         if let Error::Network { reason } = error
-            && let Some(cause @ (Cause::LoginFailed | Cause::FirstSyncPending | Cause::BeingRemoved)) = reason.cause()
+            && let Some(
+                cause @ (Cause::LoginFailed | Cause::FirstSyncPending | Cause::BeingRemoved | Cause::RulesMissing),
+            ) = reason.cause()
         {
             return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", cause);
         }

@@ -65,8 +65,9 @@ pub(crate) struct NodeParts {
     pub(crate) limits: Limits,
     pub(crate) network_limits: NetworkLimits,
     pub(crate) tuning: Tuning,
-    /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
+    /// Whether clients may access everything, also if the cluster has had rules.
+    pub(crate) is_open_to_clients: bool,
     pub(crate) observers: RowObservers,
     /// `false` in tests that script each round of the log.
     pub(crate) announces_recall_secret: bool,
@@ -249,6 +250,7 @@ impl NodeParts {
             Arc::clone(&submitter),
             self.tuning.cluster.checkpoint_rounds,
         ));
+        replica.note_rules(self.client_rules.is_some());
         replay(&replica, &log, &metadata, &*self.volume).await?;
         let roster = replica.roster();
         let log = if log.epoch().0 == roster.epoch {

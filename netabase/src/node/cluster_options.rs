@@ -39,8 +39,9 @@ pub(crate) struct ClusterOptions {
     /// Whether `start()` returns before the node has caught up with its cluster.
     pub(crate) without_waiting: bool,
     pub(crate) store: StoreKind,
-    /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
+    /// Whether clients may access everything, also if the cluster has had rules.
+    pub(crate) without_client_rules: bool,
     pub(crate) steps: StepList,
 }
 
@@ -159,6 +160,12 @@ impl ClusterOptions {
                 reason: "a new cluster starts without records: remove `join` and `recover_alone`".into(),
             });
         }
+        if self.client_rules.is_some() && self.without_client_rules {
+            return Err(Error::Configuration {
+                option: "without_client_rules",
+                reason: "it contradicts `client_rules`: remove one of them".into(),
+            });
+        }
         if let Some(invite) = &self.join {
             if self.founders.is_some() {
                 return Err(Error::Configuration {
@@ -184,6 +191,7 @@ impl ClusterOptions {
             ("rebuild", self.rebuild.is_some()),
             ("recover_alone", self.recover_alone.is_some()),
             ("store", self.store != StoreKind::Redb),
+            ("without_client_rules", self.without_client_rules),
             ("without_waiting", self.without_waiting),
             ("Tuning::heartbeat", tuning.cluster.timing != default.timing),
             ("Tuning::log_bytes_max", tuning.cluster.log_bytes_max != default.log_bytes_max),

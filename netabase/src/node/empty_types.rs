@@ -208,7 +208,8 @@ impl Tail {
                 | Action::Expire { .. }
                 | Action::TakeNumber(_)
                 | Action::Numbers(_)
-                | Action::Erasure(_) => {}
+                | Action::Erasure(_)
+                | Action::RequireRules => {}
                 _ => return None,
             }
         }

@@ -20,7 +20,7 @@ use crate::consensus::{LocalStatus, Replica};
 use crate::error::Result;
 use crate::eventual::{ClusterNodes, ExchangedRecords};
 use crate::network::Network;
-use crate::rights::FirstSync;
+use crate::rights::{FirstSync, MissingRules};
 use crate::storage::Store;
 use crate::tasks::time::{self, Instant};
 
@@ -60,11 +60,13 @@ pub(super) async fn ask(network: &Network, node: PeerId) -> Answer {
     }
 }
 
-/// The members with which a node exchanges records. Clients with a full copy are among them only after the first sync.
+/// The members with which a node exchanges records. Clients with a full copy are among them only after the first sync, and
+/// not in a cluster with rules.
 #[derive(Debug)]
 pub(super) struct ServedMembers {
     pub(super) replica: Arc<Replica>,
     pub(super) first_sync: FirstSync,
+    pub(super) missing_rules: MissingRules,
 }
 
 impl ClusterNodes for ServedMembers {
@@ -77,7 +79,7 @@ impl ClusterNodes for ServedMembers {
     }
 
     fn has_client(&self, peer: PeerId) -> bool {
-        self.first_sync.is_complete() && self.replica.has_client(peer)
+        self.first_sync.is_complete() && !self.missing_rules.are_missing() && self.replica.has_client(peer)
     }
 }
 

@@ -68,6 +68,8 @@ mod rehearsal;
 #[cfg(feature = "paxos")]
 mod replay;
 #[cfg(feature = "paxos")]
+mod require_rules;
+#[cfg(feature = "paxos")]
 mod restore;
 #[cfg(feature = "paxos")]
 mod retire;

@@ -42,6 +42,7 @@ impl Readiness<'_> {
             let _ = self.node.shut_down().await;
             return Err(error);
         }
+        self.wait_until_rules_are_required().await?;
         self.restart_stuck_conversions().await?;
         self.settle_upgrade().await
     }
@@ -67,6 +68,16 @@ impl Readiness<'_> {
             Err(Error::ConversionStuck { .. }) if !has_one_node(&replica.roster()) => Ok(()),
             upgraded => upgraded,
         }
+    }
+
+    /// Gives the first node with rules time to store that. Otherwise a backup right after its start would lack it.
+    async fn wait_until_rules_are_required(self) -> Result<()> {
+        let replica = self.node.replica()?;
+        let mut applied = replica.follow();
+        let is_pending = || replica.has_rules() && !replica.machine().requires_rules();
+        let stored = async { while is_pending() && applied.changed().await.is_ok() {} };
+        let _ = time::timeout(SETTLE_TIMEOUT, stored).await;
+        Ok(())
     }
 
     /// Restarts the conversions that are stuck, since this program may have corrected the cause. Otherwise `wait_for_index` would
@@ -151,7 +162,10 @@ impl Readiness<'_> {
                 );
                 Ok(())
             }
-            Ok(()) => self.restart_stuck_conversions().await,
+            Ok(()) => {
+                self.wait_until_rules_are_required().await?;
+                self.restart_stuck_conversions().await
+            }
             Err(error) => Err(error),
         }
     }

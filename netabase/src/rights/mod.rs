@@ -11,6 +11,7 @@
 //!
 //! Invariants:
 //! - What no rule allows is denied, also if the rule panics.
+//! - In a cluster that has had rules, a node without them serves only admins, unless its program says otherwise.
 //! - The user is at least as new as the rows that the rules filter (`login.rs`).
 //! - No answer contains the key of a record that the user may not read. So the position after a page is that of a readable
 //!   record, and each page, count and watch reads on until it has found enough of them.
@@ -23,6 +24,7 @@ mod access;
 mod first_sync;
 mod gate;
 mod login;
+mod missing_rules;
 mod reader;
 mod removal;
 mod removal_order;
@@ -40,6 +42,7 @@ pub(crate) use self::access::{Access, Rules, User};
 pub(crate) use self::first_sync::FirstSync;
 pub(crate) use self::gate::Gate;
 pub(crate) use self::login::{LoginError, LoginRule};
+pub(crate) use self::missing_rules::MissingRules;
 pub(crate) use self::reader::{Reader, ValueForm};
 pub(crate) use self::removal::LargeRemovals;
 pub(crate) use self::row_versions::RowVersions;

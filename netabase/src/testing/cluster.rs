@@ -418,6 +418,7 @@ impl<S: Schema> Cluster<S> {
             network_limits: NetworkLimits::default(),
             tuning: self.tuning,
             client_rules: self.client_rules.clone(),
+            is_open_to_clients: false,
             observers: RowObservers::default(),
             announces_recall_secret: true,
         })

@@ -37,6 +37,7 @@ pub(crate) fn node_parts(
         network_limits: crate::NetworkLimits::default(),
         tuning: crate::node::Tuning::default(),
         client_rules: None,
+        is_open_to_clients: false,
         announces_recall_secret: false,
     }
 }

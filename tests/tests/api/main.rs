@@ -5,6 +5,7 @@ mod advice;
 mod bad_input;
 mod batches;
 mod bulk_writes;
+mod cluster_rules;
 mod connecting;
 mod contention;
 mod continuous_backups;

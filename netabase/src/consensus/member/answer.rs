@@ -239,6 +239,9 @@ impl ConsensusTask {
     pub(super) fn on_greeting(&mut self, peer: PeerId, theirs: &Greeting) -> Result<()> {
         self.rivals.on_greeting(&self.context, self.membership.addresses(), peer, theirs.cluster);
         self.rivals.enforce(&self.context, self.membership.addresses(), &self.submitter);
+        if theirs.cluster == self.context.config.cluster && !self.context.has_left(&peer) {
+            self.context.replica.note_rules(theirs.has_rules);
+        }
         self.snapshot_server.on_applied(peer, theirs.applied);
         self.context.deliveries().on_greeting(&peer);
         if let Some(reason) = self.peers.on_greeting(&self.context, peer, theirs) {

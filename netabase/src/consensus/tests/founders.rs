@@ -67,6 +67,7 @@ impl Founders {
             remembered: None,
             seen: None,
             applied: 0,
+            has_rules: false,
         }
     }
 

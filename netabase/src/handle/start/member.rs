@@ -291,6 +291,7 @@ pub(super) async fn start_member(options: Options, types: Catalog) -> Result<Arc
         network_limits: options.network_limits,
         tuning: options.tuning,
         client_rules: options.cluster.client_rules,
+        is_open_to_clients: options.cluster.without_client_rules,
         observers: RowObservers::of(backups.as_ref()),
         announces_recall_secret: true,
     };

@@ -18,9 +18,10 @@ use crate::node::bootstrap_options::BootstrapResult;
 use crate::node::damage::{DamageHandler, scrub_eventual, watch_files};
 use crate::node::first_sync::{FirstSyncTask, ServedMembers};
 use crate::node::recall::Recaller;
+use crate::node::require_rules::require_rules;
 use crate::node::retire::Retirement;
 use crate::node::{node_events, recover_alone, space};
-use crate::rights::{Gate, LargeRemovals};
+use crate::rights::{Gate, LargeRemovals, MissingRules};
 use crate::storage::Engine;
 use crate::tasks;
 
@@ -56,6 +57,7 @@ pub(super) async fn run(
     let store_kind = node_parts.store;
     let observer = node_parts.observers.eventual.clone();
     let (limits, rules) = (node_parts.limits, node_parts.client_rules.clone());
+    let is_open_to_clients = node_parts.is_open_to_clients;
     let opened = match find_cluster(&mut node_parts).await {
         Ok(arrival) => node_parts.open(arrival, &damage.reports).await,
         Err(error) => Err(error),
@@ -96,6 +98,12 @@ pub(super) async fn run(
     if let Some(identity) = recalled {
         tasks::spawn_local(crate::node::recall::announce_secret(identity, Arc::clone(replica), Arc::clone(submitter)));
     }
+    if rules.is_some() {
+        tasks::spawn_local(require_rules(Arc::downgrade(replica), Arc::clone(submitter)));
+    }
+    let missing_rules =
+        if rules.is_some() || is_open_to_clients { MissingRules::NEVER } else { MissingRules::following(replica) };
+    tasks::spawn_local(missing_rules.clone().report());
     let upgrader = crate::node::upgrader::Upgrader {
         steps,
         catalog: catalog.clone(),
@@ -128,7 +136,11 @@ pub(super) async fn run(
     let open_eventual = |(catalog, engine): (_, Arc<dyn Engine>)| {
         crate::eventual::reset_pending_versions(Arc::clone(&engine), &catalog, &replica.versions(), is_trial)?;
         let history_room = replica.machine().store().history_room().other_side();
-        let members = ServedMembers { replica: Arc::clone(replica), first_sync: shared.first_sync.clone() };
+        let members = ServedMembers {
+            replica: Arc::clone(replica),
+            first_sync: shared.first_sync.clone(),
+            missing_rules: missing_rules.clone(),
+        };
         let eventual = EventualStore::open(EventualParts {
             cluster,
             catalog,
@@ -213,6 +225,7 @@ pub(super) async fn run(
         addresses: addresses.clone(),
         network: network.clone(),
         gate: Gate::new(rules, catalog, views.clone(), Arc::clone(&hub), eventual_records, shared.first_sync.clone()),
+        missing_rules,
         replica: client_server::ReplicaStatus::new(Arc::clone(replica)),
         submitter: Arc::clone(submitter),
         reads: shared.reads.clone(),

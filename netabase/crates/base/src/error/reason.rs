@@ -39,6 +39,12 @@ pub enum Cause {
         "the node has not finished its first sync of the eventually consistent records: use another node, or retry later"
     )]
     FirstSyncPending,
+    /// The cluster has rules for clients, and the node was started without them.
+    #[error(
+        "the cluster has rules for clients, and the node lacks them, so it serves only admins: start it with `client_rules`. \
+         To give all clients all records, start it with `without_client_rules`"
+    )]
+    RulesMissing,
     /// The node takes no eventually consistent writes while it leaves its cluster.
     #[error("the node is being removed from its cluster, and takes no eventually consistent writes: use another node")]
     BeingRemoved,

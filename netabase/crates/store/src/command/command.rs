@@ -79,6 +79,8 @@ pub enum Action {
     Removal(Arc<RemovalCommand>),
     Erasure(Arc<ErasureStep>),
     Migrate(Arc<MigrationCommand>),
+    /// Stores that the cluster has rules for clients. From protocol level 7 on.
+    RequireRules,
 }
 
 /// A step of `machine::erasure`. From protocol level 4 on.

@@ -40,6 +40,7 @@
 //! secret  [20][nonce 16][tag of the user or 0 BE4]
 //! erasure [21]     "         "         "          codec bytes of an `ErasureStep`
 //! migrate [22]     "         "         "          codec bytes of a `MigrationCommand`
+//! rules   [23]     "         "         "
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -54,8 +55,8 @@ use super::membership;
 use super::owner::UserTag;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, SEAL,
-    TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
+    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, RULES,
+    SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -140,6 +141,7 @@ impl Command {
                     Action::Prepare(_) => (PREPARE, 0),
                     Action::Erasure(_) => (ERASURE, 0),
                     Action::Migrate(_) => (MIGRATE, 0),
+                    Action::RequireRules => (RULES, 0),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
                 out.put_u8(tag);
@@ -165,6 +167,7 @@ impl Command {
                     Action::Numbers(command) => out.put_slice(&to_codec(command)),
                     Action::Removal(command) => out.put_slice(&to_codec(&**command)),
                     Action::Prepare(command) => out.put_slice(&to_codec(&**command)),
+                    Action::RequireRules => {}
                 }
             }
         }
@@ -189,7 +192,7 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT..=PREPARE | ERASURE | MIGRATE => {
+            PUT..=PREPARE | ERASURE | MIGRATE | RULES => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
@@ -199,6 +202,7 @@ impl Command {
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
                     ERASURE => Action::Erasure(Arc::new(from_codec(&bytes)?)),
                     MIGRATE => Action::Migrate(Arc::new(from_codec(&bytes)?)),
+                    RULES => expect_end(&bytes, Action::RequireRules)?,
                     NUMBERS => Action::Numbers(from_codec(&bytes)?),
                     PREPARE => Action::Prepare(Arc::new(from_codec(&bytes)?)),
                     REMOVAL => Action::Removal(Arc::new(from_codec(&bytes)?)),

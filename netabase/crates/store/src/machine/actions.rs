@@ -13,7 +13,7 @@ use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
-use super::{erasure, level, migration, numbers, prepare, quiet, read_set, removal};
+use super::{client_rules, erasure, level, migration, numbers, prepare, quiet, read_set, removal};
 use crate::Error;
 use crate::command::{
     Action, Applied, ComputedWrite, GroupedRequest, MembershipChange, NumbersCommand, NumbersStep, Outcome,
@@ -30,6 +30,7 @@ pub(super) struct MutableState<'m, 'd> {
     pub(super) versions: &'m mut Versions,
     pub(super) requests: &'m mut Requests,
     pub(super) roster: &'m mut Arc<Roster>,
+    pub(super) requires_rules: &'m mut bool,
     pub(super) draft: &'m mut Draft<'d>,
     /// The writes of a transaction whose closure has run on exactly these rows.
     pub(super) computed: Option<&'m [ComputedWrite]>,
@@ -107,6 +108,10 @@ impl MutableState<'_, '_> {
                 return migration::execute(self.catalog, self.write_rules, self.versions, self.draft, command, round);
             }
             Action::Erasure(step) => erasure::execute(self.roster, self.draft, step, round)?,
+            Action::RequireRules => {
+                client_rules::require(self.draft)?;
+                *self.requires_rules = true;
+            }
             Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
             Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
             Action::UpgradeAt { record, now_ms } => self.upgrade(*record, *now_ms, round)?,

@@ -21,7 +21,7 @@ use super::schema::bind_schema;
 use super::sessions::{self, Admission, CapturedSession, LogPosition, SessionLimits, Sessions, WriteReply};
 use super::versions::{RoundSource, Versions};
 use super::write_rules::WriteRules;
-use super::{convert, level, removal};
+use super::{client_rules, convert, level, removal};
 use crate::Error;
 use crate::command::{
     Action, Batch, Command, Conversion, Entry, RecordKey, Refusal, RemovalCommand, SessionId, Transaction,
@@ -79,6 +79,7 @@ pub struct Machine {
     sessions: Sessions,
     requests: Requests,
     roster: Arc<Roster>,
+    requires_rules: bool,
     failed: bool,
     /// Those of the last round. They are not part of the replicated state.
     attempts: Vec<Attempt>,
@@ -113,6 +114,7 @@ impl Machine {
         let roster = Arc::new(Roster::load(&store.view())?.unwrap_or(founders));
         let sessions = Sessions::load(&store.view(), limits)?;
         let requests = Requests::load(&store.view(), limits.requests_max)?;
+        let requires_rules = client_rules::are_required(&store.view())?;
         let write_rules = Arc::new(WriteRules::new(&catalog));
         Ok(Machine {
             store,
@@ -122,6 +124,7 @@ impl Machine {
             sessions,
             requests,
             roster,
+            requires_rules,
             failed: false,
             attempts: Vec::new(),
         })
@@ -149,6 +152,11 @@ impl Machine {
     /// Returns the members as of the last applied round.
     pub fn roster(&self) -> &Arc<Roster> {
         &self.roster
+    }
+
+    /// Returns whether a node has stored that the cluster has rules for clients.
+    pub fn requires_rules(&self) -> bool {
+        self.requires_rules
     }
 
     /// Returns the versions of the record types as of the last applied round.
@@ -344,6 +352,7 @@ impl Machine {
                                 versions: &mut self.versions,
                                 requests: &mut self.requests,
                                 roster: &mut self.roster,
+                                requires_rules: &mut self.requires_rules,
                                 draft: &mut draft,
                                 computed: if position == 0 { computed } else { None },
                             };
@@ -394,11 +403,23 @@ impl Machine {
     /// Replaces this state with that of a machine opened at a later round. Existing readers continue there. Must not be
     /// called during a flush. Returns the old view: drop it on a thread that may block.
     pub fn replace_with(&mut self, next: Machine) -> View {
-        let Machine { store, catalog, write_rules, versions, sessions, requests, roster, failed, attempts: _ } = next;
+        let Machine {
+            store,
+            catalog,
+            write_rules,
+            versions,
+            sessions,
+            requests,
+            roster,
+            requires_rules,
+            failed,
+            attempts: _,
+        } = next;
         let before = self.store.replace_with(store);
         (self.catalog, self.write_rules, self.versions) = (catalog, write_rules, versions);
         (self.sessions, self.requests) = (sessions, requests);
         (self.roster, self.failed) = (roster, failed);
+        self.requires_rules = requires_rules;
         before
     }
 

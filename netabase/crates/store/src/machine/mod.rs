@@ -10,6 +10,7 @@
 
 mod adopt;
 mod claims;
+mod client_rules;
 mod convert;
 mod empty_types;
 mod erasure;

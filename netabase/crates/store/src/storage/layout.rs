@@ -24,6 +24,7 @@
 //! batch    [0x08][0][1: remove | 2: clear][height BE8]          -> codec(MarkBatch)
 //! removal  [0x08][0]                                            -> codec(PendingRemoval)
 //! erasure  [0x08][1]                                            -> codec(Erasure)
+//! rules    [0x08][2]                                            -> [1]
 //! meta     [0x0f][name]                                         -> see the constants `META_…`
 //! ```
 //! Invariants:
@@ -341,6 +342,9 @@ pub(super) const REMOVAL_KEY: &[u8] = &[SPACE_CLOCK, 0];
 
 /// The key of the last erasure of the history. From protocol level 4 on.
 pub(crate) const ERASURE_KEY: &[u8] = &[SPACE_CLOCK, 1];
+
+/// The key of the row that a cluster has once a node has had rules for clients. From protocol level 7 on.
+pub(crate) const RULES_KEY: &[u8] = &[SPACE_CLOCK, 2];
 
 /// The last step of a removal of expired records, if it has left some. From protocol level 2 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
