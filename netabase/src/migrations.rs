@@ -93,7 +93,8 @@ use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclarati
 /// Older steps then run without its constraints.
 ///
 /// # Under rules for clients
-/// A node withholds from users each type that a pending step visits or has written, or that the release adds or changes.
+/// While steps are pending, a node withholds from users each type that a step visits or has written, that the release adds, or that has
+/// more than one version.
 /// So no rule sees the default of a field that a step fills. Nodes, admins and other types are not affected.
 ///
 /// | A user's | Until the steps end | Afterwards |
@@ -103,13 +104,12 @@ use crate::schema::{Agreed, Catalog, DeclaredIn, RecordId, Schema, StepDeclarati
 /// | open watch or live query on a client | waits | the watch reports `Error::Lagged`, and the live query reads again |
 /// | call whose rule for scopes or writes reads such a type | is denied. A device keeps its records and its unsent writes | the device continues |
 ///
-/// If no rule depends on what the steps write to a type, keep it available with
-/// `ClientRules::serve_during_migrations::<Note>()`. A field with `retyped` needs no step, and rules always see its
-/// converted value. If a rule reads a field that a step fills:
+/// Afterwards, a client with an earlier version of a type that the release or its steps have changed still updates its records.
+/// But a new record would get the defaults, so that write fails with `Error::Codec`. In JSON, a new record has the default of each field
+/// that it omits, as in Rust.
 ///
-/// - Retire the old field with `moved_by`. Otherwise old clients can still add records, which get the default.
-/// - If the release does not change the type that the step fills, let a step visit it. Otherwise it is served until the
-///   first write of a step.
+/// If no rule depends on what the steps write to a type, lift both limits with `ClientRules::serve_during_migrations::<Note>()`.
+/// A field with `retyped` needs no step, and rules always see its converted value.
 ///
 /// # Failures
 /// The steps first run in a *rehearsal*, which keeps none of their writes. If a closure returns an error or panics there, the upgrade

@@ -21,6 +21,7 @@ use super::vtables::record_vtable;
 use crate::cluster::client_message::{Request, ServerError, ValueHash};
 use crate::collections::HashMap;
 use crate::command::Write;
+use crate::machine::filled_version;
 use crate::rights::{Completion, GuardedTransaction};
 use crate::schema::evolution::for_reader;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, Summary};
@@ -143,5 +144,7 @@ pub(super) fn complete(
     let (&Write::Put { record, .. } | &Write::Insert { record, .. }) = write else { return Ok(Completion::NotNeeded) };
     let newest = record_vtable(&parts.catalog, record)?;
     let Some(version) = client.older_version(record, newest)? else { return Ok(Completion::NotNeeded) };
-    Ok(transaction.complete(&parts.write_rules, newest, version, parts.record_bytes_max, write)?)
+    let lacks_filled_fields =
+        parts.gate.depends_on_steps(record) && Some(version) < filled_version(&parts.replica.versions(), record);
+    Ok(transaction.complete(&parts.write_rules, newest, version, lacks_filled_fields, parts.record_bytes_max, write)?)
 }

@@ -248,11 +248,11 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
         self
     }
 
-    /// Keeps this type and its history available to users while [migration steps](crate::Migrations) are pending. Otherwise a type
-    /// that the steps or their release touch fails with [`Error::MigrationPending`](crate::Error::MigrationPending).
+    /// States that no rule depends on what [migration steps](crate::Migrations) write to this type. It and its history then stay
+    /// available to users while steps are pending, and old clients can still create its records afterwards.
     ///
-    /// Call it only if no rule depends on what a step writes to this type. A rule sees the default of a field that is not filled
-    /// yet, so a new `is_private` would reveal private records.
+    /// Otherwise a type that the steps may fill fails with [`Error::MigrationPending`](crate::Error::MigrationPending). A rule would see
+    /// the default of a field that is not filled yet, so a new `is_private` would reveal private records.
     #[must_use]
     pub fn serve_during_migrations<R: RecordOf<S> + Agreed>(mut self) -> Self {
         self.rules.served_during_migrations.insert(RecordId::of_member::<S, R>());

@@ -19,7 +19,7 @@ use crate::eventual::{
     Basis, DeviceUser, EventualRecords, RecordVersion, TextField, TextOutcome, TextRead, TextSave, serve_device,
 };
 use crate::network::ClusterId;
-use crate::schema::{Catalog, Plan, RecordVtable};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::Views;
 
 pub(crate) struct Gate {
@@ -59,6 +59,11 @@ impl Gate {
 
     pub(crate) fn login_reads(&self) -> bool {
         self.rules.as_ref().is_some_and(|rules| rules.login_reads())
+    }
+
+    /// Returns whether rules may depend on what migration steps write to this type.
+    pub(crate) fn depends_on_steps(&self, record: RecordId) -> bool {
+        self.rules.as_ref().is_some_and(|rules| !rules.served_during_migrations.contains(&record))
     }
 
     pub(crate) fn log_in(&self, token: &str, client: PeerId) -> Result<Access, LoginError> {

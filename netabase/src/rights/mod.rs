@@ -18,7 +18,7 @@
 //! - A write to an agreed record is applied only if all records that the rule has seen are unchanged. For an eventually
 //!   consistent one, the rule runs inside the commit.
 //! - No rule gets a record that a migration step may still fill, or a change from before that. The default of a new
-//!   `is_private` would allow too much.
+//!   `is_private` would allow too much. For the same reason, a client from before that step creates no record.
 
 mod access;
 mod first_sync;

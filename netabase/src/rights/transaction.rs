@@ -121,11 +121,14 @@ impl GuardedTransaction {
 
     /// Adds the fields that a client with this version cannot see to its write. The transaction then depends on the stored record, so
     /// it undoes no concurrent write to them.
+    ///
+    /// A new record gets their defaults. With `lacks_filled_fields`, it is refused instead.
     pub(crate) fn complete(
         &mut self,
         write_rules: &WriteRules,
         newest: &RecordVtable,
         version: u8,
+        lacks_filled_fields: bool,
         record_bytes_max: usize,
         write: &Write,
     ) -> Result<Completion> {
@@ -146,6 +149,11 @@ impl GuardedTransaction {
         let writer = Writer::OlderProgram(version);
         let complete = match stored {
             Some(stored) => evolution::complete(newest, value, &stored, writer, record_bytes_max),
+            None if lacks_filled_fields => {
+                let reason = "this program lacks fields that a migration step has filled, so the rules would judge their \
+                              defaults: update it. If no rule reads them, add `serve_during_migrations` to the rules";
+                return Ok(Completion::Refused(Refusal::undecodable(record, reason.to_owned())));
+            }
             None => Ok(value.clone()),
         };
         let complete = complete.map_err(|reason| reason.to_string());

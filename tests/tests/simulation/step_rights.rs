@@ -7,6 +7,7 @@ use netabase::testing::{Cluster, Device, Simulation};
 use netabase::{ClientRules, Migrations, RecordOf, Result, Schema, ScopeAccess, Tuning};
 use netabase_tests::boards::{self, Boards, Grant, Note};
 use netabase_tests::{LateBug, record};
+use serde_json::json;
 
 const PUBLIC: u8 = 0;
 const PRIVATE: u8 = 1;
@@ -92,7 +93,7 @@ fn no_rule_sees_a_default_that_a_step_replaces() {
         roll_out(&mut cluster, steps(LateBug::default())).await?;
         cluster.node_with::<Filled>(0).wait_for_migrations().await?;
         assert!(matches!(changes.next().await, Some(Err(Error::Lagged { .. }))));
-        user.put_record(public(3)).await?;
+        cluster.node_with::<Filled>(0).put_record(Filled { id: 3, ..Filled::default() }).await?;
         assert!(matches!(changes.next().await, Some(Ok(Change::Put { record: Old { id: 3, .. }, .. }))));
         assert_eq!(live.next().await.transpose()?, Some(vec![public(1), public(3)]));
 
@@ -100,6 +101,83 @@ fn no_rule_sees_a_default_that_a_step_replaces() {
         roll_out(&mut cluster, Migrations::new()).await?;
         assert!(matches!(user.watch(Old::all()).from_round(1).await, Err(Error::Compacted { .. })));
         cluster.node_with::<Filled>(0).watch(Filled::all()).from_round(1).await?;
+        cluster.shutdown().await
+    });
+}
+
+fn hide() -> Migrations<Filled> {
+    Migrations::<Filled>::new()
+        .for_each("hide", |tx, note: Filled| tx.put_record(Filled { is_private: note.level == PRIVATE, ..note }))
+}
+
+/// The private note of an old app once got `is_private: false`, and everybody could read it.
+#[test]
+fn an_old_client_creates_no_record_whose_field_a_step_has_filled() {
+    Simulation::seeds(1).run(async |_| {
+        let rules = || open_writes::<Filled>().allow_reads(|(), note: &Filled| !note.is_private);
+        let mut cluster = Cluster::<Old>::start(1).await?;
+        cluster.node(0).put_record(Old { id: 1, level: PUBLIC }).await?;
+        cluster.change_migrations(hide())?;
+        cluster.change_client_rules(rules());
+        // The second start has only what the first one has stored.
+        for _ in 0..2 {
+            cluster.stop(0).await?;
+            cluster.restart(0).await?;
+            cluster.node_with::<Filled>(0).wait_for_migrations().await?;
+        }
+
+        let user = cluster.user_with::<Old>("ada").await?;
+        let secret = || Old { id: 2, level: PRIVATE };
+        let refusals = [
+            user.put_record(secret()).await.err(),
+            user.insert_record(secret()).await.err(),
+            user.transaction(|tx| async move { tx.put_record(secret()) }).await.err(),
+            user.json()?.put_record("note", &json!({"id": 2, "level": PRIVATE})).await.err(),
+        ];
+        for refusal in refusals {
+            let is_explained = |reason: &str| reason.contains("serve_during_migrations");
+            assert!(matches!(&refusal, Some(Error::Codec { reason, .. }) if is_explained(reason)), "{refusal:?}");
+        }
+        assert_eq!(cluster.node_with::<Filled>(0).count(Filled::all()).await?, 1);
+        user.put_record(Old { id: 1, level: PUBLIC }).await?;
+
+        let updated = cluster.user_with::<Filled>("ada").await?;
+        updated.put_record(Filled { id: 2, level: PRIVATE, is_public: false, is_private: true }).await?;
+        assert_eq!(user.linearizable().count(Old::all()).await?, 1);
+        cluster.shutdown().await
+    });
+}
+
+/// Such a type was served until the first write of the step.
+#[test]
+fn a_type_is_withheld_if_the_step_of_another_one_may_fill_it() {
+    record!(Secret(name = "secret") {});
+
+    #[derive(NetabaseSchema)]
+    enum App {
+        Filled(Filled),
+        Secret(Secret),
+    }
+
+    Simulation::seeds(1).run(async |_| {
+        let rules = ClientRules::<App, ()>::new(|_| Some(())).allow_reads(|(), note: &Filled| !note.is_private);
+        let tuning = Tuning::default().upgrade_trial(true);
+        let mut cluster = Cluster::<App>::start(1).client_rules(rules).tuning(tuning).await?;
+        cluster.node(0).put_records([1, 2].map(|id| Filled { id, ..Filled::default() })).await?;
+        cluster.node(0).put_record(Secret { id: 2 }).await?;
+        cluster.change_migrations(Migrations::<App>::new().for_each("hide", |tx, secret: Secret| {
+            tx.put_record(Filled { id: secret.id, level: PRIVATE, is_public: false, is_private: true })
+        }))?;
+        cluster.stop(0).await?;
+        cluster.restart(0).await?;
+
+        let user = cluster.client_with_token("ada").await?;
+        let early = user.get_record::<Filled>(2).await;
+        assert!(matches!(early, Err(Error::MigrationPending { .. })), "{early:?}");
+
+        cluster.node(0).finish_upgrade().await?;
+        cluster.node(0).wait_for_migrations().await?;
+        assert_eq!(user.linearizable().count(Filled::all()).await?, 1);
         cluster.shutdown().await
     });
 }

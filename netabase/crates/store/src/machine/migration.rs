@@ -20,7 +20,7 @@ mod runner;
 pub use self::batch::{StepBatch, StepRecord};
 pub(super) use self::progress::MigrationProgress;
 use self::progress::PendingStep;
-pub use self::progress::{Migration, Settled, Stage, pending_steps};
+pub use self::progress::{Migration, Settled, Stage, filled_version, pending_steps};
 pub use self::release::StepRelease;
 pub use self::runner::{Migrator, Step, StepClosure, StepRun};
 use super::upgrade::activate;
@@ -28,6 +28,7 @@ use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
 use crate::Error;
 use crate::command::{Applied, BatchEnd, MigrationChange, MigrationCommand, Outcome, Refusal, StepWrite};
+use crate::level::Level;
 use crate::schema::{Catalog, RecordId, StepDeclaration};
 use crate::storage::{Draft, Rows, UpgradePlan, WriteSet, layout};
 
@@ -96,6 +97,10 @@ pub(super) fn execute(
         MigrationChange::Retry => {}
         MigrationChange::End => {
             progress.settled_rounds.extend(migration.paused.iter().map(|record| (*record, round)));
+            if versions.level() >= Level::SEVENTH {
+                let active = migration.paused.iter().filter_map(|record| Some((*record, versions.active(*record)?)));
+                progress.settled_versions.extend(active);
+            }
             progress.running = None;
         }
     }

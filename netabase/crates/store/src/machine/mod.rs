@@ -59,7 +59,8 @@ pub use identity::{
 };
 pub use local_upgrade::{LocalUpgrade, Progress, is_upgrade_pending};
 pub use migration::{
-    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, StepRun, pending_steps,
+    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, StepRun,
+    filled_version, pending_steps,
 };
 pub use numbers::{last_number, skip_numbers, take_number};
 pub use prepare::{

@@ -23,6 +23,9 @@ pub(in crate::machine) struct MigrationProgress {
     pub(in crate::machine) running: Option<Migration>,
     /// For each type, the round that ended the last migration that paused it.
     pub(super) settled_rounds: BTreeMap<RecordId, u64>,
+    /// The version of each type in that round, from protocol level 7 on. It follows the rest in the row, unless it is empty.
+    #[serde(skip)]
+    pub(super) settled_versions: BTreeMap<RecordId, u8>,
 }
 
 /// The steps that a switch has begun.
@@ -46,14 +49,22 @@ pub(super) struct PendingStep {
 
 impl MigrationProgress {
     pub(in crate::machine) fn encode(&self) -> Bytes {
-        codec::encode(&(MARKER, VERSION, self)).expect("plain data always encodes").into()
+        let mut row = codec::encode(&(MARKER, VERSION, self)).expect("plain data always encodes");
+        if !self.settled_versions.is_empty() {
+            codec::encode_into(&self.settled_versions, &mut row).expect("plain data always encodes");
+        }
+        row.into()
     }
 
-    pub(in crate::machine) fn decode(row: &[u8]) -> Result<MigrationProgress, Error> {
-        match codec::decode(row) {
-            Ok((MARKER, VERSION, progress)) => Ok(progress),
-            _ => Err(StoreError::Damaged("the progress of the migration steps is invalid".to_owned()).into_error()),
+    pub(in crate::machine) fn decode(mut row: &[u8]) -> Result<MigrationProgress, Error> {
+        let invalid = || StoreError::Damaged("the progress of the migration steps is invalid".to_owned()).into_error();
+        let Ok((MARKER, VERSION, mut progress)) = codec::decode_from::<(u8, u8, MigrationProgress)>(&mut row) else {
+            return Err(invalid());
+        };
+        if !row.is_empty() {
+            progress.settled_versions = codec::decode(row).map_err(|_| invalid())?;
         }
+        Ok(progress)
     }
 }
 
@@ -91,10 +102,18 @@ pub fn pending_steps<'c>(catalog: &'c Catalog, versions: &Versions) -> Vec<&'c S
     catalog.steps().iter().filter(|step| !versions.migration_progress().done.contains(&step.id())).collect()
 }
 
+/// Returns the version in which steps have last filled this type, or are filling it. A program with an earlier one may lack those fields.
+pub fn filled_version(versions: &Versions, record: RecordId) -> Option<u8> {
+    if versions.migration().is_some_and(|migration| migration.paused.contains(&record)) {
+        return versions.active(record);
+    }
+    versions.migration_progress().settled_versions.get(&record).copied()
+}
+
 /// Whether the records of a type have all values that steps give them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// The type is paused, or the switch to this program will pause it.
+    /// The type is paused, the switch to this program will pause it, or a step may still fill a default in it.
     NotYet,
     /// Changes up to this round may lack such values. 0 if no migration has paused the type.
     InRound(u64),
@@ -112,7 +131,9 @@ impl Settled {
         let pending = Vec::from_iter(catalog.steps().iter().filter(|step| !progress.done.contains(&step.id())));
         if !pending.is_empty() {
             let is_rising = rows.versions_of(record)?.is_none_or(|(_, active)| active < newest.version);
-            if is_rising || pending.iter().any(|step| step.source() == Some(record)) {
+            // An earlier release may have added a field, and a closure does not show to which types it writes.
+            let may_have_defaults = newest.version > 1;
+            if is_rising || may_have_defaults || pending.iter().any(|step| step.source() == Some(record)) {
                 return Ok(Settled::NotYet);
             }
         }
@@ -200,8 +221,14 @@ mod tests {
             done: [RecordId(5)].into(),
             running: Some(migration),
             settled_rounds: [(record, 6)].into(),
+            settled_versions: BTreeMap::new(),
         };
 
+        assert_eq!(MigrationProgress::decode(&row).unwrap(), progress);
+        assert_eq!(progress.encode(), row[..]);
+
+        let row = [&row[..], &[1, 7, 2]].concat();
+        let progress = MigrationProgress { settled_versions: [(record, 2)].into(), ..progress };
         assert_eq!(MigrationProgress::decode(&row).unwrap(), progress);
         assert_eq!(progress.encode(), row[..]);
     }
