@@ -127,7 +127,7 @@ pub fn rules() -> ClientRules<Boards, String> {
         .allow_scopes(access)
         .allow_writes(|_: &String, _, after: Option<&Note>| after.is_none_or(|note| !note.text.contains(FORBIDDEN)))
         .allow_writes(move |_: &String, _, after: Option<&Card>| after.is_none_or(is_allowed))
-        .allow_reads(|_: &String, _: &Banner| true)
+        .allow_reads_by_key::<Banner>(|_, _| true)
         .allow_writes(|_: &String, _: Option<&Banner>, _| true)
 }
 

@@ -1,7 +1,7 @@
 //! The rules that say what clients may read and write.
 
 use std::any::Any;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -132,6 +132,7 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
             log_in,
             name: Box::new(|user| bytes_of_plain_key(&**user)),
             reads: HashMap::default(),
+            eventual_read_by_content: BTreeMap::new(),
             writes: HashMap::default(),
             scopes: None,
             scope_limits: ScopeLimits::default(),
@@ -154,14 +155,52 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     }
 
     /// Allows users to read the records of this type for which `rule` returns `true`. Replaces an earlier rule for them.
+    ///
+    /// A node does not start with this rule for a type with `consistency = "eventual"`. Such a type needs
+    /// [`allow_reads_by_key`](Self::allow_reads_by_key) or [`allow_scopes`](Self::allow_scopes).
     #[must_use]
     pub fn allow_reads<R: RecordOf<S>>(mut self, rule: impl Fn(&U, &R) -> bool + Send + Sync + 'static) -> Self {
         let rule = move |user: &User, value: &[u8]| match (user_of(user), R::__decode(value)) {
             (Some(user), Ok(record)) => rule(user, &record),
             _ => false,
         };
-        self.rules.reads.insert(RecordId::of_member::<S, R>(), Box::new(rule));
+        let record = RecordId::of_member::<S, R>();
+        self.rules.reads.insert(record, Box::new(rule));
+        if R::__VTABLE.eventual {
+            self.rules.eventual_read_by_content.insert(record, R::__VTABLE.name);
+        }
         self
+    }
+
+    /// Like [`allow_reads`](Self::allow_reads), with a rule that gets only the key.
+    ///
+    /// Two users can create one eventually consistent record at nodes that have not met, and their writes then merge. So only the key
+    /// can say who reads it. Put the owner into the key, or let the [login](Self::new_with) read what the user may see.
+    ///
+    /// ```
+    /// use netabase::{ClientRules, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    ///
+    /// #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
+    /// #[netabase(consistency = "eventual")]
+    /// struct Page {
+    ///     #[netabase(key)]
+    ///     owner: u64,
+    ///     #[netabase(key)]
+    ///     name: String,
+    /// }
+    ///
+    /// # fn log_in(token: &str) -> Option<u64> { token.parse().ok() }
+    /// let rules = ClientRules::<Page, u64>::new(log_in).allow_reads_by_key::<Page>(|user, (owner, _name)| owner == user);
+    /// ```
+    #[must_use]
+    pub fn allow_reads_by_key<R: RecordOf<S>>(
+        self,
+        rule: impl Fn(&U, &R::Key) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let mut rules = self.allow_reads(move |user: &U, record: &R| rule(user, &record.key()));
+        rules.rules.eventual_read_by_content.remove(&RecordId::of_member::<S, R>());
+        rules
     }
 
     /// Allows users to make the writes to records of this type for which `rule` returns `true`. It gets the record before
@@ -229,7 +268,7 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// [Scopes](crate::docs::scopes).
     ///
     /// It alone decides who reads the record types with a scope, so a node does not start with
-    /// [`allow_reads`](Self::allow_reads) for one of them. A write also needs [`allow_writes`](Self::allow_writes).
+    /// another rule for reads of one of them. A write also needs [`allow_writes`](Self::allow_writes).
     ///
     /// A member calls it for each request, and every second for each scope of a connected device or a watch. If it fails or
     /// panics, the access is refused, but devices keep the scope.

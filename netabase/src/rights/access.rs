@@ -1,7 +1,7 @@
 //! The rules of an application, and what they allow one user.
 
 use std::any::Any;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -33,6 +33,8 @@ pub(crate) struct Rules {
     /// Returns the same bytes for all tokens of a user. `None` if there is no such name.
     pub(crate) name: Name,
     pub(crate) reads: HashMap<RecordId, ReadRule>,
+    /// The names of the eventually consistent types whose rule in `reads` gets more than the key. The start refuses them.
+    pub(crate) eventual_read_by_content: BTreeMap<RecordId, &'static str>,
     pub(crate) writes: HashMap<RecordId, WriteRule>,
     pub(crate) scopes: Option<ScopeRule>,
     pub(crate) scope_limits: ScopeLimits,
@@ -44,7 +46,19 @@ impl Rules {
     /// Fails if the rules contradict each other or the schema.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let checked = self.scopes.as_ref().map_or(Ok(()), |rule| rule.check(|record| self.reads.contains_key(&record)));
-        checked.map_err(|reason| Error::Configuration { option: "client_rules", reason })
+        checked
+            .and_then(|()| self.check_eventual_reads())
+            .map_err(|reason| Error::Configuration { option: "client_rules", reason })
+    }
+
+    /// A node that lacks Ada's page lets Bob create one with its key. The merged page has Bob as its owner, and Ada's text.
+    fn check_eventual_reads(&self) -> Result<(), String> {
+        let Some(name) = self.eventual_read_by_content.values().next() else { return Ok(()) };
+        Err(format!(
+            "`{name}` is eventually consistent, so the records that two users create under one key merge, and `allow_reads` \
+             would show one of them the content of the other: put the owner into the key, and use `allow_reads_by_key` or \
+             `allow_scopes`"
+        ))
     }
 
     /// Returns the rights of the user with this token.

@@ -1,6 +1,6 @@
 //! Keeps users from the eventually consistent records of a node that has not fetched them yet.
 //!
-//! There, a write rule would take the key of another user's record for a free one.
+//! There, a write rule would take the key of an existing record for a free one.
 
 use std::time::Duration;
 

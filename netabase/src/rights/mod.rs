@@ -13,6 +13,7 @@
 //! - What no rule allows is denied, also if the rule panics.
 //! - In a cluster that has had rules, a node without them serves only admins, unless its program says otherwise.
 //! - The user is at least as new as the rows that the rules filter (`login.rs`).
+//! - Only the key of an eventually consistent record decides who reads it, since concurrent creations merge.
 //! - No answer contains the key of a record that the user may not read. So the position after a page is that of a readable
 //!   record, and each page, count and watch reads on until it has found enough of them.
 //! - A write to an agreed record is applied only if all records that the rule has seen are unchanged. For an eventually

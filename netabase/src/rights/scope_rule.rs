@@ -28,7 +28,7 @@ impl ScopeRule {
         scope.check_same(&self.scope).map_err(|reason| format!("{reason}: change the type in `allow_scopes`"))?;
         match self.records.iter().find(|(record, _)| has_read_rule(**record)) {
             Some((_, vtable)) => Err(format!(
-                "a device gets every `{}` of its scopes, so `allow_reads` cannot hide one: remove that rule",
+                "a device gets every `{}` of its scopes, so a rule for reads cannot hide one: remove that rule",
                 vtable.name
             )),
             None => Ok(()),

@@ -30,6 +30,7 @@ mod resting;
 mod retired_fields;
 mod rewrites;
 mod scopes;
+mod shared_keys;
 mod step_releases;
 mod step_rights;
 mod swarm;

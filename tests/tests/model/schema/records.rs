@@ -133,9 +133,7 @@ macro_rules! records {
                 .allow_reads(|_, _: &Project| true)
                 .allow_reads(|user, issue: &Issue| owns(user, issue.owner) $(&& issue.$barred != Some(*user))?)
                 .allow_reads(|user, claim: &Claim| owns(user, claim.owner))
-                .allow_reads(|user, task: &Task| {
-                    (owns(user, task.owner) || task.priority == 0) $(&& task.$barred != Some(*user))?
-                })
+                .allow_reads_by_key::<Task>(|user, id| id % 3 != *user)
                 .allow_scopes(|user, team: &u64, records: &AgreedRecords<App>| {
                     Ok(match records.get_record::<Member>((*user, *team))? {
                         Some(member) if member.may_write => ScopeAccess::Write,
@@ -146,7 +144,8 @@ macro_rules! records {
                 .allow_writes::<Project>(|user, old, new| old.into_iter().chain(new).all(|it| owns(user, it.owner)))
                 .allow_writes::<Claim>(|user, old, new| old.into_iter().chain(new).all(|it| owns(user, it.owner)))
                 .allow_writes::<Task>(|user, old, new| {
-                    old.into_iter().chain(new).all(|it| owns(user, it.owner) $(&& it.$barred != Some(*user))?)
+                    let mut both = old.into_iter().chain(new);
+                    both.all(|it| it.id % 3 != *user && owns(user, it.owner) $(&& it.$barred != Some(*user))?)
                 })
                 .allow_writes::<Note>(|user, old, new| {
                     old.into_iter().chain(new).all(|it| owns(user, it.owner) $(&& it.$barred != Some(*user))?)

@@ -156,7 +156,7 @@ fn the_undo_of_an_old_app_keeps_the_new_field() {
 fn a_token_gives_no_right() {
     simulate(async |_| {
         let rules = ClientRules::new(|token: &str| Some(token.to_owned()))
-            .allow_reads(|user: &String, note: &Note| note.owner == *user)
+            .allow_reads_by_key::<Note>(|user: &String, _| user == "ada")
             .allow_writes(|user: &String, before: Option<&Note>, after: Option<&Note>| {
                 before.into_iter().chain(after).all(|note| note.owner == *user)
             });
@@ -211,7 +211,7 @@ fn a_late_save_without_a_stamp_stays_out_of_the_record_of_another_owner() {
     simulate(async |_| {
         for text in ["diary", ""] {
             let rules = ClientRules::new(|token: &str| Some(token.to_owned()))
-                .allow_reads(|user: &String, note: &Note| note.owner == *user)
+                .allow_reads_by_key::<Note>(|_: &String, _| true)
                 .allow_writes(|_: &String, _: Option<&Note>, _: Option<&Note>| true);
             let cluster = Cluster::<Note>::start(1).client_rules(rules).await?;
             let node = &cluster.node(0);

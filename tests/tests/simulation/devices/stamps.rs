@@ -9,7 +9,7 @@ use netabase_tests::boards::{Boards, Card};
 use netabase_tests::{HandleKind, test_in_simulation};
 use tokio::time::sleep;
 
-use super::removals::{Memo, append, public_memos, replace, while_apart};
+use super::removals::{Memo, append, memo_rules, replace, while_apart};
 use super::{TEAM, card, simulate, start, stored, synced};
 
 test_in_simulation!(node and client:
@@ -18,7 +18,7 @@ test_in_simulation!(node and client:
 );
 
 async fn a_late_save_stays_out_of_a_record_with_other_readers(kind: HandleKind) -> Result<()> {
-    let cluster = Cluster::<Memo>::start(1).client_rules(public_memos()).await?;
+    let cluster = Cluster::<Memo>::start(1).client_rules(memo_rules()).await?;
     let node = cluster.node(0);
     let db = kind.of(&cluster).await?;
     for (id, text, is_read) in [(1, "first", true), (3, "", true), (5, "first", false)] {

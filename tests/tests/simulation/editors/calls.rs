@@ -182,7 +182,6 @@ fn an_editor_hands_back_what_it_cannot_save_and_continues_after_an_undo() {
 struct Letter {
     #[netabase(key)]
     id: u64,
-    owner: String,
     #[netabase(merge)]
     body: netabase::Text,
 }
@@ -191,10 +190,10 @@ struct Letter {
 fn the_rules_judge_the_reads_and_the_saves_of_an_editor() {
     simulate(async |_| {
         let rules = ClientRules::<Letter, String>::new(|token| Some(token.to_owned()))
-            .allow_reads(|user: &String, letter: &Letter| letter.owner == *user)
+            .allow_reads_by_key::<Letter>(|user, _| user == "ada")
             .allow_writes(|_: &String, _, after: Option<&Letter>| after.is_some_and(|letter| letter.body.len() < 10));
         let cluster = Cluster::<Letter>::start(1).client_rules(rules).await?;
-        cluster.node(0).put_record(Letter { id: 1, owner: "ada".into(), body: "Agenda.".into() }).await?;
+        cluster.node(0).put_record(Letter { id: 1, body: "Agenda.".into() }).await?;
         let stranger = cluster.client_with_token("eve").await?.json()?;
         let owner = cluster.client_with_token("ada").await?;
 
@@ -213,7 +212,7 @@ fn the_rules_judge_the_reads_and_the_saves_of_an_editor() {
         editor.saved().await?;
         assert_eq!(owner.get_record::<Letter>(1).await?.expect("the letter exists").body, "Agenda.!");
 
-        cluster.node(0).update_record::<Letter>(1, |letter| letter.owner = "eve".into()).await?;
+        owner.set_token("eve")?;
         assert!(matches!(editor.changed().await?, TextEvent::Removed));
         Ok(())
     });

@@ -275,7 +275,7 @@ impl LocalCopy {
         self
     }
 
-    /// Sets the record types whose readers depend on the values of a record.
+    /// Sets the record types that have a rule for reads.
     pub(super) fn with_read_rules(self, records: BTreeSet<RecordId>) -> Self {
         LocalCopy { program: self.program.with_read_rules(records), ..self }
     }

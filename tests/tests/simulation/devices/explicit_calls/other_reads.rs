@@ -15,9 +15,9 @@ const LACKS: &str = "lacks changes";
 const REUSED: &str = "used again";
 const EXCHANGE_TIME: Duration = Duration::from_secs(20);
 
-async fn private_notes() -> Result<Cluster<Note>> {
+async fn under_read_rule() -> Result<Cluster<Note>> {
     let rules = ClientRules::new(|token: &str| Some(token.to_owned()))
-        .allow_reads(|user: &String, note: &Note| note.owner.eq_ignore_ascii_case(user))
+        .allow_reads_by_key::<Note>(|_: &String, _| true)
         .allow_writes(|_: &String, _: Option<&Note>, _: Option<&Note>| true);
     Cluster::start(1).client_rules(rules).await
 }
@@ -100,7 +100,7 @@ fn after_a_failover_a_save_fails_until_the_earlier_ones_arrive() {
 #[test]
 fn a_read_that_a_restore_has_lost_stays_out_of_the_next_record() {
     simulate(async |_| {
-        let mut cluster = private_notes().await?;
+        let mut cluster = under_read_rule().await?;
         cluster.stop(0).await?;
         let backup = cluster.copy_directory(0);
         cluster.restart(0).await?;
@@ -129,8 +129,8 @@ fn a_read_that_a_restore_has_lost_stays_out_of_the_next_record() {
 #[test]
 fn a_put_copies_the_record_of_another_database() {
     simulate(async |_| {
-        let source = private_notes().await?;
-        let target = private_notes().await?;
+        let source = under_read_rule().await?;
+        let target = under_read_rule().await?;
         let ada = &target.client_with_token("ada").await?;
         source.node(0).put_record(note("ada", "diary")).await?;
 
@@ -147,7 +147,7 @@ fn a_put_copies_the_record_of_another_database() {
 fn late_puts_stay_out_of_the_record_of_another_owner() {
     simulate(async |_| {
         for text in ["diary", ""] {
-            let cluster = private_notes().await?;
+            let cluster = under_read_rule().await?;
             let node = &cluster.node(0);
             let kept = note("ada", text);
             node.put_record(kept.clone()).await?;
@@ -170,7 +170,7 @@ fn late_puts_stay_out_of_the_record_of_another_owner() {
 #[test]
 fn put_changed_record_keeps_a_concurrent_change_under_a_reused_key() {
     simulate(async |_| {
-        let cluster = private_notes().await?;
+        let cluster = under_read_rule().await?;
         let node = &cluster.node(0);
         let old_app = cluster.user_with::<OldNote>("ada").await?.json()?;
         node.put_record(note("ada", "tea")).await?;

@@ -134,7 +134,7 @@ async fn a_change_reaches_a_client_with_a_copy_through_its_watch() -> netabase::
 }
 
 async fn a_cluster_with_rules_refuses_copies() -> netabase::Result<()> {
-    let rules = ClientRules::new(|_: &str| Some(())).allow_reads(|(), _: &Card| true);
+    let rules = ClientRules::new(|_: &str| Some(())).allow_reads_by_key::<Card>(|(), _| true);
     let cluster = Cluster::<Board>::start(1).client_rules(rules).await?;
     let refused = cluster.client_with_copy(directory().path()).await;
     assert!(matches!(refused, Err(Error::NotAuthorized { .. })), "{refused:?}");

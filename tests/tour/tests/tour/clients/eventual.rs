@@ -238,7 +238,7 @@ async fn each_addition_counts_once_when_members_crash() -> netabase::Result<()> 
 /// Regression test: a restarted member that did not know the client yet refused a repeated write, which was then sent as a new one.
 async fn an_addition_counts_once_if_its_member_restarts_before_the_answer() -> netabase::Result<()> {
     let rules = ClientRules::<Site, u64>::new(|_: &str| Some(1))
-        .allow_reads(|_: &u64, _: &Page| true)
+        .allow_reads_by_key::<Page>(|_: &u64, _| true)
         .allow_writes(|_: &u64, _: Option<&Page>, _: Option<&Page>| true);
     let mut cluster = Cluster::<Site>::start(3).client_rules(rules).await?;
     let db = cluster.user_with::<Site>("ada").await?;

@@ -28,8 +28,10 @@ struct Task {
 #[netabase(consistency = "eventual")]
 struct Draft {
     #[netabase(key)]
-    id: u64,
     owner: String,
+    #[netabase(key)]
+    id: u64,
+    is_published: bool,
 }
 
 /// No rule allows anything for this type.
@@ -53,7 +55,7 @@ fn task(id: u64, owner: &str) -> Task {
 }
 
 fn draft(id: u64, owner: &str) -> Draft {
-    Draft { id, owner: owner.into() }
+    Draft { owner: owner.into(), id, is_published: false }
 }
 
 /// The token is the name of the user.
@@ -65,13 +67,13 @@ fn log_in(token: &str) -> Option<User> {
 fn own_records() -> ClientRules<Office, User> {
     ClientRules::new(log_in)
         .allow_reads(|user: &User, task: &Task| task.owner == user.0)
-        .allow_reads(|user: &User, draft: &Draft| draft.owner == user.0)
+        .allow_reads_by_key::<Draft>(|user, (owner, _)| *owner == user.0)
         .allow_writes(|user: &User, before: Option<&Task>, after: Option<&Task>| {
             before.is_none_or(|task| !task.is_locked)
                 && before.into_iter().chain(after).all(|task| task.owner == user.0)
         })
         .allow_writes(|user: &User, before: Option<&Draft>, after: Option<&Draft>| {
-            before.into_iter().chain(after).all(|draft| draft.owner == user.0)
+            before.into_iter().chain(after).all(|draft| draft.owner == user.0 && !draft.is_published)
         })
 }
 
@@ -104,7 +106,8 @@ async fn reads_return_only_what_the_rules_allow() -> netabase::Result<()> {
     let in_transaction =
         ada.transaction(async |tx| Ok((tx.get_record::<Task>(8).await?, tx.query(Task::all().limit(3)).await?)));
     assert_eq!(in_transaction.await?.1, (None, expected[..3].to_vec()));
-    assert_eq!((ada.get_record::<Draft>(1).await?, ada.get_record::<Draft>(2).await?), (Some(draft(1, "ada")), None));
+    assert_eq!(ada.get_record::<Draft>(draft(1, "ada").key()).await?, Some(draft(1, "ada")));
+    assert_eq!(ada.get_record::<Draft>(draft(2, "bob").key()).await?, None);
     assert_eq!((ada.get_record::<Secret>(1).await?, ada.count(Secret::all()).await?), (None, 0));
 
     let mut changes = ada.watch(Task::all()).await?;
@@ -138,10 +141,10 @@ async fn writes_happen_only_if_the_rules_allow_them() -> netabase::Result<()> {
         tx.put_record(task(1, "ada"))
     });
     assert!(is_denied(both.await));
-    assert!(is_denied(ada.put_record(draft(1, "ada")).await));
+    assert!(is_denied(ada.put_record(draft(1, "bob")).await));
     ada.put_record(draft(2, "ada")).await?;
-    assert!(is_denied(ada.update_record::<Draft>(2, |draft| draft.owner = "bob".into()).await));
-    ada.remove_record::<Draft>(2).await?;
+    assert!(is_denied(ada.update_record::<Draft>(draft(2, "ada").key(), |draft| draft.is_published = true).await));
+    ada.remove_record::<Draft>(draft(2, "ada").key()).await?;
     ada.put_records((10..200).map(|id| task(id, "ada"))).await?;
 
     let ids = |tasks: Vec<Task>| tasks.into_iter().map(|task| task.id).collect::<Vec<_>>();

@@ -36,7 +36,7 @@ impl Program {
         Program { read_rules, ..self }
     }
 
-    /// Returns whether two records with the same key can have different readers.
+    /// Returns whether a rule limits the readers of this type. A reused key is then kept further apart from its removed record.
     pub(super) fn has_read_rule(&self, record: RecordId) -> bool {
         self.read_rules.contains(&record)
     }

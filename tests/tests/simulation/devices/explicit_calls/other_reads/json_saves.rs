@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
-    EXCHANGE_TIME, KEY, LACKS, Note, REUSED, assert_refused, note, private_notes, read, simulate, through_json, typed,
+    EXCHANGE_TIME, KEY, LACKS, Note, REUSED, assert_refused, note, read, simulate, through_json, typed, under_read_rule,
 };
 
 fn page(id: u64, body: &str) -> Value {
@@ -143,7 +143,7 @@ fn a_client_stores_its_record_again_if_no_node_has_it() {
 #[test]
 fn a_json_put_stays_out_of_the_next_record_under_its_key() {
     simulate(async |_| {
-        let cluster = private_notes().await?;
+        let cluster = under_read_rule().await?;
         let node = &cluster.node(0);
         node.put_record(note("ada", "diary")).await?;
         let before = node.json()?.get_record("note", &json!(KEY)).await?.expect("the note exists");
@@ -161,7 +161,7 @@ fn a_json_put_stays_out_of_the_next_record_under_its_key() {
 #[test]
 fn a_json_save_reaches_its_own_record_under_a_reused_key() {
     simulate(async |_| {
-        let cluster = private_notes().await?;
+        let cluster = under_read_rule().await?;
         let node = &cluster.node(0);
         let ada = cluster.client_with_token("ada").await?.json()?;
         node.put_record(note("ada", "old")).await?;
@@ -169,7 +169,6 @@ fn a_json_save_reaches_its_own_record_under_a_reused_key() {
         node.put_record(note("ada", "tea")).await?;
         let before = ada.get_record("note", &json!(KEY)).await?.expect("the note exists");
 
-        // The rules let Ada write a record that she may no longer read.
         node.put_record(Note { owner: "bob".into(), ..read(node).await? }).await?;
         let after = with(&page(1, "tea, rum"), "owner", "Ada");
         ada.put_changed_record("note", &before, &after).await?;
