@@ -71,8 +71,12 @@ impl Server {
     /// Starts a device, and returns it when it has all notes of its user, with the time and the bytes until then.
     async fn sync(&self, directory: &Path, user: u64) -> Result<(Netabase<Note>, Duration, u64)> {
         let (began, bytes) = (Instant::now(), self.link.bytes());
-        let device =
-            Netabase::<Note>::connect(self.invite.clone()).token(user.to_string()).data_dir(directory).scoped().await?;
+        let device = Netabase::<Note>::connect(self.invite.clone())
+            .token(user.to_string())
+            .user(user.to_string())
+            .data_dir(directory)
+            .scoped()
+            .await?;
         let mut events = device.events();
         device.subscribe(user).await?;
         while device.scopes::<u64>().await?[0].state != ScopeState::Synced {

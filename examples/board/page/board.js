@@ -170,7 +170,7 @@ async function openBoards() {
     showSync();
     followLogin();
 
-    db = await connect(login.invite, { token: login.token, name: `board-${login.user}`, scoped: true });
+    db = await connect(login.invite, { token: login.token, name: `board-${login.user}`, user: login.user, scoped: true });
     await db.subscribe(privateBoard());
     view = new Cards(db);
     addEventListener("hashchange", showAll);

@@ -426,7 +426,7 @@ export interface Database {
     ): AsyncGenerator<Change<N> | Missed, void, void>;
     /**
      * Replaces the token, for example before it expires. The member uses the new one within a second. This also applies to the other
-     * tabs with the same `user`, copy or previous token. To change the user of one tab, call `close` and `connect` instead.
+     * tabs with the same `user` or previous token. To change the user of one tab, call `close` and `connect` instead.
      *
      * Detecting a refused token takes up to 10 s. Calls that need a node wait meanwhile, and are repeated once with the next token.
      * `putAll` and `removeAll` fail with `LoginRefused` instead.
@@ -480,7 +480,7 @@ export interface Options {
     token?: string;
     /**
      * The name of the database on this origin, `netabase` by default. Tabs with this name share one connection if they have the same
-     * `user`, copy or token. They also share their newest valid token. Any other tab needs its own invite.
+     * `user` or token. They also share their newest valid token. Any other tab needs its own invite.
      * Choose different names for different clusters, and for the copies of different users.
      * `connect` fails with `OtherTab` if the tab with the database lacks the copy that you ask for.
      */
@@ -517,7 +517,8 @@ export interface Options {
      * Names the user of the token. The tabs of this user share their newest token that the members accept. While one is open, a
      * `connect` with this `name` fails with `OtherTab` for another user, and for none. A copy remains bound to its user.
      *
-     * A tab without a token acts as its `user`. Without either, it gets `LoginRefused` if another tab of its scoped copy has a token.
+     * A copy needs this option to have a token: otherwise `connect` and `setToken` fail with `InvalidCall`. A tab without a token acts as
+     * its `user`.
      */
     user?: string;
     /**

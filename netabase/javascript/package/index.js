@@ -13,6 +13,7 @@ import { database, text } from "./parts/database.js";
 import { failure } from "./parts/errors.js";
 import { newInvite } from "./parts/invites.js";
 import { keySettings } from "./parts/keys.js";
+import { checkUserOfCopy } from "./parts/login.js";
 import { eraseMemoryCopy, openMemoryCopy } from "./parts/memory_copy.js";
 import { openCalls, openStoredCopy } from "./parts/opening.js";
 import { placeInList, positionBetween } from "./parts/position.js";
@@ -47,6 +48,7 @@ export async function connect(invite, options = {}) {
     const keys = await keySettings(options, Boolean(offline));
     const copy = offline ? name : undefined;
     const shared = { name: `netabase/${name}`, token: token ?? undefined, copy, scoped: Boolean(scoped), user, acceptRestoredCluster };
+    checkUserOfCopy(shared, token);
     const offered = typeof invite === "function" ? undefined : await newInvite(invite);
     const opening = { settings: { ...shared, ...keys, offered }, source: invite, worker };
 

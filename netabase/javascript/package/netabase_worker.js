@@ -209,7 +209,7 @@ class Session {
     /** Makes a call only with the rights of the user of this tab. */
     async #makeAsUser(method, values, isRepeated) {
         if (method === "open") return this.#compare(...values);
-        this.#checkRights(method);
+        this.#checkRights();
 
         const token = this.#login.token;
         const make = async () => this.#make(method, values, isRepeated);
@@ -218,21 +218,20 @@ class Session {
             this.#login.onRefused();
             // A watch starts again by itself, and a bulk write may have changed some records.
             if (this.#login.token === token || ![...READS, ...SINGLE_WRITES].includes(method)) throw error;
-            this.#checkRights(method);
+            this.#checkRights();
             return make();
         });
 
         // Another tab may have logged in while a read or a watch was waiting.
-        if (READS.includes(method) || method.startsWith("next")) this.#checkRights(method);
+        if (READS.includes(method) || method.startsWith("next")) this.#checkRights();
         return value;
     }
 
-    #checkRights(method) {
+    #checkRights() {
         if (this.#login.excludes(this)) {
             // No page gets this error: its tab moves to another connection.
             throw (this.#mismatch = failure("OtherToken", "another tab has this database open with another token: reload this tab"));
         }
-        if (!["open", "setToken", "endWatch"].includes(method)) this.#login.require(this);
     }
 
     #make(method, values, isRepeated) {
@@ -294,7 +293,7 @@ class Session {
 
             const current = this.#login.token;
             this.#login.add(this, theirs.token);
-            this.#checkRights("open");
+            this.#checkRights();
             return theirs.token !== current;
         }
         throw (this.#mismatch = failure("OtherTab", `another tab has this database open ${reason}`));

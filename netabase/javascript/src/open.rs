@@ -54,14 +54,6 @@ impl Connection {
         Self::open_with::<S>(invite, Settings { token, copy, ..Settings::default() }).await
     }
 
-    /// Connects to a cluster with this schema, and keeps the subscribed scopes in the copy with this name.
-    ///
-    /// # Errors
-    /// Those of `Netabase::connect`.
-    pub async fn open_scoped<S: Schema>(invite: &str, token: Option<String>, copy: String) -> Result<Self, JsError> {
-        Self::open_with::<S>(invite, Settings { token, copy: Some(copy), is_scoped: true, ..Settings::default() }).await
-    }
-
     #[doc(hidden)]
     pub async fn open_with<S: Schema>(invite: &str, settings: Settings) -> Result<Self, JsError> {
         let place = settings.copy.clone().map(CopyPlace::File);

@@ -44,6 +44,10 @@ const META_ADMITTED: &str = "admitted";
 /// The name of the meta row with a hash of the user to whom the copy belongs.
 const META_USER: &str = "user";
 
+/// Only the nodes can tell the user of a token, and a copy opens without them.
+pub(crate) const TOKEN_NEEDS_USER: &str = "a copy with a token must name its user, or the next one would read its records: \
+                                           connect with `user`, such as the id of the account";
+
 /// The storage of a copy.
 #[derive(Debug)]
 pub(crate) struct CopyFiles {
@@ -57,6 +61,8 @@ pub(crate) struct CopyFiles {
     pub(super) is_scoped: bool,
     /// The hash of the user, if the file has another one.
     new_user: Option<Bytes>,
+    /// Whether the app has connected without `user`. The devices of a test cluster have no such option.
+    pub(super) lacks_user: bool,
     #[cfg(feature = "native")]
     disk: Arc<dyn Disk>,
 }
@@ -89,7 +95,16 @@ impl CopyFiles {
         let engine = disk.open_eventual_store()?;
         let known = KnownCluster::load(&engine)?;
         let is_admitted = known.is_some() && is_admitted_key(&engine, &identity)?;
-        Ok(CopyFiles { identity, engine, known, is_admitted, is_scoped: false, new_user: None, disk })
+        Ok(CopyFiles {
+            identity,
+            engine,
+            known,
+            is_admitted,
+            is_scoped: false,
+            new_user: None,
+            lacks_user: false,
+            disk,
+        })
     }
 
     /// Opens the file with this name, or creates it.
@@ -108,7 +123,15 @@ impl CopyFiles {
     #[cfg(target_family = "wasm")]
     pub(crate) fn in_engine(engine: Arc<dyn Engine>) -> Result<Self> {
         let (identity, known) = (load_or_create_identity(&engine)?, KnownCluster::load(&engine)?);
-        Ok(CopyFiles { identity, engine, is_admitted: known.is_some(), known, is_scoped: false, new_user: None })
+        Ok(CopyFiles {
+            identity,
+            engine,
+            is_admitted: known.is_some(),
+            known,
+            is_scoped: false,
+            new_user: None,
+            lacks_user: false,
+        })
     }
 
     /// Returns an invite that names the known members, and admits nobody.
@@ -146,7 +169,8 @@ impl CopyFiles {
     }
 
     /// Chooses the user to whom a successful start binds the copy. Fails if an earlier start has named another one, and has succeeded.
-    pub(crate) fn of_user(self, user: Option<&str>) -> Result<Self> {
+    pub(crate) fn of_user(mut self, user: Option<&str>) -> Result<Self> {
+        self.lacks_user = user.is_none();
         let store = Store::open(Arc::clone(&self.engine))?;
         let user =
             user.map(|user| Bytes::copy_from_slice(blake3::hash(user.as_bytes()).as_bytes())).unwrap_or_default();

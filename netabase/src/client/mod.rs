@@ -56,7 +56,7 @@ mod write_slots;
 
 use libp2p::{Multiaddr, PeerId};
 
-pub(crate) use self::copy::CopyFiles;
+pub(crate) use self::copy::{CopyFiles, TOKEN_NEEDS_USER};
 pub(crate) use self::erase::erase_copy;
 #[cfg(feature = "tools")]
 pub(crate) use self::manage::ask_health;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use super::command_sender::CommandSender;
-use super::copy::{CopyFiles, KnownCluster};
+use super::copy::{CopyFiles, KnownCluster, TOKEN_NEEDS_USER};
 use super::link::{Link, Renewal};
 use super::member_selector::MemberSelector;
 use super::read::MemberReader;
@@ -50,6 +50,7 @@ pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
     /// `None` on a network in memory.
     sockets: Option<Sockets>,
+    has_copy_without_user: bool,
     renewals: mpsc::Sender<Renewal>,
     stop: Mutex<Option<oneshot::Sender<()>>>,
     thread: Mutex<Option<tasks::Thread>>,
@@ -65,6 +66,7 @@ impl Client {
         let (opening, opened) = oneshot::channel();
         let _opening = files.as_ref().and_then(CopyFiles::known_cluster).is_some().then_some(opening);
         let has_copy = files.is_some();
+        let has_copy_without_user = files.as_ref().is_some_and(|files| files.lacks_user);
         let sockets = parts.network_source.sockets();
         let (renewals, asked_renewals) = mpsc::channel(1);
         let thread = tasks::spawn_thread("netabase-client", move || {
@@ -73,12 +75,20 @@ impl Client {
         let shared = started.await.map_err(|_| Error::ShutDown)??;
         // From here on, dropping `client` stops the thread.
         let (stop, thread) = (Mutex::new(Some(stop)), Mutex::new(Some(thread)));
-        let client = Client { shared, sockets, renewals, stop, thread };
+        let client = Client { shared, sockets, has_copy_without_user, renewals, stop, thread };
         match files {
             None => client.wait_until_accepted(deadline).await?,
             Some(files) => client.open_copy(files, deadline).await?,
         }
         Ok(Arc::new(client))
+    }
+
+    pub(crate) fn set_token(&self, token: String) -> Result<()> {
+        if self.has_copy_without_user && !token.is_empty() {
+            return Err(Error::InvalidCall { call: "set_token", reason: TOKEN_NEEDS_USER.to_owned() });
+        }
+        self.shared.set_token(token);
+        Ok(())
     }
 
     async fn open_copy(&self, mut files: CopyFiles, deadline: Instant) -> Result<()> {

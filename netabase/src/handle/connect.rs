@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::Netabase;
-use crate::client::{Client, ClientParts, ClientTarget, CopyFiles};
+use crate::client::{Client, ClientParts, ClientTarget, CopyFiles, TOKEN_NEEDS_USER};
 use crate::cluster::{Invite, NetworkSource, REQUEST_TIMEOUT, Role, request_admission};
 use crate::error::{Error, Result};
 use crate::memory::{Budget, Memory};
@@ -59,7 +59,7 @@ use crate::sealing::EncryptionKey;
 /// - [`Error::NotAuthorized`] if the rules of the cluster refuse the token.
 /// - [`Error::Network`] if the network cannot be used, or no member accepts a shared invite.
 /// - [`Error::Configuration`] if more than one key is given, if the memory budget is too small, or if an option would have no
-///   effect, such as `user` without `data_dir`.
+///   effect, such as `user` without `data_dir`. Also if a copy has a `token`, but no `user`.
 /// - [`Error::DataDirectory`] if the key file or the data directory cannot be used.
 #[derive(Clone, Debug)]
 #[must_use = "await this to connect"]
@@ -262,8 +262,8 @@ impl<S: Schema> Connect<S> {
     }
 
     /// Binds the directory of a copy to this user, such as the id of their account. A later start with another user, or with
-    /// none, fails with [`Error::DataDirectory`]. Without this call, the next user could read the copy, and the members would judge
-    /// its unsent writes by that user's token.
+    /// none, fails with [`Error::DataDirectory`]. A copy with a [`token`](Self::token) needs this call. Otherwise the next user
+    /// could read the copy, and the members would judge its unsent writes by that user's token.
     pub fn user(mut self, user: impl Into<String>) -> Self {
         self.user = Some(user.into());
         self
@@ -312,6 +312,7 @@ impl<S: Schema> Connect<S> {
     }
 
     /// Sets the token with which the user of this client logs in, if the cluster has [`ClientRules`](crate::ClientRules).
+    /// With a copy, also name that [`user`](Self::user).
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = token.into();
         self
@@ -351,11 +352,14 @@ impl<S: Schema> Connect<S> {
         Ok(if self.accepts_restored_cluster { files.moving_to(self.invite.cluster()) } else { files })
     }
 
-    /// Refuses options that would have no effect on this kind of client.
+    /// Refuses options that would have no effect on this kind of client, or that need another one.
     fn check_options(&self) -> Result<()> {
         let refused = |option, reason: &str| Err(Error::Configuration { option, reason: reason.to_owned() });
         if self.has_node_tuning {
             return refused("tuning", "a client has only `request_timeout`: pass the other settings to the nodes");
+        }
+        if self.copy.is_some() && self.user.is_none() && !self.token.is_empty() {
+            return refused("user", TOKEN_NEEDS_USER);
         }
         if self.copy.is_some() {
             return Ok(());

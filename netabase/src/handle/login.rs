@@ -25,7 +25,7 @@ impl<S: Schema> Netabase<S> {
     /// While the token is refused, calls fail after their timeout, and watches report errors until you replace it.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] on a node, which may access all records.
+    /// [`Error::InvalidCall`] on a node, which may access all records, and on a copy without a [`user`](crate::Connect::user).
     pub fn set_token(&self, token: impl Into<String>) -> Result<()> {
         self.origin.backend().set_token(token.into())
     }

@@ -40,7 +40,7 @@ async function goOffline(browser, tab) {
 async function askForBoard(board) {
     const [{ connect }, { currentLogin }] = await Promise.all([import("./index.js"), import("./login.js")]);
     const { user, token, invite } = currentLogin();
-    const db = await connect(invite, { token, name: "curious", scoped: true });
+    const db = await connect(invite, { token, name: "curious", user, scoped: true });
     await db.subscribe(board);
     for await (const [{ state }] of db.liveScopes()) {
         if (!["Denied", "Synced"].includes(state)) continue;
@@ -86,7 +86,7 @@ const steps = {
         await bob.logIn("bob");
         const connectAsAda = async () => {
             const [{ connect }, { currentLogin }] = await Promise.all([import("./index.js"), import("./login.js")]);
-            await connect(currentLogin().invite, { token: "ada", name: "guess", scoped: true });
+            await connect(currentLogin().invite, { token: "ada", name: "guess", user: "ada", scoped: true });
         };
         assert.match(await errorOf(bob.run(connectAsAda)), /not authorized.*token/);
     },

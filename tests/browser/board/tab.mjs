@@ -33,7 +33,7 @@ export class Tab {
         await this.run(async () => {
             const [{ connect }, { currentLogin }] = await Promise.all([import("./index.js"), import("./login.js")]);
             const { user, token, invite } = currentLogin();
-            globalThis.testDatabase ??= await connect(invite, { token, name: `board-${user}`, scoped: true });
+            globalThis.testDatabase ??= await connect(invite, { token, name: `board-${user}`, user, scoped: true });
         });
         return this.run(`(...values) => (${action})(testDatabase, ...values)`, ...values);
     }

@@ -108,7 +108,10 @@ async fn a_shared_invite_that_expires_is_replaced() -> Result<(), TestError> {
     let tab = site.open_tab()?;
     site.run(
         &tab,
-        &format!("invites = {}; start({{ scoped: true, token: 'a' }}, () => invites.shift())", json!(invites)),
+        &format!(
+            "invites = {}; start({{ scoped: true, user: 'a', token: 'a' }}, () => invites.shift())",
+            json!(invites)
+        ),
     )?;
     site.run(&tab, &format!("until(() => localStorage.getItem('netabase/netabase') === '{}')", invites[1]))?;
     site.run(&tab, "db.subscribe(1).then(() => until(async () => (await db.scopes())[0].state === 'Synced'))")?;

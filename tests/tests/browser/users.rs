@@ -87,10 +87,13 @@ async fn an_expired_token_stops_no_other_tab() -> Result<(), TestError> {
 #[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn a_copy_syncs_after_tabs_have_brought_other_tokens_offline() -> Result<(), TestError> {
     let (mut site, [ada, renewed, stale]) = site_with_tabs().await?;
-    site.run(&ada, "start({ token: 'ada', scoped: true, worker: switched }).then(() => db.subscribe(1))")?;
+    site.run(&ada, "start({ token: 'ada', user: 'ada', scoped: true, worker: switched }).then(() => db.subscribe(1))")?;
     site.run(&ada, "setOnline(false)")?;
-    site.run(&renewed, "start({ token: 'ada+', scoped: true }).then(() => db.put('card', { team: 1, id: 1 }))")?;
-    site.run(&stale, "start({ token: 'expired', scoped: true })")?;
+    site.run(
+        &renewed,
+        "start({ token: 'ada+', user: 'ada', scoped: true }).then(() => db.put('card', { team: 1, id: 1 }))",
+    )?;
+    site.run(&stale, "start({ token: 'expired', user: 'ada', scoped: true })")?;
     assert_eq!(site.run(&ada, "db.count('card')")?, 1);
 
     site.run(&ada, "setOnline(true)")?;
@@ -100,18 +103,16 @@ async fn a_copy_syncs_after_tabs_have_brought_other_tokens_offline() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
-async fn a_tab_without_a_token_does_not_use_the_login_of_a_copy() -> Result<(), TestError> {
-    let (mut site, [owner, guest, ada]) = site_with_tabs().await?;
-    site.run(&owner, "start({ token: 'ada', scoped: true })")?;
-    site.run(&guest, "start({ scoped: true })")?;
-    site.run(&ada, "start({ token: 'ada', scoped: true })")?;
-    assert!(site.error_of(&guest, OWNERS)?.starts_with("LoginRefused"));
+async fn a_copy_takes_a_token_only_with_its_user() -> Result<(), TestError> {
+    let (mut site, [guest, ..]) = site_with_tabs().await?;
+    let names_user = |error: String| error.starts_with("InvalidCall") && error.contains("`user`");
+    for options in ["scoped: true", "offline: true", "scoped: true, memoryFallback: true"] {
+        assert!(names_user(site.error_of(&guest, &format!("start({{ token: 'ada', {options} }})"))?), "{options}");
+    }
 
-    site.browser.close(owner)?;
-    assert_eq!(site.run(&ada, OWNERS)?, "ada");
-    assert!(site.error_of(&guest, OWNERS)?.starts_with("LoginRefused"));
-    site.run(&guest, "db.setToken('ada+')")?;
-    assert_eq!(site.run(&guest, OWNERS)?, "ada");
+    site.run(&guest, "start({ scoped: true })")?;
+    assert!(names_user(site.error_of(&guest, "db.setToken('ada')")?));
+    assert_eq!(site.run(&guest, OWNERS)?, "");
     site.stop().await
 }
 

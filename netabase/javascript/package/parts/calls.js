@@ -7,7 +7,7 @@ import { openChannel } from "./channel.js";
 import { earlierCloses } from "./closing.js";
 import { erased, failure } from "./errors.js";
 import { Line } from "./line.js";
-import { followsToken, namesUser } from "./login.js";
+import { checkUserOfCopy, followsToken, namesUser } from "./login.js";
 import { BULK_WRITES, WRITES } from "./methods.js";
 import { isNewerRelease, outdated } from "./release.js";
 import { keepInvite } from "./site_data.js";
@@ -133,6 +133,7 @@ export class Calls {
     /** @param {string} token The other tabs of this user store it, since each one may be the next owner. */
     setToken(token) {
         this.signal.throwIfAborted();
+        checkUserOfCopy(this.#settings, token);
         const replaced = this.#token;
         if (token === "" && (replaced !== "" || namesUser(this.#settings))) this.#history.onLogout();
         this.#takeToken(token);
@@ -154,7 +155,7 @@ export class Calls {
     /** @param {string} replaced */
     #renewalOf(replaced) {
         const { token, user, name } = this.#settings;
-        return { token, replaced, user, name, isNamed: namesUser(this.#settings) };
+        return { token, replaced, user, name };
     }
 
     /** @param {string} invite All tabs store it, after the owner has accepted it. */
@@ -319,10 +320,11 @@ export class Calls {
         else this.close(outdated());
     }
 
-    /** @param {{token: string, replaced: string, user?: string, name: string, isNamed: boolean}} renewal From another tab. */
-    #onRenewal({ token, replaced, user, name, isNamed }) {
+    /** @param {{token: string, replaced: string, user?: string, name: string}} renewal From another tab. */
+    #onRenewal({ token, replaced, user, name }) {
         const settings = this.#settings;
-        if (user !== settings.user || isNamed !== namesUser(settings)) return;
+        if (user !== settings.user) return;
+        const isNamed = namesUser(settings);
         if (isNamed) this.#history.replace(token);
 
         if (followsToken(settings, this.#token, replaced, token)) {

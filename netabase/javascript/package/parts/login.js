@@ -1,6 +1,6 @@
 // @ts-check
 // Decides which tabs may use a connection, and with which token. Only the members can tell the user of a token. So tabs count as one
-// user if they have the same token, or if the page says so: with the option `user`, or by opening the same copy.
+// user if they have the same token, or if the page says so: with the option `user`. A copy has a token only with that option.
 
 import { failure } from "./errors.js";
 
@@ -9,8 +9,21 @@ const TRIAL_MS = 3000;
 const TRIAL_MAX_MS = 30_000;
 
 /** @param {import("../candidate.js").Settings} settings Returns whether tabs with different tokens count as one user. */
-export function namesUser({ user, copy }) {
-    return user !== undefined || copy !== undefined;
+export function namesUser({ user }) {
+    return user !== undefined;
+}
+
+/**
+ * Fails if the next user could open a copy that this token fills.
+ *
+ * @param {{user?: string, copy?: string}} settings
+ * @param {string | undefined} token
+ */
+export function checkUserOfCopy({ user, copy }, token) {
+    if (token && copy !== undefined && user === undefined) {
+        const advice = "connect with the option `user`, such as the id of the account";
+        throw failure("InvalidCall", `a copy with a token must name its user, or the next one would read its records: ${advice}`);
+    }
 }
 
 /** The token of a connection, and those of its tabs. An empty token means no login. */
@@ -62,14 +75,6 @@ export class Login {
     /** @param {object} tab Returns whether it needs another connection, since this one may have the rights of another user. */
     excludes(tab) {
         return !namesUser(this.#settings) && (this.#tabs.get(tab) ?? "") !== this.#current;
-    }
-
-    /** @param {object} tab Fails if it has no login, but would use that of another tab. A copy has only one connection. */
-    require(tab) {
-        const { scoped, user } = this.#settings;
-        if (scoped && user === undefined && this.#tabs.get(tab) === "" && this.#current !== "") {
-            throw failure("LoginRefused", "another tab has logged in to this copy, and this one has no token: call `setToken`");
-        }
     }
 
     /**

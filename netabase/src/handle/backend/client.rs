@@ -65,8 +65,7 @@ impl dyn Backend {
 
     pub(in crate::handle) fn set_token(&self, token: String) -> Result<()> {
         let client = self.as_client().ok_or_else(|| HandleKind::Client.needed_by("set_token"))?;
-        client.shared.set_token(token);
-        Ok(())
+        client.set_token(token)
     }
 
     pub(in crate::handle) async fn set_invite(&self, invite: Invite) -> Result<()> {

@@ -39,6 +39,32 @@ async fn a_failed_start_leaves_a_copy_without_a_user() -> Result<()> {
     node.shutdown().await
 }
 
+/// Regression test: without `user`, the next login on a laptop read the copy of the previous one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_takes_a_token_only_with_its_user() -> Result<()> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path();
+    let node = start_node(&path.join("node")).await?;
+    let invite = node.shared_invite(Role::Client, DAY).await?;
+
+    let refused = device(path, &invite).token("user ada").await.map(drop);
+    assert!(matches!(refused, Err(Error::Configuration { option: "user", .. })), "{refused:?}");
+    assert!(!path.join("device").exists());
+
+    let guest = device(path, &invite).await?;
+    for refused in [guest.set_token("user ada"), guest.json()?.set_token("user ada")] {
+        assert!(matches!(&refused, Err(Error::InvalidCall { reason, .. }) if reason.contains("`user`")), "{refused:?}");
+    }
+    guest.shutdown().await?;
+
+    let ada = device(path, &invite).token("user ada").user("ada").await?;
+    ada.set_token("user ada, renewed")?;
+    ada.shutdown().await?;
+    let bob = device(path, &invite).token("user bob").user("bob").await.map(drop);
+    assert!(matches!(bob, Err(Error::DataDirectory { .. })), "{bob:?}");
+    node.shutdown().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_continues_with_a_restored_cluster_and_keeps_its_user() -> Result<()> {
     let directory = tempfile::tempdir().expect("a temporary directory");
