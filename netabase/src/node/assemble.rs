@@ -65,8 +65,9 @@ pub(crate) struct NodeParts {
     pub(crate) limits: Limits,
     pub(crate) network_limits: NetworkLimits,
     pub(crate) tuning: Tuning,
-    /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
+    /// Whether clients may access everything, also if the cluster has had rules.
+    pub(crate) is_open_to_clients: bool,
     pub(crate) observers: RowObservers,
     /// `false` in tests that script each round of the log.
     pub(crate) announces_recall_secret: bool,
@@ -217,6 +218,9 @@ impl NodeParts {
     /// Replays the chosen rounds, starts the network and builds the member.
     pub(super) async fn member(mut self, opened: OpenedDirectory, damage: &Arc<DamageReports>) -> Result<BuiltNode> {
         let OpenedDirectory { mut metadata, log, mut machine, installing, votes_reset, is_new, admitted } = opened;
+        // A removed node returns with its old directory, whose roster may still name it.
+        let readmitted = self.bootstrap_options.admission.as_ref().map_or(0, |admission| admission.applied);
+        let admitted = admitted.max(readmitted);
         machine.set_observer(self.observers.replicated.clone());
         if let Some(Installation { round, .. }) = installing {
             // The last step of an installation that a crash interrupted (D10). The marker may be removed only after it.
@@ -246,6 +250,7 @@ impl NodeParts {
             Arc::clone(&submitter),
             self.tuning.cluster.checkpoint_rounds,
         ));
+        replica.note_rules(self.client_rules.is_some());
         replay(&replica, &log, &metadata, &*self.volume).await?;
         let roster = replica.roster();
         let log = if log.epoch().0 == roster.epoch {

@@ -41,8 +41,9 @@ pub(crate) struct ClusterOptions {
     /// Whether the reads of the handle need no majority.
     pub(crate) stale_reads: bool,
     pub(crate) store: StoreKind,
-    /// The rules for clients. `None` if they may access everything.
     pub(crate) client_rules: Option<Arc<Rules>>,
+    /// Whether clients may access everything, also if the cluster has had rules.
+    pub(crate) without_client_rules: bool,
     pub(crate) steps: StepList,
 }
 
@@ -161,6 +162,12 @@ impl ClusterOptions {
                 reason: "a new cluster starts without records: remove `join` and `recover_alone`".into(),
             });
         }
+        if self.client_rules.is_some() && self.without_client_rules {
+            return Err(Error::Configuration {
+                option: "without_client_rules",
+                reason: "it contradicts `client_rules`: remove one of them".into(),
+            });
+        }
         if let Some(invite) = &self.join {
             if self.founders.is_some() {
                 return Err(Error::Configuration {
@@ -186,6 +193,7 @@ impl ClusterOptions {
             ("rebuild", self.rebuild.is_some()),
             ("recover_alone", self.recover_alone.is_some()),
             ("store", self.store != StoreKind::Redb),
+            ("without_client_rules", self.without_client_rules),
             ("without_waiting", self.without_waiting),
             ("stale_reads", self.stale_reads),
             ("Tuning::heartbeat", tuning.cluster.timing != default.timing),

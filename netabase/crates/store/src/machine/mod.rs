@@ -10,6 +10,7 @@
 
 mod adopt;
 mod claims;
+mod client_rules;
 mod convert;
 mod empty_types;
 mod erasure;
@@ -58,7 +59,8 @@ pub use identity::{
 };
 pub use local_upgrade::{LocalUpgrade, Progress, is_upgrade_pending};
 pub use migration::{
-    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, StepRun, pending_steps,
+    Migration, Migrator, Settled, Stage, Step, StepBatch, StepClosure, StepRecord, StepRelease, StepRun,
+    filled_version, pending_steps,
 };
 pub use numbers::{last_number, skip_numbers, take_number};
 pub use prepare::{
