@@ -177,6 +177,7 @@ type Part<V> = V | FirstFields<V> | (V extends Array<infer Field> ? Field : neve
 
 type FirstFields<V> = V extends [...infer First, unknown] ? (First extends [] ? never : First | FirstFields<First>) : never;
 
+/** An inner query only selects. An order, an `offset`, a `limit` or an `after` in it is an error. */
 type Condition<N extends Name> = Query<N> | { [I in keyof Indexes<N>]: Query<N, I> }[keyof Indexes<N>];
 
 /** The totals of an index or a filter. */

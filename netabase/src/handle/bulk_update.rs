@@ -77,7 +77,7 @@ impl<S: Schema> Netabase<S> {
             let encode = |record: &R| encode_update::<S, R>(origin, record, Some(stored));
             Ok(merge::update(stored, |record| apply_change(record, &change), encode)?.value)
         };
-        let plan = query.for_removal().plan::<S>();
+        let plan = query.plan::<S>();
         update_of(self.origin.clone(), StoredType::of::<S, R>(), R::Key::form(), plan, Box::new(new_value))
     }
 }

@@ -206,10 +206,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// After `any_of`, the groups are its values. A filter has no groups. To count within one, pass it to [`Query::and`].
     ///
-    /// [`Query::order_groups_by`] sorts the groups by their count. An `order_by` with another field neither chooses nor sorts them. It is
-    /// refused if that field also begins with a `K`, or if the query limits, skips or sorts the groups.
-    ///
-    /// A query with `or` is refused.
+    /// [`Query::order_groups_by`] sorts the groups by their count. A query with `or`, `then_by` or an `order_by` with another field
+    /// is refused.
     ///
     /// ```
     /// # use netabase::prelude::*;

@@ -69,7 +69,7 @@ impl<S: Schema> Netabase<S> {
     /// As for [`query`](Self::query) and [`remove_record`](Self::remove_record). If the call works in steps and has removed records
     /// before the failure, [`Error::Batch`] has the error and their number.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Answer<u64> {
-        removal_of(self.origin.clone(), query.for_removal().plan::<S>(), &R::__VTABLE)
+        removal_of(self.origin.clone(), query.plan::<S>(), &R::__VTABLE)
     }
 }
 

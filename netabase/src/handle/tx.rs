@@ -221,7 +221,7 @@ impl<S: Schema> Tx<S> {
         mut change: impl FnMut(&mut R),
     ) -> Result<u64> {
         self.run.note_write_call();
-        let selected = self.run.query(query.for_removal().plan::<S>(), &R::__VTABLE).await?;
+        let selected = self.run.query(query.plan::<S>(), &R::__VTABLE).await?;
         for stored in &selected {
             let record = apply_change(R::__decode(stored)?, &mut change)?;
             let value = encode_update::<S, R>(&self.run.origin, &record, Some(stored))?;
@@ -283,7 +283,7 @@ impl<S: Schema> Tx<S> {
     pub fn remove_records<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
         let run = Arc::clone(&self.run);
         let record = RecordId::of_member::<S, R>();
-        let found = run.query(query.for_removal().plan::<S>(), &R::__VTABLE);
+        let found = run.query(query.plan::<S>(), &R::__VTABLE);
         Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?) })
     }
 

@@ -80,9 +80,9 @@ impl LoadedValues {
 }
 
 impl LoadPlan {
-    pub(crate) fn of<S: Schema, R: RecordOf<S>>(query: Query<R>, token: Option<&PageToken>) -> Result<LoadPlan> {
+    pub(crate) fn of<S: Schema, R: RecordOf<S>>(mut query: Query<R>, token: Option<&PageToken>) -> Result<LoadPlan> {
         Ok(LoadPlan {
-            links: query.links::<S>()?,
+            links: query.take_links::<S>()?,
             page: PagePlan::of_query::<S, R>(query, token)?,
             vtable: &R::__VTABLE,
         })

@@ -53,7 +53,7 @@ impl<S: Schema> Store<S> {
     /// its key and their number. [`Error::InvalidCall`] if a `matching` or a `referred_by` leads to the changed type, and more than 256
     /// records match.
     pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, mut change: impl FnMut(&mut R)) -> Result<u64> {
-        let mut steps = UpdateSteps::of(query.for_removal().plan::<S>());
+        let mut steps = UpdateSteps::of(query.plan::<S>());
         let mut progress = UpdateProgress::default();
         while !progress.has_failed() {
             let mut records = 0;

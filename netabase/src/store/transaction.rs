@@ -185,7 +185,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::update_record`]. The records before a refused one stay changed, so return the error from the closure.
     pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, change: impl FnMut(&mut R)) -> Result<u64> {
-        self.update_selected(&query.for_removal().plan::<S>(), change).map(|updated| updated.records)
+        self.update_selected(&query.plan::<S>(), change).map(|updated| updated.records)
     }
 
     pub(super) fn update_selected<R: RecordOf<S>>(
@@ -253,7 +253,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::remove_record`]. A failed call changes nothing in the transaction.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        let plan = query.for_removal().plan::<S>();
+        let plan = query.plan::<S>();
         let keys: Vec<_> =
             self.draft.borrow().select(&plan, &R::__VTABLE)?.map(|row| Ok(row?.key)).collect::<Result<_>>()?;
         self.write(&Write::remove_all(plan.record, &keys))?;

@@ -38,7 +38,8 @@ const MODIFIERS: &[&[Modifier]] = &[
     &[OrderGroupsBy(GroupOrder::Count), Reverse],
 ];
 const CUTS: &[Modifier] = &[Limit(2), Offset, After, AfterRecord];
-const INNER: &[Modifier] = &[Limit(1), Offset, AfterRecord, OrderGroupsBy(GroupOrder::Count)];
+const INNER: &[Modifier] =
+    &[Limit(1), Offset, AfterRecord, Reverse, OrderBy(Field::Assignee), ThenBy, OrderGroupsBy(GroupOrder::Count)];
 
 #[derive(Debug)]
 struct Case {
@@ -58,12 +59,6 @@ impl Case {
             (Call::Count, Reverse | OrderBy(_) | ThenBy) => !has_start,
             (Call::Count, And | AndNot | Or) => self.earlier == [Limit(2)],
             (Call::Totals | Call::Remove, Reverse | OrderBy(_) | ThenBy) => !is_cut,
-            (Call::CountBy, ThenBy) => true,
-
-            // Released programs rely on these, and the manual names them.
-            (call, Include) => call != Call::Load,
-            (call, InAnd(Limit(_)) | InAndNot(Limit(_)) | InOr(Limit(_))) => call != Call::Remove,
-            (Call::CountBy, OrderBy(Field::Priority)) | (Call::TotalsBy, OrderBy(Field::Key)) => !is_cut,
             _ => false,
         }
     }

@@ -122,6 +122,7 @@ fn with_conditions(random: &mut Random) -> Selection {
 
 async fn compare_query(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut Random) -> Result<usize> {
     let Selection { mut query, mut json, sql, is_sorted } = with_conditions(random);
+    let unsorted = query.clone();
     let mut order = "min(position), id";
     if random.below(2) == 0 {
         (query, json, order) = (query.reverse(), json.reverse(), "max(position) DESC, id DESC");
@@ -151,7 +152,7 @@ async fn compare_query(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut
     assert_eq!(paged, found, "pages of {size}: {sql}");
     let (_, first) = db.transaction(async |tx| tx.query(query.clone().limit(size)).await).await?;
     assert_eq!(ids(&first), found[..size.min(found.len())], "{sql}");
-    let mut current = db.watch(Issue::all().and(query)).with_current().await?;
+    let mut current = db.watch(Issue::all().and(unsorted)).with_current().await?;
     let mut watched = Vec::new();
     while let Some(issue) = current.next_current().await? {
         watched.push(issue.id);

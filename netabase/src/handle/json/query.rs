@@ -27,7 +27,8 @@ use crate::schema::{GroupOrder, SortDirection};
 /// | `order_groups_by(GroupOrder::Sum)` | `{"order_groups_by": "sum"}` |
 /// | `offset(40)` | `{"offset": 40}` |
 ///
-/// In one object, `or` applies last. Write `a.or(b).and(c)` as `{"and": [{"or": [a, b]}, c]}`.
+/// In one object, `or` applies last. Write `a.or(b).and(c)` as `{"and": [{"or": [a, b]}, c]}`. An inner query is
+/// [only a condition](crate::Query#inner-queries).
 ///
 /// `"equals": null` is refused: use `"missing": true`. For the order of the keys, name no `index`, and put the
 /// conditions into `and`. JSON has no `load`. Read the referenced records with `get_records`.
@@ -222,12 +223,11 @@ impl JsonQuery {
         self
     }
 
-    /// Reverses the order.
+    /// Reverses the order. A second call restores it.
     pub fn reverse(mut self) -> Self {
-        if !std::mem::replace(&mut self.reverse, true) {
-            for name in &mut self.then_by {
-                *name = name.strip_prefix('-').map_or_else(|| format!("-{name}"), str::to_owned);
-            }
+        self.reverse = !self.reverse;
+        for name in &mut self.then_by {
+            *name = name.strip_prefix('-').map_or_else(|| format!("-{name}"), str::to_owned);
         }
         self
     }

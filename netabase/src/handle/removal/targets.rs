@@ -35,7 +35,7 @@ impl Resolved {
         let mut unvisited = Vec::from_iter(&mut plan.conditions);
         while let Some(condition) = unvisited.pop() {
             if let Condition::Refers(index, target) = condition
-                && let Some(record) = target.record.filter(|_| !target.is_cut)
+                && let Some(record) = target.record
                 && let Some(vtable) = catalog.record(record)
             {
                 let targets =

@@ -181,7 +181,7 @@ impl LinkCheck {
             )));
         };
 
-        let (plan, selector) = other_end(record, (reference.vtable)(), target, "matching")?;
+        let (plan, selector) = other_end(record, (reference.vtable)(), target)?;
         Ok(LinkCheck { reference: index, is_backward: false, plan, selector })
     }
 
@@ -191,7 +191,7 @@ impl LinkCheck {
                 "the schema lacks the type in `referred_by`: add it, and update the nodes first".to_owned(),
             ));
         };
-        let (plan, selector) = other_end(record, referrer, target, "referred_by")?;
+        let (plan, selector) = other_end(record, referrer, target)?;
 
         let leads_here = |lookup: &Lookup| {
             lookup.declared(referrer).and_then(|it| it.reference).is_some_and(|it| it.leads_to(vtable))
@@ -206,12 +206,7 @@ impl LinkCheck {
     }
 }
 
-fn other_end(record: RecordId, vtable: &RecordVtable, target: &Target, call: &str) -> Result<(Plan, Selector)> {
-    if target.is_cut {
-        return Err(invalid(format!(
-            "the query in `{call}` cannot have a limit, an offset or a start: run it first, and pass its keys to `any_of`"
-        )));
-    }
+fn other_end(record: RecordId, vtable: &RecordVtable, target: &Target) -> Result<(Plan, Selector)> {
     if target.version > Some(vtable.version) {
         return Err(invalid(format!("the node has an earlier version of `{}`: update the nodes first", vtable.name)));
     }

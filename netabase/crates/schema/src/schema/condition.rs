@@ -46,11 +46,6 @@ pub struct Target {
     /// As in a [`Plan`](super::Plan).
     pub version: Option<u8>,
     pub conditions: Vec<Condition>,
-    /// Whether its query had a limit, an offset or a start. Without them, it would select more than the caller has meant.
-    pub is_cut: bool,
-    /// Whether one of its conditions was a query with a limit.
-    #[serde(skip)]
-    pub ignores_limit: bool,
 }
 
 impl Condition {

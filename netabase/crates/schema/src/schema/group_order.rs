@@ -53,9 +53,9 @@ fn compare_sums(one: Sum, other: Sum) -> Ordering {
     }
 }
 
-/// The error for an `order_by` with another field than that of the groups.
+/// The error for an `order_by` with another field than that of the groups, and for a `then_by`.
 pub fn order_is_for_records(call: &'static str) -> Error {
-    let reason = "`order_by` sorts records, not groups: remove it. `order_groups_by` sorts groups by a total, and \
-                  `count_by` groups by the index with which its query begins";
+    let reason = "`order_by` and `then_by` sort records, not groups: remove them. `order_groups_by` sorts groups by a \
+                  total, and `count_by` groups by the index with which its query begins";
     Error::InvalidCall { call, reason: reason.to_owned() }
 }

@@ -107,7 +107,7 @@ pub use self::reference::{ClearElements, Link, OnRemoval, RefersTo, change_value
 pub use self::retyped::{RetypedFrom, old_value, through_json, with_retyped_fields};
 pub use self::schema_type::{Agreed, Eventual, RecordOf, Schema, assert_no_merged_fields, cast};
 pub use self::scope::{IntoScope, ScopeVtable, scoped};
-pub use self::search::{Cuts, Search};
+pub use self::search::{Modifiers, Search};
 pub use self::selection::{
     AnyOf, Between, IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, Matching, Selection, StartsWith, Then,
     any_of, between, leading, matching, starts_with,

@@ -19,7 +19,7 @@ use super::record::{Record, RecordVtable, all_rows};
 use super::reference::Link;
 use super::selection::{IntoKey, IntoPrefix, IntoRange, IntoSelection, Selection};
 use super::selector::counted_key;
-use super::{Bounds, Cuts, IndexId, IndexKeys, RecordId, Search, SortDirection, ThenBy, sort_key};
+use super::{Bounds, IndexId, IndexKeys, Modifiers, RecordId, Search, SortDirection, ThenBy, sort_key};
 use super::{RecordOf, Schema};
 use crate::error::{Error, Result};
 
@@ -28,10 +28,14 @@ use crate::error::{Error, Result};
 /// Created by [`Record::all`], [`Record::range`], [`Record::prefix`] and the generated `by_…` functions. Pass it to
 /// `query`, `count`, `stream` or `watch`. The records are sorted by their key, or by the index and then by the key.
 ///
-/// # Modifiers without effect
-/// A read ignores the order and the `limit` of an inner query. Only `load` uses `include`. A call that returns all
-/// groups may ignore `order_by`. Equivalent queries, such as `matching` and a range of the same keys, can differ in
-/// cost.
+/// A call that cannot use a part of its query fails with [`Error::InvalidCall`].
+///
+/// # Inner queries
+/// A query that you pass to `and`, `and_not`, `or`, `matching` or `referred_by` is only a condition. A limit, an offset, a start
+/// or an order in it is refused. For "all but the newest five", read these five first, and pass their keys to `any_of`.
+///
+/// The modifiers of the outer query apply to its whole result, wherever they stand: `a.limit(5).and(b)` is `a.and(b).limit(5)`.
+/// A later `limit`, `offset`, `order_by` or start replaces an earlier one.
 #[must_use = "a query reads nothing until you pass it to `db.query(..)`"]
 pub struct Query<R: Record> {
     search: Search,
@@ -61,13 +65,6 @@ enum Order {
 impl Order {
     fn index(self) -> Option<IndexId> {
         if let Order::Index(id) = self { Some(id) } else { None }
-    }
-
-    /// Fails if this order seems to choose the groups of a call, which are those of `by`.
-    ///
-    /// Otherwise the call returns all groups, and they are right. Released programs pass the query of a sorted list.
-    fn check_for_groups(self, call: &'static str, by: Option<IndexId>, seems_to_choose: bool) -> Result<()> {
-        if self.index() != by && seems_to_choose { Err(order_is_for_records(call)) } else { Ok(()) }
     }
 }
 
@@ -123,8 +120,7 @@ impl<R: Record> Query<R> {
     /// Returns only the records that another query also selects: `Issue::by_project(7).and(Issue::by_priority(3..))`.
     ///
     /// The first query gives the order. The node chooses the index that it reads. A `limit` counts only the records that remain.
-    /// That of `other` has no effect on a read, nor has its order. A removal refuses that limit, and each call refuses
-    /// an offset or a start in `other`.
+    /// `other` is [only a condition](Query#inner-queries).
     pub fn and(self, other: Query<R>) -> Self {
         let mut both = self.joined(other, Search::and);
         both.search.join_ranges(&R::__VTABLE);
@@ -144,18 +140,28 @@ impl<R: Record> Query<R> {
         Query { scanned: None, is_union: true, ..self.joined(other, Search::or) }
     }
 
-    fn joined(mut self, other: Query<R>, join: fn(Search, Search) -> Search) -> Self {
-        self.included.extend(&other.included);
-        let cuts = other.cuts();
-        Query { search: join(self.search, other.search.for_condition(cuts)), ..self }
+    fn joined(mut self, mut other: Query<R>, join: fn(Search, Search) -> Search) -> Self {
+        self.included.append(&mut other.included);
+        let modifiers = other.modifiers();
+        Query { search: join(self.search, other.search.for_condition(modifiers)), ..self }
     }
 
-    fn cuts(&self) -> Cuts {
-        Cuts {
+    fn modifiers(&self) -> Modifiers {
+        Modifiers {
             has_limit: self.limit.is_some(),
             has_start: self.offset > 0 || self.start.is_some(),
+            has_order: self.reverse || self.order.is_some() || !self.then_by.is_empty(),
             has_group_order: self.group_order.is_some(),
+            has_include: !self.included.is_empty(),
         }
+    }
+
+    /// Fails if the query has another order than its groups, which are those of `by`.
+    fn check_order_of_groups(&self, call: &'static str, by: Option<IndexId>) -> Result<()> {
+        if self.order.is_some_and(|order| order.index() != by) || !self.then_by.is_empty() {
+            return Err(order_is_for_records(call));
+        }
+        Ok(())
     }
 
     fn refused(self, reason: &str) -> Self {
@@ -164,10 +170,11 @@ impl<R: Record> Query<R> {
 
     /// Returns the index or the filter that the result of a `by_…` function stands for, or `None` for the key.
     fn as_field(&self) -> Result<Option<IndexId>, &'static str> {
-        if self.reverse || self.order.is_some() || !self.then_by.is_empty() || self.cuts() != Cuts::default() {
-            return Err("a function that names a field cannot reverse, sort or limit: pass the `by_…` function itself");
+        let field = self.search.index.or(self.scanned);
+        if self.modifiers() != Modifiers::default() || !self.search.is_all_of(field) {
+            return Err("a function that names a field cannot select, sort or limit: pass the `by_…` function itself");
         }
-        Ok(self.search.index.or(self.scanned))
+        Ok(field)
     }
 
     /// Sorts the records by another index or filter, and then by their keys: `.order_by(Article::by_created)`. Pass `Article::range`
@@ -216,7 +223,7 @@ impl<R: Record> Query<R> {
         Query { offset: records, ..self }
     }
 
-    /// Makes `load` also return the records of this type to which the selected ones refer. Other calls ignore it.
+    /// Makes `load` also return the records of this type to which the selected ones refer. Other calls refuse such a query.
     pub fn include<T: Record>(mut self) -> Self {
         self.included.push((TypeId::of::<T>(), T::NAME));
         self
@@ -228,9 +235,9 @@ impl<R: Record> Query<R> {
         self
     }
 
-    /// Returns the records in reverse order.
+    /// Returns the records in reverse order. A second call restores the order.
     pub fn reverse(mut self) -> Self {
-        self.reverse = true;
+        self.reverse = !self.reverse;
         self
     }
 
@@ -258,8 +265,8 @@ impl<R: Record> Query<R> {
 
     pub(super) fn into_target(self) -> Target {
         let vtable = &R::__VTABLE;
-        let cuts = self.cuts();
-        self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), cuts, |id| form_in(vtable, id))
+        let modifiers = self.modifiers();
+        self.search.into_target(RecordId::named(R::NAME), Some(vtable.version), modifiers, |id| form_in(vtable, id))
     }
 }
 
@@ -272,7 +279,7 @@ struct PlanParts<'q> {
     limit: Option<usize>,
     reverse: bool,
     start: Option<&'q Start>,
-    cuts: Cuts,
+    modifiers: Modifiers,
 }
 
 impl PlanParts<'_> {
@@ -292,7 +299,7 @@ impl PlanParts<'_> {
             then_by: self.then_by.to_vec(),
             offset: self.offset,
             reverse: self.reverse,
-            ..search.for_records(self.cuts).into_plan(record, |id| form_in(vtable, id))
+            ..search.for_records(self.modifiers).into_plan(record, |id| form_in(vtable, id))
         };
         plan.after = self.start.and_then(|start| start.position_in(&plan, vtable));
         // No row comes after a record that is not in the index.
@@ -381,9 +388,6 @@ pub trait QueryInternal<R: Record>: Sized {
     /// Lowers the limit to one record. A limit of 0 stays.
     fn only_first(self) -> Self;
 
-    /// See [`Search::for_removal`].
-    fn for_removal(self) -> Self;
-
     /// Returns the layout of an index or a filter, or else that of the key.
     fn form(index: Option<IndexId>) -> KeyForm;
 
@@ -402,8 +406,8 @@ pub trait QueryInternal<R: Record>: Sized {
     where
         R: RecordOf<S>;
 
-    /// Returns the references to the included types.
-    fn links<S: Schema>(&self) -> Result<Vec<Link>>;
+    /// Removes the included types, and returns the references to them.
+    fn take_links<S: Schema>(&mut self) -> Result<Vec<Link>>;
 }
 
 impl<R: Record> QueryInternal<R> for Query<R> {
@@ -414,10 +418,6 @@ impl<R: Record> QueryInternal<R> for Query<R> {
     fn only_first(self) -> Self {
         let limit = self.limit.unwrap_or(1).min(1);
         self.limit(limit)
-    }
-
-    fn for_removal(self) -> Self {
-        Query { search: self.search.for_removal(), ..self }
     }
 
     fn form(index: Option<IndexId>) -> KeyForm {
@@ -442,11 +442,7 @@ impl<R: Record> QueryInternal<R> for Query<R> {
             return Err(Error::InvalidCall { call: "count_by", reason });
         }
 
-        // The same holds for an order.
-        if let Some(order) = self.order {
-            let seems_to_choose = self.cuts() != Cuts::default() || Self::form(order.index()).begins_with(&K::form());
-            order.check_for_groups("count_by", self.search.grouped_by(), seems_to_choose)?;
-        }
+        self.check_order_of_groups("count_by", self.search.grouped_by())?;
 
         if Self::form(self.search.grouped_by()).begins_with(&K::form()) {
             return Ok(K::form());
@@ -469,8 +465,8 @@ impl<R: Record> QueryInternal<R> for Query<R> {
         R: DeclaredIn<S>,
     {
         let Query { ref search, order, ref then_by, offset, limit, reverse, .. } = *self;
-        let parts =
-            PlanParts { search, order, then_by, offset, limit, reverse, start: self.start.as_ref(), cuts: self.cuts() };
+        let modifiers = self.modifiers();
+        let parts = PlanParts { search, order, then_by, offset, limit, reverse, start: self.start.as_ref(), modifiers };
         let mut plan = parts.plan_of(RecordId::named(R::__STORED_NAME), &R::__VTABLE);
         name_targets(&mut plan.conditions, &R::__VTABLE, S::__RECORDS);
         plan
@@ -481,13 +477,13 @@ impl<R: Record> QueryInternal<R> for Query<R> {
         R: RecordOf<S>,
     {
         let listed = self.search.grouped_by().filter(|_| self.search.index.is_none());
-        let records = Query { order: listed.map(Order::Index), then_by: Vec::new(), group_order: None, ..self.clone() };
+        let records = Query { order: listed.map(Order::Index), group_order: None, ..self.clone() };
         Plan { group_order: self.group_order, ..records.plan::<S>() }
     }
 
-    fn links<S: Schema>(&self) -> Result<Vec<Link>> {
+    fn take_links<S: Schema>(&mut self) -> Result<Vec<Link>> {
         let mut links = Vec::new();
-        for &(rust_type, name) in &self.included {
+        for (rust_type, name) in std::mem::take(&mut self.included) {
             let known = links.len();
             for index in R::__VTABLE.indexes {
                 let Some(reference) = index.reference.filter(|it| (it.target)() == rust_type) else { continue };

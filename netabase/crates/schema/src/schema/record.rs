@@ -133,8 +133,8 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
     /// Selects the records to which one of `referrers` refers: `Member::referred_by(Booking::by_member, Booking::all())`. Pass it to
     /// [`and_not`](Query::and_not) for the members without a booking.
     ///
-    /// The records come in the order of their keys. `referrers` cannot have a limit, an offset or a start. Those that the rules hide
-    /// from a client do not count.
+    /// The records come in the order of their keys. `referrers` is [only a condition](Query#inner-queries). Those that the rules
+    /// hide from a client do not count.
     fn referred_by<R: Record>(
         reference: impl FnOnce(std::ops::RangeFull) -> Query<R>,
         referrers: Query<R>,

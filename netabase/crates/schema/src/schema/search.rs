@@ -18,22 +18,23 @@ pub struct Search {
     pub(super) conditions: Vec<Condition>,
     /// The index of the values that the first condition lists, if the search has begun with them.
     listed: Option<IndexId>,
-    /// Whether one of its conditions was a query with a limit.
-    ignores_limit: bool,
 }
 
-/// The parts of a query that make its result depend on its order.
+/// Which parts a query has besides its conditions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Cuts {
+pub struct Modifiers {
     pub has_limit: bool,
     /// An offset, or a position to start after.
     pub has_start: bool,
+    /// `order_by`, `then_by` or `reverse`.
+    pub has_order: bool,
     pub has_group_order: bool,
+    pub has_include: bool,
 }
 
 impl Search {
     pub fn new(index: Option<IndexId>, bounds: Bounds) -> Search {
-        Search { index, bounds, conditions: Vec::new(), listed: None, ignores_limit: false }
+        Search { index, bounds, conditions: Vec::new(), listed: None }
     }
 
     /// `words` is the layout of the index, if that may end in words.
@@ -64,12 +65,11 @@ impl Search {
     }
 
     pub fn referring(index: IndexId, target: Target) -> Search {
-        Search { ignores_limit: target.ignores_limit, ..Search::meeting(Condition::Refers(index, target)) }
+        Search::meeting(Condition::Refers(index, target))
     }
 
     pub fn referred_by(index: IndexId, referrers: Target, vtable: &'static RecordVtable) -> Search {
-        let ignores_limit = referrers.ignores_limit;
-        Search { ignores_limit, ..Search::meeting(Condition::ReferredBy(index, referrers, ReferrerType(Some(vtable)))) }
+        Search::meeting(Condition::ReferredBy(index, referrers, ReferrerType(Some(vtable))))
     }
 
     /// Makes the query fail.
@@ -79,34 +79,39 @@ impl Search {
         self
     }
 
-    /// Prepares a query with these cuts for a use in which it has no groups.
+    /// Refuses the modifiers that only `load` and the calls with groups use. These calls remove theirs first.
     #[must_use]
-    pub fn for_records(self, cuts: Cuts) -> Search {
-        if !cuts.has_group_order {
-            return self;
+    pub fn for_records(self, modifiers: Modifiers) -> Search {
+        if modifiers.has_group_order {
+            self.refused("`order_groups_by` is only for the outer query of `count_by` and `totals_by`: remove it here")
+        } else if modifiers.has_include {
+            self.refused("`include` is only for the outer query of `load`: call `load`, or remove the `include`")
+        } else {
+            self
         }
-        self.refused("`order_groups_by` is only for the outer query of `count_by` and `totals_by`: remove it here")
     }
 
-    /// Prepares a query with these cuts as a condition of another one.
+    /// Refuses all modifiers. An inner query becomes a condition on one record, which has no order and no position.
     #[must_use]
-    pub fn for_condition(mut self, cuts: Cuts) -> Search {
-        self.ignores_limit |= cuts.has_limit;
-        if !cuts.has_start {
-            return self.for_records(cuts);
+    pub fn for_condition(self, modifiers: Modifiers) -> Search {
+        const INNER: &str = "a query in `and`, `and_not`, `or`, `matching` or `referred_by`";
+        const REMEDY: &str = "run it first and pass its keys to `any_of`, or move that part to the outer query";
+
+        if modifiers.has_limit {
+            self.refused(&format!("{INNER} cannot have a limit: {REMEDY}"))
+        } else if modifiers.has_start {
+            self.refused(&format!("{INNER} cannot have an offset or a start: {REMEDY}"))
+        } else if modifiers.has_order {
+            self.refused(&format!("{INNER} cannot sort: move `order_by`, `then_by` and `reverse` to the outer query"))
+        } else {
+            self.for_records(modifiers)
         }
-        self.refused(
-            "a query in `and`, `and_not` or `or` cannot have an offset or a start: move that to the outer query",
-        )
     }
 
-    /// Reads ignore the limit of a condition, as released programs expect. A removal or an update would then take more than its caller has meant.
-    #[must_use]
-    pub fn for_removal(self) -> Search {
-        if !self.ignores_limit {
-            return self;
-        }
-        self.refused("in a removal or an update, a query in `and`, `and_not` or `or` cannot have a limit: run it first, and pass its keys to `any_of`")
+    /// Returns whether it selects by nothing but `..` in this index or filter, or in the key.
+    pub(super) fn is_all_of(&self, field: Option<IndexId>) -> bool {
+        let is_all = |condition: &Condition| *condition == Condition::Has(field, Bounds::everything());
+        self.bounds == Bounds::everything() && self.conditions.iter().all(is_all)
     }
 
     /// Selects the records without a key in this index. They have no rows, so this scans.
@@ -130,7 +135,6 @@ impl Search {
 
     #[must_use]
     pub fn and(mut self, other: Search) -> Search {
-        self.ignores_limit |= other.ignores_limit;
         self.conditions.extend(other.into_conditions());
         self
     }
@@ -152,7 +156,6 @@ impl Search {
 
     #[must_use]
     pub fn and_not(mut self, other: Search) -> Search {
-        self.ignores_limit |= other.ignores_limit;
         self.conditions.push(Condition::Not(other.into_conditions()));
         self
     }
@@ -167,8 +170,7 @@ impl Search {
                 _ => vec![Condition::Not(conditions)],
             }
         };
-        let ignores_limit = self.ignores_limit || other.ignores_limit;
-        Search { ignores_limit, ..Search::meeting(Condition::Not([negated(self), negated(other)].concat())) }
+        Search::meeting(Condition::Not([negated(self), negated(other)].concat()))
     }
 
     /// Returns the index by whose values the records can be grouped.
@@ -196,18 +198,11 @@ impl Search {
         self,
         record: RecordId,
         version: Option<u8>,
-        cuts: Cuts,
+        modifiers: Modifiers,
         form: impl Fn(IndexId) -> Option<KeyForm>,
     ) -> Target {
-        let ignores_limit = self.ignores_limit;
-        let plan = Search::new(None, Bounds::everything()).and(self).for_records(cuts).into_plan(record, form);
-        Target {
-            record: Some(record),
-            version,
-            conditions: plan.conditions,
-            is_cut: cuts.has_limit || cuts.has_start,
-            ignores_limit,
-        }
+        let plan = Search::new(None, Bounds::everything()).and(self).for_condition(modifiers).into_plan(record, form);
+        Target { record: Some(record), version, conditions: plan.conditions }
     }
 
     #[cfg(not(feature = "search"))]

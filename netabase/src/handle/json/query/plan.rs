@@ -8,20 +8,11 @@ use super::{JsonQuery, Referrers};
 use crate::error::Result;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::schema::{
-    After, Bounds, Cuts, IndexDescriptor, IndexId, KeyForm, Plan, Question, Search, Selection, Selector, Target,
+    After, Bounds, IndexDescriptor, IndexId, KeyForm, Modifiers, Plan, Question, Search, Selection, Selector, Target,
     ThenBy, VersionDescriptor, is_same_word, key_from_json, order_is_for_records, successor, text_prefix,
 };
 
 impl JsonQuery {
-    pub(in crate::handle::json) fn plan(
-        &self,
-        records: &JsonRecords,
-        record_type: RecordType<'_>,
-        version: &VersionDescriptor,
-    ) -> Result<Plan> {
-        self.arranged(self.search(records, record_type, version)?, record_type, version)
-    }
-
     pub(in crate::handle::json) fn removal_plan(
         &self,
         records: &JsonRecords,
@@ -33,11 +24,17 @@ impl JsonQuery {
                 "`{name}` is null, so it would keep no record from the removal or the update: give it a value, or leave it out"
             )));
         }
-        self.arranged(self.search(records, record_type, version)?.for_removal(), record_type, version)
+        self.plan(records, record_type, version)
     }
 
-    fn arranged(&self, search: Search, record_type: RecordType<'_>, version: &VersionDescriptor) -> Result<Plan> {
-        let mut plan = search.for_records(self.cuts()).into_plan(record_type.id, |id| form_in(version, id).cloned());
+    pub(in crate::handle::json) fn plan(
+        &self,
+        records: &JsonRecords,
+        record_type: RecordType<'_>,
+        version: &VersionDescriptor,
+    ) -> Result<Plan> {
+        let search = self.search(records, record_type, version)?.for_records(self.modifiers());
+        let mut plan = search.into_plan(record_type.id, |id| form_in(version, id).cloned());
         for name in &self.then_by {
             let descending = name.strip_prefix('-');
             let index = Some(index_named(record_type, version, descending.unwrap_or(name))?);
@@ -66,7 +63,7 @@ impl JsonQuery {
         by: Option<IndexId>,
     ) -> Result<Plan> {
         let plan = JsonQuery { order_groups_by: None, ..self.clone() }.plan(records, record_type, version)?;
-        if self.order_by.is_some() && plan.sorted_by() != by && self.cuts() != Cuts::default() {
+        if (self.order_by.is_some() && plan.sorted_by() != by) || !self.then_by.is_empty() {
             return Err(order_is_for_records("query"));
         }
         Ok(Plan { group_order: self.order_groups_by, ..plan })
@@ -94,12 +91,8 @@ impl JsonQuery {
             _ => return Err(invalid(format!("groups can have 1 to {} fields here, not {fields}", all.len()))),
         };
 
-        // The caller could take the groups for those of the order.
         let plan = self.plan_by(records, record_type, version, index)?;
-        if plan.order.is_some() && plan.order != index && form_or_key(version, plan.order).begins_with(&form) {
-            return Err(order_is_for_records("count_by"));
-        }
-        Ok((Plan { order: index.filter(|_| plan.index.is_none()), then_by: Vec::new(), ..plan }, form))
+        Ok((Plan { order: index.filter(|_| plan.index.is_none()), ..plan }, form))
     }
 
     fn search(
@@ -133,8 +126,9 @@ impl JsonQuery {
             search = search.and(Search::referred_by(index, query.target(records, referrer)?, referrer.vtable));
         }
 
-        let condition =
-            |other: &JsonQuery| other.search(records, record_type, version).map(|it| it.for_condition(other.cuts()));
+        let condition = |other: &JsonQuery| {
+            other.search(records, record_type, version).map(|it| it.for_condition(other.modifiers()))
+        };
         for other in &self.and {
             search = search.and(condition(other)?);
         }
@@ -171,11 +165,13 @@ impl JsonQuery {
         Ok(())
     }
 
-    fn cuts(&self) -> Cuts {
-        Cuts {
-            has_group_order: self.order_groups_by.is_some(),
+    fn modifiers(&self) -> Modifiers {
+        Modifiers {
             has_limit: self.limit.is_some(),
             has_start: self.offset > Some(0) || self.after.is_some(),
+            has_order: self.reverse || self.order_by.is_some() || !self.then_by.is_empty(),
+            has_group_order: self.order_groups_by.is_some(),
+            has_include: false,
         }
     }
 
@@ -189,7 +185,7 @@ impl JsonQuery {
     fn target(&self, records: &JsonRecords, record_type: RecordType<'_>) -> Result<Target> {
         let version = records.read_version(record_type)?;
         let search = self.search(records, record_type, version)?;
-        Ok(search.into_target(record_type.id, None, self.cuts(), |id| form_in(version, id).cloned()))
+        Ok(search.into_target(record_type.id, None, self.modifiers(), |id| form_in(version, id).cloned()))
     }
 
     fn selection(&self, form: &KeyForm) -> Result<Selection> {

@@ -35,7 +35,20 @@ async fn a_part_without_an_effect_is_refused(kind: HandleKind) -> Result<()> {
     assert_refused(db.remove_records(within(Issue::all().limit(1))).await, "`any_of`");
     let deep_limit = Issue::by_project(matching(Project::all().and(Project::all().limit(1))));
     assert_refused(db.remove_records(deep_limit).await, "`any_of`");
-    assert_eq!(db.count(within(Issue::all().limit(1))).await?, 5);
+    assert_refused(db.query(within(Issue::all().order_by(Issue::by_priority))).await, "cannot sort");
+    assert_refused(db.query(Issue::by_project(matching(Project::all().reverse()))).await, "cannot sort");
+
+    let newest = Issue::all().reverse().limit(3);
+    assert_refused(db.count(Issue::all().and_not(newest.clone())).await, "`any_of`");
+    let keys = ids(&db.query(newest.clone()).await?);
+    assert_eq!(db.count(Issue::all().and_not(Issue::range(any_of(keys)))).await?, 7);
+    assert_eq!(ids(&db.query(newest.reverse()).await?), [1, 2, 3]);
+
+    assert_refused(db.query(Issue::all().include::<Project>()).await, "`load`");
+    assert_refused(db.load(Issue::by_parent(matching(Issue::all().include::<Project>())), None).await, "outer query");
+    assert_refused(db.count_by::<u64, _>(Issue::by_project(..).order_by(Issue::by_priority)).await, "not groups");
+    assert_refused(db.totals::<u8, _>(Issue::all(), |_| Issue::by_priority(1..)).await, "itself");
+    assert_refused(db.query(Issue::all().order_by(|_| Issue::by_project(any_of([1, 2])))).await, "itself");
 
     assert_refused(db.query(Issue::all().order_by(Issue::by_title)).await, "`filter`");
     assert_refused(db.query(Issue::all().order_by(|all| Issue::by_project(all).reverse())).await, "itself");
@@ -61,8 +74,15 @@ async fn json_means_what_rust_means(kind: HandleKind) -> Result<()> {
     assert_eq!(count(json!(by("priority", 1).or(by("priority", 2)).and(by("project", 1)))).await?, 4);
     assert_eq!(count(json!({"or": [by("priority", 1), by("priority", 2)]})).await?, 8);
     assert_eq!(count(json!({"or": []})).await?, 0);
+    let sorted = JsonQuery::all().order_by("priority").then_by("project", SortDirection::Descending);
+    assert_eq!(sorted.clone().reverse().reverse(), sorted);
     assert_refused(count(json!({"index": "project", "or": [{"equals": 1}]})).await, "`any_of`");
     assert_refused(count(json!({"order_by": "-priority"})).await, "`reverse`");
+    assert_refused(count(json!({"and_not": [{"reverse": true, "limit": 5}]})).await, "`any_of`");
+    assert_refused(
+        count(json!({"or": [{"index": "project", "equals": 1, "order_by": "priority"}]})).await,
+        "cannot sort",
+    );
     assert!(read(json!({"and": [{"index": "parent", "equals": null}]})).is_err());
 
     let open_end = read(json!({"and": [{"index": "project", "below": null}]})).expect("a query");

@@ -9,7 +9,7 @@ use super::{Query, QueryInternal as _};
 use crate::error::{Error, Result};
 use crate::schema::key::{Key, KeyForm, decode_all};
 use crate::schema::totals::{EncodedTotals, Summand, Totals};
-use crate::schema::{Cuts, IndexId, Plan, Record, RecordOf, Schema, Totalled};
+use crate::schema::{IndexId, Plan, Record, RecordOf, Schema, Totalled};
 
 /// The value of each group with its totals. The value is empty for the records without one.
 pub type EncodedGroups = Vec<(Bytes, EncodedTotals)>;
@@ -50,9 +50,7 @@ impl<K: Key, V: Key> TotalsPlan<Vec<(K, Totals<V>)>> {
         of: impl FnOnce(RangeFull) -> Query<R>,
     ) -> Result<Self> {
         let by = by(..).as_field().map_err(invalid)?;
-        if let Some(order) = query.order {
-            order.check_for_groups("totals", by, query.cuts() != Cuts::default())?;
-        }
+        query.check_order_of_groups("totals", by)?;
 
         let form = match (Query::<R>::form(by), K::form()) {
             (declared, form) if begins_with(&declared, &form) => form,

@@ -39,8 +39,8 @@ pub struct Matching<R: Record>(Query<R>);
 
 /// Selects the records that refer to one of these: `Comment::by_article(matching(Article::by_author(7)))`.
 ///
-/// The field must have `references(R)`. The records come in the order of their keys. `query` cannot have a limit, an offset or a
-/// start. A record that the rules hide from a client never matches.
+/// The field must have `references(R)`. The records come in the order of their keys. `query` is
+/// [only a condition](Query#inner-queries). A record that the rules hide from a client never matches.
 pub fn matching<R: Record>(query: Query<R>) -> Matching<R> {
     Matching(query)
 }
