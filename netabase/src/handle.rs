@@ -31,6 +31,7 @@ mod live;
 mod merged_put;
 mod origin;
 mod pipeline;
+mod placeholder;
 mod read;
 mod removal;
 mod save;

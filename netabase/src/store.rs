@@ -49,9 +49,9 @@ use crate::read::{Loaded, Page, PageToken, QueryPlan, typed};
 use crate::receipt::Receipt;
 use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Plan, Query, QueryInternal as _, RecordId, RecordOf, RecordVtable,
-    Schema, Totals, TotalsPlan, check_moved_fields,
+    Schema, Totals, TotalsPlan, check_moved_fields, placeholder_of, put_would_create,
 };
-use crate::storage::{self, Engine, Pages, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
+use crate::storage::{self, Engine, Pages, RowsExt, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -308,11 +308,13 @@ impl<S: Schema> Store<S> {
     ///
     /// # Errors
     /// - [`Error::UniqueViolation`], [`Error::RecordTooLarge`] or [`Error::Codec`]: nothing was written.
+    /// - [`Error::InvalidCall`] if its key is the placeholder of a generated one, 0 or the nil UUID, and has no record. Use
+    ///   [`Store::create_record`].
     /// - [`Error::NotDurable`] if the disk fails: the record may have been written. The store refuses all writes until
     ///   it is reopened.
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Result<Receipt> {
-        let value = encode::<S, R>(&self.inner, &record)?;
-        self.write(Write::Put { record: RecordId::of_member::<S, R>(), value })
+        let put = put_of::<S, R>(&self.inner, &self.view(), &record)?;
+        self.write(put)
     }
 
     /// Stores a record if there is none with the same key.
@@ -467,6 +469,17 @@ impl Writer {
         drop(self.store.end_flush(done)?);
         Ok(())
     }
+}
+
+/// Returns the put of a record. Fails if that would create one under the placeholder of a generated key.
+fn put_of<S: Schema, R: RecordOf<S>>(inner: &Inner, rows: &impl RowsExt, record: &R) -> Result<Write> {
+    let id = RecordId::of_member::<S, R>();
+    if let Some(key) = placeholder_of(record)
+        && rows.record(id, &R::__VTABLE, &key)?.is_none()
+    {
+        return Err(put_would_create(R::NAME));
+    }
+    Ok(Write::Put { record: id, value: encode::<S, R>(inner, record)? })
 }
 
 fn encode<S: Schema, R: RecordOf<S>>(inner: &Inner, record: &R) -> Result<Bytes> {

@@ -37,6 +37,7 @@ export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     const wrong = { score: Infinity, balance: 2 ** 60, owner: "😀".slice(0, 1), limits: Promise.resolve(), avatar: new Date("soon") };
     for (const [field, value] of Object.entries(wrong)) await fails(() => stored(field, value), new RegExp(`^Invalid.*\`${field}\``));
 
+    await fails(() => db.put("account", account(0)), /^InvalidCall.*placeholder.*`create`/);
     await fails(() => db.create("message", { extra: new Error() }), /^InvalidCall.*`extra`/);
 
     await db.put("post", post(1, { likes: 41, tags: new Set(["a"]) }));

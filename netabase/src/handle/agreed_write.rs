@@ -44,7 +44,7 @@ pub(super) async fn submit(
 }
 
 /// Submits several puts or inserts of one type in one command. Returns `None` if none of them has happened, and each must be sent alone.
-pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writes: &[Write]) -> Option<Outcomes> {
+pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writes: Vec<Write>) -> Option<Outcomes> {
     let catalog = origin.catalog().ok()?;
     writes.iter().try_for_each(|write| write.check(catalog)).ok()?;
     if vtable.generated
@@ -53,10 +53,11 @@ pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writ
         origin.in_cluster("write").ok()?.number_pool().end_series(*record);
     }
 
-    let transaction = Transaction { writes: writes.to_vec(), is_bulk: true, ..Transaction::default() };
+    let count = writes.len();
+    let transaction = Transaction { writes, is_bulk: true, ..Transaction::default() };
     let error = match origin.submit(Action::Transact(Arc::new(transaction))).await {
         Ok(applied) => {
-            return Some((0..writes.len()).map(|position| Ok(Receipt::of(applied.of_write(position)))).collect());
+            return Some((0..count).map(|position| Ok(Receipt::of(applied.of_write(position)))).collect());
         }
         Err(error) => error,
     };
@@ -68,7 +69,7 @@ pub(super) async fn submit_together(origin: &Origin, vtable: &RecordVtable, writ
         Error::ConnectionLost => Some(Error::ConnectionLost),
         other => other.may_have_happened().then_some(Error::Timeout),
     };
-    let others: Outcomes = writes[1..].iter().map(|_| for_others().map(Err)).collect::<Option<_>>()?;
+    let others: Outcomes = (1..count).map(|_| for_others().map(Err)).collect::<Option<_>>()?;
     Some(std::iter::once(Err(error)).chain(others).collect())
 }
 

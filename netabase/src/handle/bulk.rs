@@ -13,12 +13,13 @@ use super::encode::{encode, encode_unmarked};
 use super::merged_put::put_merged;
 use super::origin::Origin;
 use super::pipeline::{Grouping, IN_FLIGHT_MAX, Keyed, Outcomes, run_all, run_in_groups};
+use super::placeholder::Placeholder;
 use super::write::submit;
 use super::{Answer, Receipt};
 use crate::command::{Transaction, Write};
 use crate::error::Result;
 use crate::read::StoredType;
-use crate::schema::{Key, RecordOf, RecordVtable, Schema};
+use crate::schema::{Key, OnePlaceholder, RecordOf, RecordVtable, Schema, is_placeholder};
 
 /// With this many, one round is synced and the next one encoded while a third is applied.
 const GROUPED_IN_FLIGHT_MAX: usize = 2_048;
@@ -27,24 +28,34 @@ const GROUPING: Grouping = Grouping { writes_max: Transaction::BULK_WRITES_MAX, 
 
 pub(super) fn put_all<S: Schema, R: RecordOf<S>>(
     origin: Origin,
-    mut records: Box<dyn Iterator<Item = R> + Send>,
+    records: Box<dyn Iterator<Item = R> + Send>,
 ) -> Answer<Receipt> {
     let encoding = origin.clone();
     if const { R::__VTABLE.merged.is_some() } {
-        let sized = std::iter::from_fn(move || {
-            let record = records.next()?;
-            Some(
-                encode_unmarked::<S, R>(&encoding, &record).map(|value| (record.key().to_bytes(), value.len(), record)),
-            )
-        });
+        let sized = with_sizes::<S, R>(encoding, records);
         let window = origin.window();
-        let put = move |record| Answer::pending(put_merged::<S, R>(origin.clone(), record));
+        let put = move |record| put_merged::<S, R>(origin.clone(), record);
         return Answer::pending(run_all(sized, IN_FLIGHT_MAX, window, put));
     }
 
     let stored = StoredType::of::<S, R>();
     let puts = encode_all::<S, R>(encoding, records, move |value| Write::Put { record: stored.id, value });
-    Answer::pending(write_all(origin, stored.vtable, puts, |_, outcome| outcome))
+    let sender = Sender::new(origin, stored.vtable, Box::new(|_, outcome| outcome));
+    Answer::pending(Sender { checks_placeholder: stored.vtable.generated, ..sender }.send_all(puts))
+}
+
+/// Adds its key and its size to each record with merged fields. Its write encodes it again.
+pub(super) fn with_sizes<S: Schema, R: RecordOf<S>>(
+    origin: Origin,
+    mut records: Box<dyn Iterator<Item = R> + Send>,
+) -> Box<dyn Iterator<Item = Result<Keyed<R>>> + Send> {
+    let mut placeholder = OnePlaceholder::of::<R>();
+    let mut sized = move |record: R| -> Result<Keyed<R>> {
+        let key = record.key().to_bytes();
+        placeholder.check(&key)?;
+        Ok((key, encode_unmarked::<S, R>(&origin, &record)?.len(), record))
+    };
+    Box::new(std::iter::from_fn(move || records.next().map(&mut sized)))
 }
 
 /// The writes of one call. The box keeps the code that sends them in this crate.
@@ -56,9 +67,12 @@ pub(super) fn encode_all<S: Schema, R: RecordOf<S>>(
     records: impl Iterator<Item = R> + Send + 'static,
     write_of: impl Fn(Bytes) -> Write + Send + 'static,
 ) -> Writes<'static> {
+    let mut placeholder = OnePlaceholder::of::<R>();
     Box::new(records.map(move |record| {
+        let key = record.key().to_bytes();
+        placeholder.check(&key)?;
         let value = encode::<S, R>(&origin, &record)?;
-        Ok((record.key().to_bytes(), value.len(), write_of(value)))
+        Ok((key, value.len(), write_of(value)))
     }))
 }
 
@@ -69,16 +83,7 @@ pub(super) async fn write_all(
     writes: Writes<'_>,
     judge: impl Fn(usize, Result<Receipt>) -> Result<Receipt> + Send + Sync + 'static,
 ) -> Result<Receipt> {
-    let window = origin.window();
-    let sender = Arc::new(Sender { origin, vtable, alone: Semaphore::new(IN_FLIGHT_MAX), judge: Box::new(judge) });
-    let send = move |writes| Box::pin(Arc::clone(&sender).send(writes)) as _;
-    let writes =
-        writes.enumerate().map(|(position, next)| next.map(|(key, bytes, write)| (key, bytes, (position, write))));
-    if vtable.eventual {
-        run_in_groups(writes, IN_FLIGHT_MAX, window, Grouping::ALONE, send).await
-    } else {
-        run_in_groups(writes, GROUPED_IN_FLIGHT_MAX, window, GROUPING, send).await
-    }
+    Sender::new(origin, vtable, Box::new(judge)).send_all(writes).await
 }
 
 type Judge = dyn Fn(usize, Result<Receipt>) -> Result<Receipt> + Send + Sync;
@@ -86,30 +91,64 @@ type Judge = dyn Fn(usize, Result<Receipt>) -> Result<Receipt> + Send + Sync;
 struct Sender {
     origin: Origin,
     vtable: &'static RecordVtable,
+    /// Whether a write under the placeholder of a generated key needs a record. That of an import does not.
+    checks_placeholder: bool,
     /// For the writes that have a command of their own.
     alone: Semaphore,
     judge: Box<Judge>,
 }
 
+/// A write that waits for its command.
+struct Queued {
+    position: usize,
+    write: Write,
+    placeholder: Option<Box<Placeholder>>,
+}
+
 impl Sender {
-    async fn send(self: Arc<Self>, group: Vec<(usize, Write)>) -> Outcomes {
-        let (positions, writes): (Vec<usize>, Vec<Write>) = group.into_iter().unzip();
-        #[cfg(feature = "client")]
-        if writes.len() > 1
-            && let Some(outcomes) =
-                Box::pin(super::agreed_write::submit_together(&self.origin, self.vtable, &writes)).await
-        {
-            return positions
-                .into_iter()
-                .zip(outcomes)
-                .map(|(position, outcome)| (self.judge)(position, outcome))
-                .collect();
-        }
-        join_all(positions.into_iter().zip(writes).map(|(position, write)| self.send_alone(position, write))).await
+    fn new(origin: Origin, vtable: &'static RecordVtable, judge: Box<Judge>) -> Sender {
+        Sender { origin, vtable, checks_placeholder: false, alone: Semaphore::new(IN_FLIGHT_MAX), judge }
     }
 
-    async fn send_alone(&self, position: usize, write: Write) -> Result<Receipt> {
+    async fn send_all(self, writes: Writes<'_>) -> Result<Receipt> {
+        let Sender { vtable, checks_placeholder, .. } = self;
+        let queue = move |position: usize, (key, bytes, write): Keyed<Write>| {
+            let placeholder = (checks_placeholder && is_placeholder(&key))
+                .then(|| Box::new(Placeholder { record: StoredType { id: write.record(), vtable }, key: key.clone() }));
+            (key, bytes, Queued { position, write, placeholder })
+        };
+        let writes = writes.enumerate().map(move |(position, next)| next.map(|next| queue(position, next)));
+
+        let window = self.origin.window();
+        let sender = Arc::new(self);
+        let send = move |group| Box::pin(Arc::clone(&sender).send(group)) as _;
+        if vtable.eventual {
+            run_in_groups(writes, IN_FLIGHT_MAX, window, Grouping::ALONE, send).await
+        } else {
+            run_in_groups(writes, GROUPED_IN_FLIGHT_MAX, window, GROUPING, send).await
+        }
+    }
+
+    async fn send(self: Arc<Self>, group: Vec<Queued>) -> Outcomes {
+        #[cfg(feature = "client")]
+        if group.len() > 1 && group.iter().all(|queued| queued.placeholder.is_none()) {
+            let writes: Vec<Write> = group.iter().map(|queued| queued.write.clone()).collect();
+            let together = Box::pin(super::agreed_write::submit_together(&self.origin, self.vtable, writes));
+            if let Some(outcomes) = together.await {
+                return group
+                    .iter()
+                    .zip(outcomes)
+                    .map(|(queued, outcome)| (self.judge)(queued.position, outcome))
+                    .collect();
+            }
+        }
+        join_all(group.into_iter().map(|queued| self.send_alone(queued))).await
+    }
+
+    async fn send_alone(&self, Queued { position, write, placeholder }: Queued) -> Result<Receipt> {
         let _permit = self.alone.acquire().await;
-        (self.judge)(position, submit(self.origin.clone(), self.vtable, None, write).await)
+        let submitted = submit(self.origin.clone(), self.vtable, None, write);
+        let outcome = Placeholder::guard(placeholder.map(|boxed| *boxed), &self.origin, submitted).await;
+        (self.judge)(position, outcome)
     }
 }

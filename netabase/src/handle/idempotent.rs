@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use super::agreed_write;
 use super::encode::{check_size, encode};
 use super::origin::Origin;
+use super::placeholder::Placeholder;
 use super::request::{Request, transact_once};
 use super::transaction::OwnError;
 use super::{Answer, Netabase, Receipt, Tx};
@@ -98,7 +99,8 @@ impl<S: Schema> Idempotent<S> {
     /// As for [`Netabase::put_record`]. If the write may have happened, repeat the call under the same id.
     pub fn put_record<R: RecordOf<S> + Agreed>(&self, record: R) -> Answer<Receipt> {
         let value = encode::<S, R>(&self.origin, &record);
-        self.write::<R>(value.map(|value| Write::Put { record: RecordId::of_member::<S, R>(), value }))
+        let put = self.write::<R>(value.map(|value| Write::Put { record: RecordId::of_member::<S, R>(), value }));
+        Placeholder::guard(Placeholder::of::<S, R>(&record), &self.origin, put)
     }
 
     /// Stores a record if there is none with the same key, like [`Netabase::insert_record`].

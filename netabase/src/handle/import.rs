@@ -5,15 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::FutureExt;
 
-use super::bulk::{Writes, encode_all, write_all};
-use super::encode::encode_unmarked;
+use super::bulk::{Writes, encode_all, with_sizes, write_all};
 use super::origin::Origin;
 use super::pipeline::{IN_FLIGHT_MAX, run_all};
 use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::read::StoredType;
-use crate::schema::{Key, RecordOf, Schema};
+use crate::schema::{RecordOf, Schema};
 
 impl<S: Schema> Netabase<S> {
     /// Stores those of these records whose key has none, and returns their number. You can repeat the call.
@@ -63,8 +62,7 @@ impl<S: Schema> Netabase<S> {
             origin.sync_copy_of(stored.id).await?;
 
             let new = NewRecords::default();
-            let sized = records
-                .map(|record| Ok((record.key().to_bytes(), encode_unmarked::<S, R>(origin, &record)?.len(), record)));
+            let sized = with_sizes::<S, R>(origin.clone(), Box::new(records));
             let insert = |record| FutureExt::map(db.insert_record(record), new.counter());
             run_all(sized, IN_FLIGHT_MAX, origin.window(), insert).await?;
             Ok(new.count())

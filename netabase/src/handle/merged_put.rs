@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use super::Receipt;
 use super::encode::encode;
 use super::origin::Origin;
+use super::placeholder::Placeholder;
 use super::save::{Change, Target, explain_replaced, save};
+use super::{Answer, Receipt};
 use crate::command::{Applied, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
@@ -22,7 +23,12 @@ pub(super) async fn insert_merged<S: Schema, R: RecordOf<S>>(origin: Origin, mut
     Tracked { origin, save }.write_on(Basis::Nothing, insert).await.map(Receipt::local)
 }
 
-pub(super) async fn put_merged<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R) -> Result<Receipt> {
+pub(super) fn put_merged<S: Schema, R: RecordOf<S>>(origin: Origin, record: R) -> Answer<Receipt> {
+    let placeholder = Placeholder::of::<S, R>(&record);
+    Placeholder::guard(placeholder, &origin, Answer::pending(run_put::<S, R>(origin.clone(), record)))
+}
+
+async fn run_put<S: Schema, R: RecordOf<S>>(origin: Origin, mut record: R) -> Result<Receipt> {
     let record_type = StoredType::of::<S, R>();
     let target = Tracked { origin, save: Save::begin(&mut record).await? };
     let value = target.save.stamp().attach(&encode::<S, R>(&target.origin, &record)?);

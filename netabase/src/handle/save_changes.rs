@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::encode::{encode, encode_unmarked};
 use super::merged_put::Tracked;
 use super::origin::Origin;
+use super::placeholder::Placeholder;
 use super::save::{Change, explain_replaced, save};
 use super::{Answer, Netabase, Receipt};
 #[cfg(doc)]
@@ -57,7 +58,8 @@ impl<S: Schema> Netabase<S> {
     /// Otherwise as for [`put_record`](Self::put_record). If the call was dropped or may have happened,
     /// read the record again before you change it further.
     pub fn save_changes<R: RecordOf<S> + Eventual>(&self, before: &R, after: &R) -> Answer<Receipt> {
-        Answer::pending(save_changes::<S, R>(self.origin.clone(), before.__clone(), after.__clone()))
+        let saved = Answer::pending(save_changes::<S, R>(self.origin.clone(), before.__clone(), after.__clone()));
+        Placeholder::guard(Placeholder::of::<S, R>(after), &self.origin, saved)
     }
 }
 

@@ -229,10 +229,11 @@ where
     T: Send,
 {
     let last_value = &Mutex::new(None);
-    let untyped: Closure<'_> = Box::new(move |run| {
-        let returned = closure(run);
+    let untyped: Closure<'_> = Box::new(move |run: Arc<Run>| {
+        let returned = closure(Arc::clone(&run));
         Box::pin(async move {
             let value = returned.await?;
+            run.check_placeholders().await?;
             *lock(last_value) = Some(value);
             Ok(())
         })

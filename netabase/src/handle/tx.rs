@@ -19,6 +19,7 @@ use bytes::Bytes;
 use super::Answer;
 use super::backend::Reads as _;
 use super::encode::{encode, encode_update};
+use super::placeholder::Placeholder;
 use super::removal::remove_values;
 use super::transaction::Run;
 use super::typed;
@@ -239,9 +240,16 @@ impl<S: Schema> Tx<S> {
     ///
     /// After an error, the transaction is as before the call. The closure can handle the error and continue, or return
     /// it to abort.
+    ///
+    /// If the key is the placeholder of a generated one and has no record, the whole transaction fails with [`Error::InvalidCall`].
+    /// Use [`Tx::create_record`].
     pub fn put_record<R: RecordOf<S> + Agreed>(&self, record: R) -> Result<()> {
         let value = encode::<S, R>(&self.run.origin, &record)?;
-        self.run.write(Write::Put { record: RecordId::of_member::<S, R>(), value })
+        let put = Write::Put { record: RecordId::of_member::<S, R>(), value };
+        match Placeholder::of::<S, R>(&record) {
+            Some(placeholder) => self.run.put_under(placeholder, put),
+            None => self.run.write(put),
+        }
     }
 
     /// Stores a record if there is none with the same key.

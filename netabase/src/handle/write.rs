@@ -8,6 +8,7 @@ use super::bulk::put_all;
 use super::encode::{check_size, encode, encode_update};
 use super::merged_put::{insert_merged, put_merged};
 use super::origin::Origin;
+use super::placeholder::Placeholder;
 use super::save::{Change, save};
 use super::{Answer, Netabase, Receipt};
 use crate::command::{RequestId, Write};
@@ -51,6 +52,8 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Nothing was written:
     /// - [`Error::UniqueViolation`] if another record has the same value in a unique index.
+    /// - [`Error::InvalidCall`] if its key is the placeholder of a generated one, 0 or the nil UUID, and has no record. Use
+    ///   [`create_record`](Self::create_record).
     /// - [`Error::CheckFailed`] if the `check` of its type refuses it.
     /// - [`Error::MissingReference`] if it refers to a record that does not exist.
     /// - [`Error::RecordTooLarge`] or [`Error::Codec`] if the record cannot be stored.
@@ -74,10 +77,12 @@ impl<S: Schema> Netabase<S> {
     /// [`request_id`](Self::request_id).
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
         if const { R::__VTABLE.merged.is_some() } {
-            return Answer::pending(put_merged::<S, R>(self.origin.clone(), record));
+            return put_merged::<S, R>(self.origin.clone(), record);
         }
         let value = encode::<S, R>(&self.origin, &record);
-        submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Put { record, value })
+        let put =
+            submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Put { record, value });
+        Placeholder::guard(Placeholder::of::<S, R>(&record), &self.origin, put)
     }
 
     /// Stores a record if there is none with the same key.
@@ -148,6 +153,7 @@ impl<S: Schema> Netabase<S> {
     /// receipt for all: as of its round, all records are stored.
     ///
     /// Records with different keys can overtake each other. So store a record in an earlier call than those that refer to it.
+    /// New records with a generated key need [`create_records`](Self::create_records).
     ///
     /// ```
     /// # use netabase::prelude::*;

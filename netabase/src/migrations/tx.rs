@@ -11,7 +11,7 @@ use crate::machine::{StepBatch, StepRecord};
 use crate::new_uuid::new_uuid;
 use crate::schema::{
     Agreed, DeclaredIn, Generated, Generator, IntoKey, Key, Query, QueryInternal as _, Record, RecordId, Schema,
-    apply_change, retired_values, with_key, with_retired_values,
+    apply_change, placeholder_of, put_would_create, retired_values, with_key, with_retired_values,
 };
 
 /// The reads and writes of a [migration step](crate::Migrations::for_each).
@@ -67,7 +67,13 @@ impl<'b, S: Schema> MigrationTx<'b, S> {
     /// # Errors
     /// As for [`Store::put_record`](crate::store::Store::put_record).
     pub fn put_record<R: DeclaredIn<S> + Agreed>(&self, record: R) -> Result<()> {
-        self.batch.borrow_mut().put(RecordId::named(R::__STORED_NAME), encode(record)?, true)
+        let id = RecordId::named(R::__STORED_NAME);
+        if let Some(key) = placeholder_of(&record)
+            && self.batch.borrow_mut().get(id, &key)?.is_none()
+        {
+            return Err(put_would_create(R::NAME));
+        }
+        self.batch.borrow_mut().put(id, encode(record)?, true)
     }
 
     /// Stores a record if there is none with the same key.

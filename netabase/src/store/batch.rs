@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use super::{Inner, Store, StoreTx, Writer, encode};
+use super::{Inner, Store, StoreTx, Writer, put_of};
 use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
@@ -10,7 +10,8 @@ use crate::read::execute::Keys;
 use crate::read::typed;
 use crate::read::{UpdateProgress, UpdateSteps};
 use crate::receipt::Receipt;
-use crate::schema::{Key as _, Query, QueryInternal as _, RecordId, RecordOf, Schema};
+use crate::schema::{Key as _, OnePlaceholder, Query, QueryInternal as _, RecordOf, Schema, placeholder_of};
+use crate::storage::Draft;
 
 /// The most records in one part. The memory budget limits its size.
 const PART_RECORDS: usize = 16_384;
@@ -25,14 +26,28 @@ impl<S: Schema> Store<S> {
     /// [`Error::Batch`] with the index of the first record that failed, the reason, and the number of records stored
     /// before it.
     pub fn put_records<R: RecordOf<S>>(&self, records: impl IntoIterator<Item = R>) -> Result<Receipt> {
+        let mut placeholder = OnePlaceholder::of::<R>();
+        self.write_all(records.into_iter(), |draft, _, record| {
+            if let Some(key) = placeholder_of(&record) {
+                placeholder.check(&key)?;
+            }
+            put_of::<S, R>(&self.inner, &*draft, &record)
+        })
+    }
+
+    /// Makes a write for each record. `write_of` also gets the rows so far, and the round of their part.
+    fn write_all<R>(
+        &self,
+        mut records: impl Iterator<Item = R>,
+        mut write_of: impl FnMut(&mut Draft<'_>, u64, R) -> Result<Write>,
+    ) -> Result<Receipt> {
         let mut all = PartResult { done: 0, receipt: Receipt::nothing(), error: None, ended: false };
-        let mut records = records.into_iter();
         let failed =
             |done, unknown, source| Error::Batch { applied: done, index: done, unknown, source: Box::new(source) };
         while !all.ended {
             let mut writer = self.inner.writer().map_err(|source| failed(all.done, 0, source))?;
             self.inner.expire(&mut writer).map_err(|source| failed(all.done, 0, source))?;
-            let part = self.inner.write_part::<S, R>(&mut writer, &mut records);
+            let part = self.inner.write_part(&mut writer, &mut records, &mut write_of);
             // Commit also after an error: the records before the failed one are kept.
             writer.commit().map_err(|source| failed(all.done, part.done.saturating_sub(1), source))?;
             all = PartResult { done: all.done + part.done, receipt: all.receipt.and(part.receipt), ..part };
@@ -123,10 +138,11 @@ struct PartResult {
 }
 
 impl Inner {
-    fn write_part<S: Schema, R: RecordOf<S>>(
+    fn write_part<R>(
         &self,
         writer: &mut Writer,
         records: &mut impl Iterator<Item = R>,
+        write_of: &mut impl FnMut(&mut Draft<'_>, u64, R) -> Result<Write>,
     ) -> PartResult {
         let round = writer.store.applied() + 1;
         let bytes_max = writer.store.view().memory().budget().batch_bytes();
@@ -138,9 +154,8 @@ impl Inner {
                 part.ended = true;
                 break;
             };
-            let written = encode::<S, R>(self, &record).and_then(|value| {
-                bytes += value.len();
-                let write = Write::Put { record: RecordId::of_member::<S, R>(), value };
+            let written = write_of(&mut draft, round, record).and_then(|write| {
+                bytes += write.payload_bytes();
                 let (rows, outcome) = self.write_rules.apply(&draft, &self.versions, &write, round)?;
                 let applied = outcome.map_err(|refusal| refusal.into_error(&self.catalog))?;
                 draft.write(rows);

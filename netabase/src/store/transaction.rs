@@ -7,7 +7,7 @@ use std::ops::RangeFull;
 
 use bytes::Bytes;
 
-use super::{Inner, Store, encode, encode_update, within_limit};
+use super::{Inner, Store, encode, encode_update, put_of, within_limit};
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::machine::take_number;
@@ -217,8 +217,8 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::put_record`]. A failed call changes nothing in the transaction.
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Result<()> {
-        let value = encode::<S, R>(self.inner, &record)?;
-        self.write(&Write::Put { record: RecordId::of_member::<S, R>(), value })
+        let put = put_of::<S, R>(self.inner, &*self.draft.borrow(), &record)?;
+        self.write(&put)
     }
 
     /// Stores a record if there is none with the same key.

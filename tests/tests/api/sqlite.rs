@@ -46,7 +46,7 @@ struct Selection {
 }
 
 fn selection(random: &mut Random) -> Selection {
-    let (project, id, number) = (1 + random.below(3), random.below(ISSUES), random.below(5));
+    let (project, id, number) = (1 + random.below(3), 1 + random.below(ISSUES), random.below(5));
     let (label, other) = (LABELS[random.below(5) as usize], LABELS[random.below(5) as usize]);
     let (priority, index) = (random.below(4) as u8, JsonQuery::index);
     let plain = |condition: String| format!("SELECT id, '' AS position FROM issue WHERE {condition}");
@@ -179,7 +179,7 @@ async fn compare_groups(db: &Netabase<Tracker>, sqlite: &Connection, random: &mu
 }
 
 async fn compare_write(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut Random) -> Result<()> {
-    let (id, small) = (random.below(ISSUES), random.below(4));
+    let (id, small) = (1 + random.below(ISSUES), 1 + random.below(4));
     let execute = |sql: String| sqlite.execute(&sql, []);
     let (ours, theirs) = match random.below(100) {
         0 => (
@@ -217,8 +217,8 @@ async fn compare_write(db: &Netabase<Tracker>, sqlite: &Connection, random: &mut
         }
         _ => {
             let mut issue = Issue::random(random, id, small);
-            issue.parent = (random.below(4) == 0).then(|| random.below(ISSUES));
-            issue.assignee = (random.below(3) == 0).then(|| random.below(4));
+            issue.parent = (random.below(4) == 0).then(|| 1 + random.below(ISSUES));
+            issue.assignee = (random.below(3) == 0).then(|| 1 + random.below(4));
             let (parent, assignee) = (issue.parent.map(u64::cast_signed), issue.assignee.map(u64::cast_signed));
             let theirs = sqlite.execute(
                 "INSERT INTO issue VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT DO UPDATE SET project = ?2, parent = ?3, assignee = ?4, labels = ?5, priority = ?6",

@@ -124,6 +124,14 @@ fn assert_stops<T>(result: Result<T>, expected: &str) {
 }
 
 #[test]
+fn a_step_puts_no_new_record_under_the_placeholder() -> Result<()> {
+    let directory = old_store()?;
+    let steps = Migrations::<Old>::new().for_each("add users", |tx, _: OldTask| tx.put_record(User { id: 0 }));
+    assert_stops(open(&directory, steps), "`create_record`");
+    Ok(())
+}
+
+#[test]
 fn a_step_skips_the_records_that_it_adds_or_removes() -> Result<()> {
     let directory = old_store()?;
     let steps = |failing_id| {
@@ -190,7 +198,7 @@ fn a_skipped_record_without_its_reference_stops_the_erasure() -> Result<()> {
 fn skipped_duplicates_stop_the_erasure() -> Result<()> {
     let directory = old_store()?;
     let steps = Migrations::<New>::new().for_each("remove one duplicate", |tx, _: Task| {
-        tx.put_record(User { id: 0 })?;
+        tx.put_record(User { id: 3 })?;
         tx.remove_record::<Task>(1)
     });
     assert_stops(open(&directory, steps.clone()), "the keys 2 and 3 have the same value");

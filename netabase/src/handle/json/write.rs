@@ -9,6 +9,7 @@ mod import;
 mod numbers;
 #[cfg(any(target_family = "wasm", feature = "testing"))]
 mod open_text;
+mod placeholder;
 mod read_facts;
 mod rust_types;
 mod update;
@@ -55,10 +56,12 @@ impl JsonRecords {
     ///
     /// # Errors
     /// [`Error::Codec`] with the path of the field that is wrong, if the JSON does not fit the record type.
+    /// [`Error::InvalidCall`] if the key is the placeholder of a generated one, and has no record: use [`with_new_key`](Self::with_new_key).
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         self.origin("put_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, None).await?;
+        self.check_placeholder(record_type, &key).await?;
         self.put(record_type, record, key, value).await
     }
 
@@ -130,6 +133,10 @@ impl JsonRecords {
         let origin = self.origin("put_records")?;
         let record_type = self.record_type(record_type)?;
         let checked = self.check_all(record_type, &records, None).await?;
+        if let Some(key) = placeholder::only_placeholder(record_type, &checked)? {
+            self.check_placeholder(record_type, &key).await?;
+        }
+
         #[cfg(target_family = "wasm")]
         if self.is_in_copy(record_type) && !record_type.newest()?.has_merged_fields() {
             drop(records);
@@ -175,6 +182,7 @@ impl JsonRecords {
         self.origin("put_changed_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;
+        self.check_placeholder(record_type, &key).await?;
         if record_type.vtable.separate.is_some() || record_type.newest()?.has_merged_fields() {
             return self.put_changed_fields(record_type, &key, before, record).await;
         }

@@ -14,6 +14,7 @@ use crate::client::{EarlierRuns, RunResult};
 use crate::command::{Write, entry_bytes_max};
 use crate::error::{Error, Result};
 use crate::handle::backend::Reads;
+use crate::handle::placeholder::Placeholder;
 use crate::handle::{Answer, Origin};
 use crate::read::StoredType;
 use crate::schema::{Generator, Plan, RecordId, RecordVtable};
@@ -75,6 +76,8 @@ pub(in crate::handle) struct Run {
     pub(super) generated_keys: GeneratedKeys,
     /// Of the types with generated keys. No new record gets one of them, also after this run has removed its record.
     stored_keys: Mutex<BTreeSet<(RecordId, Vec<u8>)>>,
+    /// Those under which it has put a record, and which must therefore have one. A put cannot wait for that read.
+    placeholders: Mutex<Vec<Placeholder>>,
     stored_result: Mutex<Bytes>,
 }
 
@@ -94,6 +97,7 @@ impl Run {
             renewable_reads: Mutex::default(),
             generated_keys,
             stored_keys: Mutex::default(),
+            placeholders: Mutex::default(),
             stored_result: Mutex::default(),
         })
     }
@@ -120,6 +124,26 @@ impl Run {
         self.snapshot.write(write)?;
         lock(&self.stored_keys).extend(key.map(|key| (record, key)));
         self.write_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Adds a put that may only replace a record.
+    pub(in crate::handle) fn put_under(&self, placeholder: Placeholder, put: Write) -> Result<()> {
+        let has_stored_it = lock(&self.stored_keys).contains(&(placeholder.record.id, placeholder.key.clone()));
+        self.write(put)?;
+        if !has_stored_it {
+            lock(&self.placeholders).push(placeholder);
+        }
+        Ok(())
+    }
+
+    /// Fails if a put of the closure would create a record under a placeholder.
+    pub(super) async fn check_placeholders(&self) -> Result<()> {
+        let placeholders = std::mem::take(&mut *lock(&self.placeholders));
+        for placeholder in placeholders {
+            // The box keeps the future of each transaction small.
+            Box::pin(placeholder.check(&self.origin)).await?;
+        }
         Ok(())
     }
 

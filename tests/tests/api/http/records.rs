@@ -151,6 +151,7 @@ async fn bad_requests_get_a_short_problem(kind: HandleKind) -> Result<()> {
         ("GET", "records/issue?page=x", "", 400, "`page`"),
         ("DELETE", "records/project/1?dry_run=true", "", 400, "`dry_run`"),
         ("PUT", "records/project/1", r#"{"id": 2}"#, 409, "key 2"),
+        ("PUT", "records/project/0", r#"{"id": 0}"#, 400, "`POST`"),
         ("POST", "records/project", r#"{"id": 2}"#, 400, "generated"),
         ("POST", "records/user", r#"{"id": 1, "tenant": 256, "email": ""}"#, 422, "`tenant`"),
         ("POST", "records/user", "{", 400, "line 1"),

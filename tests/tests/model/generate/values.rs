@@ -42,7 +42,8 @@ impl Values<'_> {
             Table::Note => vec![self.up_to(2), self.up_to(4)],
             Table::Claim => vec![self.up_to(4)],
             Table::Task => vec![self.up_to(8)],
-            _ if self.random.happens(200) => vec![self.random.below(highest + 1)],
+            // 0 is the placeholder, which has tests of its own.
+            _ if highest > 0 && self.random.happens(200) => vec![self.up_to(highest)],
             _ if self.may_name_next_number => vec![highest + self.up_to(2)],
             _ => vec![highest + 1_000],
         }

@@ -8,6 +8,7 @@ mod lists;
 mod live;
 mod long_reads;
 mod meanings;
+mod placeholders;
 mod plans;
 mod recomputing;
 mod references;

@@ -23,8 +23,8 @@ struct Table {
 }
 
 fn tables() -> Vec<Table> {
-    let id = || json!([0, 1, 2, 3, 4]);
-    let reference = || json!([null, null, 0, 1, 2, 3, 4]);
+    let id = || json!([1, 2, 3, 4, 5]);
+    let reference = || json!([null, null, 1, 2, 3, 4, 5]);
     let number = || json!([null, 1, 2]);
 
     let owner = vec![

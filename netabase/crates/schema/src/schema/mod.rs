@@ -68,7 +68,9 @@ pub use self::descriptor::{IndexDescriptor, VersionDescriptor};
 pub use self::evolution::{ValueVersion, VersionGap, encode_without_loss, invisible_in};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
-pub use self::generated::{Generated, Generator, with_key};
+pub use self::generated::{
+    Generated, Generator, OnePlaceholder, is_placeholder, placeholder_of, put_would_create, with_key,
+};
 pub use self::group_order::{GroupOrder, order_is_for_records};
 pub use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};

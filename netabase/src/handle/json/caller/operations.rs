@@ -190,6 +190,10 @@ impl Caller {
                     return Err(Error::abort(Rejection::OtherKey(record_type.key_to_json(&key)?)));
                 }
                 let is_new = operation.condition.if_none_match.as_deref() == Some("*");
+                // `If-Match` needs a record, too, and has a status of its own.
+                if !is_new && operation.condition.if_match.is_none() {
+                    self.records.check_placeholder(record_type, &key).await?;
+                }
                 (key, Some(if is_new { Write::Insert { record, value } } else { Write::Put { record, value } }))
             }
             OperationKind::Create(json) => {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::check::Checked;
+use super::placeholder::only_placeholder;
 use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
@@ -50,6 +51,7 @@ impl JsonRecords {
         if before == after {
             return Ok(Receipt::nothing());
         }
+        self.check_placeholder(record_type, &key).await?;
 
         let facts = ReadFacts::of(self, record_type, &key, before, after).await;
         let edited = |value| with_edits(record_type, value, before, after);
@@ -117,6 +119,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let RecordType { id: record, vtable, .. } = record_type;
         let checked = self.check_as_copies(record_type, &records).await?;
+        only_placeholder(record_type, &checked)?;
 
         let insert = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Insert { record, value });
         let inserts = Box::new(checked.into_iter().map(move |checked| checked.map(insert)));

@@ -88,6 +88,7 @@ fn a_lowercase_index_is_an_order() -> Result<()> {
 fn a_changed_function_leaves_no_rows_behind() -> Result<()> {
     let store = Store::<Tracker>::open("", StoreKind::Memory)?;
     store.put_record(Project { id: 1 })?;
+    store.insert_record(issue(0, 1))?;
     store.put_records((0..2).map(|id| Issue { priority: 3, ..issue(id, 1) }))?;
     RANK.set(Rank { priority_min: 0, is_by_project: false, count: 1 });
     assert_eq!(ids(&store.query(Issue::by_rank(leading(1)))?), [0, 1], "the keys of the writer count");
@@ -101,7 +102,7 @@ fn a_changed_function_leaves_no_rows_behind() -> Result<()> {
 fn pages_follow_the_stored_keys() {
     netabase::testing::Simulation::seeds(1).run(async |_| -> Result<()> {
         let (cluster, db) = tracker(HandleKind::Node).await?;
-        db.put_records((0..3).map(|id| Issue { priority: 3, ..issue(id, 1) })).await?;
+        db.import_records((0..3).map(|id| Issue { priority: 3, ..issue(id, 1) })).await?;
         RANK.set(Rank { priority_min: 9, is_by_project: true, count: 1 });
         let first = db.page(Issue::by_rank(..).limit(2), None).await?;
         assert!(first.next.is_some());
@@ -207,7 +208,7 @@ async fn wrong_queries_and_large_records_are_refused(kind: HandleKind) -> Result
 
 async fn a_page_continues_after_many_skipped_rows(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
-    db.put_records((0..4_300).map(|id| Issue { priority: (id % 4_200 == 0).into(), ..issue(id, 1) })).await?;
+    db.import_records((0..4_300).map(|id| Issue { priority: (id % 4_200 == 0).into(), ..issue(id, 1) })).await?;
     let query = Issue::by_priority(1);
     assert_eq!(ids(&db.query(query.clone()).await?), [0, 4_200]);
     let (_, in_transaction) = db.transaction(async |tx| tx.query(query.clone()).await).await?;
@@ -224,7 +225,7 @@ fn rules_limit_groups_numbers_removals_and_computed_keys() {
             .allow_writes(|(), _: Option<&User>, _: Option<&User>| true);
         let cluster = Cluster::<Tracker>::start(1).client_rules(rules).await?;
         cluster.node(0).put_records([Project { id: 1 }, Project { id: 2 }]).await?;
-        cluster.node(0).put_records((0..6).map(|id| issue(id, 1 + id % 2))).await?;
+        cluster.node(0).put_records((1..=6).map(|id| issue(id, 1 + id % 2))).await?;
         let client = cluster.client_with_token("user").await?;
         assert_eq!(client.count_by(Issue::by_project(..)).await?, [(1_u64, 3)]);
         assert_eq!(client.remove_records(Issue::all()).await?, 3);

@@ -30,7 +30,7 @@ async fn each_result_follows_the_writes(kind: HandleKind) -> Result<()> {
         lives.push((query, live, result));
     }
     for _ in 0..120 {
-        let id = random.below(12);
+        let id = 1 + random.below(12);
         match random.below(4) {
             0 => db.remove_record::<Issue>(id).await?,
             _ => db.put_record(Issue::random(&mut random, id, 1)).await?,
@@ -54,7 +54,7 @@ async fn a_result_has_whole_transactions(kind: HandleKind) -> Result<()> {
     let mut live = db.live(Issue::all()).await?;
     let write = async {
         for step in 0..20 {
-            db.transaction(async |tx| (0..5).try_for_each(|id| tx.put_record(issue(5 * step + id, 1))))
+            db.transaction(async |tx| (1..=5).try_for_each(|id| tx.put_record(issue(5 * step + id, 1))))
                 .await
                 .expect("it commits");
         }

@@ -22,8 +22,10 @@ test_in_simulation!(node and client:
 async fn a_large_cascade_never_shows_a_missing_record(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
     // Issue 0 has most of the others as children, so its own cascade is too large as well.
-    db.put_records((0..700).map(|id| Issue { parent: (id > 100).then_some(0), ..issue(id, 1 + u64::from(id == 50)) }))
-        .await?;
+    db.import_records(
+        (0..700).map(|id| Issue { parent: (id > 100).then_some(0), ..issue(id, 1 + u64::from(id == 50)) }),
+    )
+    .await?;
     let mut changes = db.watch(Issue::all()).await?;
     let once = db.request_id(*b"remove project 1");
     assert!(once.remove_record::<Project>(1).await?.existed());
@@ -42,7 +44,7 @@ async fn a_large_cascade_never_shows_a_missing_record(kind: HandleKind) -> Resul
 async fn a_long_chain_and_a_large_cycle_are_removed(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
     for parent_of_first in [0, 269] {
-        db.put_records((0..270_u64).map(|id| Issue { parent: id.checked_sub(1), ..issue(id, 1) })).await?;
+        db.import_records((0..270_u64).map(|id| Issue { parent: id.checked_sub(1), ..issue(id, 1) })).await?;
         db.put_record(Issue { parent: Some(parent_of_first), ..issue(0, 1) }).await?;
         assert!(db.remove_record::<Issue>(0).await?.existed());
         assert_eq!(db.count(Issue::all()).await?, 0);
@@ -52,7 +54,7 @@ async fn a_long_chain_and_a_large_cycle_are_removed(kind: HandleKind) -> Result<
 
 async fn a_transaction_removes_a_small_cascade_at_once_and_refuses_a_large_one(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
-    db.put_records((0..300).map(|id| issue(id, 1 + id % 2))).await?;
+    db.put_records((1..=300).map(|id| issue(id, 1 + id % 2))).await?;
     let both = db.transaction(async |tx| tx.remove_records(Project::all()).await).await;
     assert!(matches!(both, Err(Error::CascadeTooLarge { .. })), "{both:?}");
     let one = db.transaction(async |tx| {
@@ -88,7 +90,7 @@ async fn a_refusal_counts_as_a_read_of_its_cause(kind: HandleKind) -> Result<()>
 
 async fn a_removal_spares_records_that_leave_the_query(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
-    db.put_records((0..200).map(|id| issue(id, 1))).await?;
+    db.import_records((0..200).map(|id| issue(id, 1))).await?;
     let rescue = async {
         let mut rescued = Vec::new();
         for id in (0..200).step_by(16) {
@@ -153,7 +155,7 @@ fn a_store_checks_references_and_removes_at_any_size() -> Result<()> {
     let store = Store::<Tracker>::open("", StoreKind::Memory)?;
     assert!(matches!(store.put_record(issue(1, 1)), Err(Error::MissingReference { .. })));
     let project = store.create_record(Project { id: 0 })?.id;
-    store.put_records((0..5_000).map(|id| Issue { priority: (id % 10 == 0).into(), ..issue(id, project) }))?;
+    store.put_records((1..=5_000).map(|id| Issue { priority: (id % 10 == 0).into(), ..issue(id, project) }))?;
     assert_eq!(store.remove_records(Issue::by_priority(0))?, 4_500);
     assert_eq!(store.count_by(Issue::by_project(..))?, [(project, 500)]);
     store.remove_record::<Project>(project)?;
