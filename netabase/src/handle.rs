@@ -194,7 +194,7 @@ use crate::schema::Schema;
 /// | check an index | [`explain`](Self::explain), [`wait_for_index`](Self::wait_for_index) |
 /// | store a record | [`put_record`](Self::put_record), [`insert_record`](Self::insert_record), [`create_record`](Self::create_record) |
 /// | change or remove a record | [`update_record`](Self::update_record), [`remove_record`](Self::remove_record) |
-/// | write many records | [`put_records`](Self::put_records), [`update_records`](Self::update_records), [`remove_records`](Self::remove_records) |
+/// | write many records | [`put_records`](Self::put_records), [`create_records`](Self::create_records), [`update_records`](Self::update_records), [`remove_records`](Self::remove_records) |
 /// | edit [`Eventual`](crate::Eventual) records | [`open_text`](Self::open_text), [`save_changes`](Self::save_changes), [`import_records`](Self::import_records) |
 /// | remove one of those, with an undo | [`take_record`](Self::take_record), [`restore_record`](Self::restore_record) |
 /// | follow changes | [`watch`](Self::watch), [`live`](Self::live) |

@@ -41,7 +41,7 @@ pub use self::transaction::StoreTx;
 use crate::command::{Refusal, Write};
 use crate::error::{Error, Result};
 pub use crate::machine::Verified;
-use crate::machine::{Versions, WriteRules, bind_standalone, verify};
+use crate::machine::{Versions, WriteRules, bind_standalone, take_number, verify};
 use crate::memory::Memory;
 use crate::migrations::StepList;
 use crate::read::execute::{Explain, Values};
@@ -51,7 +51,7 @@ use crate::schema::{
     Catalog, Descriptor, Generated, IntoKey, Key, Plan, Query, QueryInternal as _, RecordId, RecordOf, RecordVtable,
     Schema, Totals, TotalsPlan, check_moved_fields, placeholder_of, put_would_create,
 };
-use crate::storage::{self, Engine, Pages, RowsExt, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
+use crate::storage::{self, Draft, Engine, Pages, RowsExt, ScratchFolder, StoreError, StoreKind, Urgency, View, Views};
 use crate::sync::lock;
 
 /// The largest record: the engines accept little more.
@@ -405,6 +405,12 @@ impl<S: Schema> Store<S> {
 }
 
 impl Inner {
+    /// Takes the next generated number of a record type.
+    fn take_number(&self, draft: &mut Draft<'_>, record: RecordId, round: u64) -> Result<u64> {
+        let taken = take_number(draft, record, round)?.map_err(|refusal| refusal.into_error(&self.catalog))?;
+        Ok(taken.number.expect("`take_number` returns a number"))
+    }
+
     fn error_of(&self, refusal: Refusal) -> Error {
         if let Refusal::StillReferenced { record, .. } = refusal
             && self.catalog.record(record).is_none()

@@ -3,6 +3,7 @@
 //! A record is encoded with its key, so that its computed index keys and the rules for clients see the real one. To save a round,
 //! the handle predicts the next number. If another session was faster, the same command returns a number for a second attempt.
 
+mod many;
 #[cfg(feature = "client")]
 mod number_pool;
 #[cfg(feature = "client")]
@@ -60,11 +61,7 @@ impl<S: Schema> Netabase<S> {
         Answer::pending(async move {
             let mut insert = |key: &[u8]| {
                 record = with_key(record.__clone(), key)?;
-                let mut value = encode::<S, R>(&origin, &record)?;
-                if const { R::__VTABLE.merged.is_some() } {
-                    value = merge::stamp_of_copy(&mut record).attach(&value);
-                }
-                Ok(Write::Insert { record: stored.id, value })
+                insert_of::<S, R>(&origin, &mut record)
             };
             let receipt = create(&origin, stored, Generator::of(&R::Key::form()), &mut insert).await?;
             if const { R::__VTABLE.merged.is_some() } {
@@ -73,6 +70,15 @@ impl<S: Schema> Netabase<S> {
             Ok((receipt, record))
         })
     }
+}
+
+/// Returns the write for a record that has got its new key.
+fn insert_of<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &mut R) -> Result<Write> {
+    let mut value = encode::<S, R>(origin, record)?;
+    if const { R::__VTABLE.merged.is_some() } {
+        value = merge::stamp_of_copy(record).attach(&value);
+    }
+    Ok(Write::Insert { record: RecordId::of_member::<S, R>(), value })
 }
 
 /// Returns the write that stores the record under an encoded key.

@@ -2,15 +2,19 @@
 
 use std::cell::Cell;
 
-use super::{Inner, Store, StoreTx, Writer, put_of};
+use super::{Inner, Store, StoreTx, Writer, encode, put_of};
 use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::new_uuid::new_uuid;
 use crate::read::execute::Keys;
 use crate::read::typed;
 use crate::read::{UpdateProgress, UpdateSteps};
 use crate::receipt::Receipt;
-use crate::schema::{Key as _, OnePlaceholder, Query, QueryInternal as _, RecordOf, Schema, placeholder_of};
+use crate::schema::{
+    Generated, Generator, Key as _, OnePlaceholder, Query, QueryInternal as _, RecordId, RecordOf, Schema,
+    placeholder_of, with_key,
+};
 use crate::storage::Draft;
 
 /// The most records in one part. The memory budget limits its size.
@@ -33,6 +37,40 @@ impl<S: Schema> Store<S> {
             }
             put_of::<S, R>(&self.inner, &*draft, &record)
         })
+    }
+
+    /// Stores any number of records under new keys, and returns these keys in the order of the records. It works like
+    /// [`Store::put_records`].
+    ///
+    /// # Errors
+    /// As for [`Store::put_records`].
+    pub fn create_records<R: RecordOf<S> + Generated>(
+        &self,
+        records: impl IntoIterator<Item = R>,
+    ) -> Result<Vec<R::Key>> {
+        let id = RecordId::of_member::<S, R>();
+        let generator = Generator::of(&R::Key::form());
+        let mut keys = Vec::new();
+        let mut last: Option<TakenNumber> = None;
+        self.write_all(records.into_iter(), |draft, round, record| {
+            let key = match generator {
+                Generator::Uuid => new_uuid(),
+                Generator::Number => {
+                    let number = match last {
+                        // Nobody else writes during a round, and a stored key counts as used.
+                        Some(last) if last.round == round && last.number < u64::MAX => last.number + 1,
+                        _ => self.inner.take_number(draft, id, round)?,
+                    };
+                    last = Some(TakenNumber { round, number });
+                    number.to_bytes()
+                }
+            };
+
+            let record = with_key(record, &key)?;
+            keys.push(record.key());
+            Ok(Write::Insert { record: id, value: encode::<S, R>(&self.inner, &record)? })
+        })?;
+        Ok(keys)
     }
 
     /// Makes a write for each record. `write_of` also gets the rows so far, and the round of their part.
@@ -126,6 +164,12 @@ impl<S: Schema> Store<S> {
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
         self.transaction(|tx| tx.remove_records(query))
     }
+}
+
+#[derive(Clone, Copy)]
+struct TakenNumber {
+    round: u64,
+    number: u64,
 }
 
 /// The result of writing one part.

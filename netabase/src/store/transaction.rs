@@ -10,7 +10,6 @@ use bytes::Bytes;
 use super::{Inner, Store, encode, encode_update, put_of, within_limit};
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
 use crate::read::{Loaded, Page, PageToken, typed};
 use crate::schema::{
@@ -238,9 +237,8 @@ impl<S: Schema> StoreTx<'_, S> {
         let key = match Generator::of(&R::Key::form()) {
             Generator::Uuid => new_uuid(),
             Generator::Number => {
-                let taken = take_number(&mut self.draft.borrow_mut(), RecordId::of_member::<S, R>(), self.round)?;
-                let taken = taken.map_err(|refusal| refusal.into_error(&self.inner.catalog))?;
-                taken.number.expect("`take_number` returns a number").to_bytes()
+                let mut draft = self.draft.borrow_mut();
+                self.inner.take_number(&mut draft, RecordId::of_member::<S, R>(), self.round)?.to_bytes()
             }
         };
         let record = with_key(record, &key)?;

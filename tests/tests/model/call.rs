@@ -156,6 +156,8 @@ pub(crate) enum Op {
     Undo(Key),
     ImportMissing(Row),
     PutAll(Vec<Row>),
+    /// Returns the rows with their new keys. None of them is refused.
+    CreateAll(Vec<Row>),
     Import(Vec<Row>),
     RemoveAll(Select),
     /// In JSON, the edit sets a field.
@@ -173,7 +175,7 @@ impl Op {
             Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
             Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
             Op::Patch(..) | Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_) => true,
-            Op::UpdateAll(..) => true,
+            Op::CreateAll(_) | Op::UpdateAll(..) => true,
             Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::SkipNumbers(_) | Op::Operations(_) => true,
             _ => false,
         }

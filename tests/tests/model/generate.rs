@@ -39,6 +39,7 @@ pub(crate) enum Kind {
     Undo,
     ImportMissing,
     PutAll,
+    CreateAll,
     Import,
     RemoveAll,
     UpdateAll,
@@ -66,7 +67,7 @@ impl Kind {
 
     pub(crate) fn exists_for(self, table: Table) -> bool {
         match self {
-            Kind::Create | Kind::HasUsedNumber | Kind::SkipNumbers => table.is_generated(),
+            Kind::Create | Kind::CreateAll | Kind::HasUsedNumber | Kind::SkipNumbers => table.is_generated(),
             Kind::Transaction | Kind::Operations => !table.is_eventual(),
             Kind::Totals | Kind::TotalsBy => table != Table::Member,
             _ => true,
@@ -184,6 +185,7 @@ impl<'g> Generator<'g> {
             Kind::HasUsedNumber => Op::HasUsedNumber(self.model.highest_number(table)),
             Kind::SkipNumbers => Op::SkipNumbers(self.model.highest_number(table) + 100),
             Kind::PutAll => Op::PutAll(self.independent_rows(table)),
+            Kind::CreateAll => Op::CreateAll(self.new_rows(table)),
             Kind::Import => Op::Import(self.independent_rows(table)),
             Kind::Transaction => {
                 let count = 1 + self.random.index(5);
@@ -260,6 +262,23 @@ impl<'g> Generator<'g> {
             }
         }
         call
+    }
+
+    /// A refused `create_records` does not show the keys of its other records. So this returns only rows that it accepts.
+    fn new_rows(&mut self, table: Table) -> Vec<Row> {
+        let mut after = self.model.clone();
+        let mut rows = Vec::new();
+        for position in 0..2 + self.random.below(6) {
+            let mut row = self.values().row(table);
+            // No row refers to this number.
+            row["id"] = Value::from(self.model.highest_number(table) + (1 << 40) + position);
+            let effect = after.effect(self.caller, &Call { table, op: Op::Create(row.clone()) });
+            if !effect.is_refused() {
+                after.apply(effect);
+                rows.push(row);
+            }
+        }
+        rows
     }
 
     /// `put_records` stores its records in any order, and may store some after a refused one. So no record depends on another

@@ -313,7 +313,7 @@ impl Run {
         let late = loop {
             let table = self.related_table(table);
             let late = self.request(table, Some(&focus), |_, way, kind| {
-                way.place == Place::Follower && !matches!(kind, Kind::PutAll | Kind::Import)
+                way.place == Place::Follower && !matches!(kind, Kind::PutAll | Kind::CreateAll | Kind::Import)
             });
             if late.call.op.writes() || late.way.is_linearizable() {
                 break late;

@@ -85,6 +85,9 @@ impl Way {
         if is_plain_handle || matches!((&self.interface, self.request_id), (Interface::Store(_), None)) {
             kinds.extend([UpdateAll; 2]);
         }
+        if matches!(self.interface, Interface::Store(_) | Interface::Typed(_)) && self.request_id.is_none() {
+            kinds.push(CreateAll);
+        }
         if is_plain_handle && table.is_eventual() {
             kinds.extend([SaveChanges, Take, ImportMissing].repeat(2));
             kinds.extend([Undo; 3]);

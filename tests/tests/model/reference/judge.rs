@@ -3,7 +3,7 @@
 //! The library may choose a generated number, one of several reasons to refuse a call, and whether the rules refuse a write of
 //! a transaction at once or at its commit. Everything else has one right answer.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Caller, Effect, Model};
 use crate::Checked;
@@ -32,6 +32,7 @@ impl<'m> Judge<'m> {
             (Op::Transaction(_), _) => Err("the transaction must return the outcomes of its calls".into()),
             (Op::Operations(calls), _) => self.operations(caller, calls, outcome),
             (Op::PutAll(rows) | Op::Import(rows), _) => self.put_all(caller, call.table, rows, outcome),
+            (Op::CreateAll(rows), _) => self.create_all(caller, call.table, rows, outcome),
             _ if caller.is_device && call.table == Table::Note => self.on_device(caller, call, outcome),
             _ => {
                 let effect = self.effect(caller, call, outcome)?;
@@ -82,6 +83,21 @@ impl<'m> Judge<'m> {
             self.model.apply(effect);
         }
         compare(&Effect { value: json!(existed), may_have_existed, ..Effect::default() }, outcome)
+    }
+
+    fn create_all(&mut self, caller: Caller, table: Table, rows: &[Row], outcome: &Outcome) -> Checked {
+        let created = match outcome {
+            Outcome::Returned(Value::Array(created)) if created.len() == rows.len() => created,
+            _ => return Err(format!("expected {} new records, got {}", rows.len(), show(outcome)).into()),
+        };
+        if !created.is_sorted_by_key(|row| number(&row["id"])) {
+            return Err("the generated numbers must ascend".into());
+        }
+
+        for (row, created) in rows.iter().zip(created) {
+            self.check(caller, &Call { table, op: Op::Create(row.clone()) }, &Outcome::Returned(created.clone()))?;
+        }
+        Ok(())
     }
 
     fn on_device(&mut self, caller: Caller, call: &Call, outcome: &Outcome) -> Checked {

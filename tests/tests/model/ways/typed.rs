@@ -8,7 +8,7 @@ use netabase::{Error, Eventual, Netabase, RecordOf, Result, Schema, StoreKind, T
 use serde_json::{Value, json};
 
 use super::{Place, outcome, plan_outcome, refusal};
-use crate::call::{Call, Edit, Op, Outcome, Transaction};
+use crate::call::{Call, Edit, Op, Outcome, Row, Transaction};
 use crate::coverage::covered;
 use crate::schema::{Handle, OfRelease, StoreApp, Typed, first, next, with_release, with_type};
 
@@ -114,6 +114,16 @@ fn groups_outcome(groups: &[(Option<u64>, Totals<u64>)]) -> Outcome {
     Outcome::of(groups.iter().map(|(value, totals)| json!([value, plain_totals(totals)])).collect::<Value>())
 }
 
+fn with_ids(rows: &[Row], ids: impl Iterator<Item = u64>) -> Outcome {
+    let mut created = Vec::new();
+    for (row, id) in rows.iter().zip(ids) {
+        let mut row = row.clone();
+        row["id"] = json!(id);
+        created.push(row);
+    }
+    Outcome::of(created)
+}
+
 fn change<R: Typed>(edit: &Edit) -> impl Fn(&mut R) + Send + Sync + 'static {
     let edit = edit.clone();
     move |record| record.edit(&edit)
@@ -135,6 +145,11 @@ pub(super) async fn on_handle(place: Place, handle: &Handle, call: &Call) -> Res
             }
             Op::Create(row) => with_type!(call.table, generated, {
                 Ok(Outcome::of(covered!(place, db.create_record(R::from_row(row))).await?.1))
+            }),
+            Op::CreateAll(rows) => with_type!(call.table, generated, {
+                let records: Vec<_> = rows.iter().map(R::from_row).collect();
+                let (_, keys) = covered!(place, db.create_records(records)).await?;
+                Ok(with_ids(rows, keys.iter().map(|key| key.0)))
             }),
             op @ (Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_)) => {
                 with_type!(call.table, [Task, Note], Box::pin(eventual_on_handle::<_, R>(place, db, op)).await)
@@ -255,6 +270,10 @@ pub(super) fn on_store(store: &Store<StoreApp>, call: &Call) -> Result<Outcome> 
         Op::Create(row) => {
             with_type!(call.table, generated, Outcome::of(covered!(place, store.create_record(R::from_row(row)))?))
         }
+        Op::CreateAll(rows) => with_type!(call.table, generated, {
+            let keys = covered!(place, store.create_records(rows.iter().map(R::from_row)))?;
+            with_ids(rows, keys.iter().map(|key| key.0))
+        }),
         op => with_type!(call.table, stored, write_or!(place, store, op, other_on_store::<R>(store, op)?)),
     })
 }

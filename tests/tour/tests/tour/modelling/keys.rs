@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use netabase::store::Store;
 use netabase::testing::Cluster;
-use netabase::{Counter, Error, NetabaseKey, NetabaseSchema, Record as _, Result};
-use netabase_tests::tracker::{Issue, Project};
+use netabase::{Counter, Error, NetabaseKey, NetabaseSchema, Record as _, Result, StoreKind};
+use netabase_tests::tracker::{Issue, Project, Tracker};
 use netabase_tests::{HandleKind, test_in_simulation};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,6 +18,8 @@ test_in_simulation!(node and client:
     numbers_follow_the_stored_keys_and_are_never_used_again,
     a_removed_explicit_key_is_not_generated,
     numbers_cost_no_round_each_and_leave_no_gaps,
+    many_new_records_share_their_rounds_and_leave_no_gap,
+    a_refused_new_record_is_named_by_its_position,
     a_transaction_refers_to_a_new_record_and_returns_its_own_error,
     eventual_records_get_uuids_and_have_all_kinds_of_queries,
 );
@@ -69,6 +72,55 @@ async fn numbers_cost_no_round_each_and_leave_no_gaps(kind: HandleKind) -> Resul
     }
     assert_eq!(super::ids(&db.query(Issue::all()).await?), Vec::from_iter(1..=506));
     cluster.shutdown().await
+}
+
+/// Each title is the key that its issue should get. The filter hides the length, so a handle reserves too few numbers first, and
+/// then too many.
+fn numbered(ids: std::ops::Range<u64>) -> impl Iterator<Item = Issue> + Send {
+    let kept = (ids.start..ids.end + 50).filter(move |id| ids.contains(id));
+    kept.map(|id| Issue { title: id.to_string(), ..issue(0, 1) })
+}
+
+fn are_numbered(issues: &[Issue]) -> bool {
+    issues.iter().all(|issue| issue.title == issue.id.to_string())
+}
+
+async fn many_new_records_share_their_rounds_and_leave_no_gap(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    let (first, keys) = db.create_records(Vec::from_iter(numbered(1..11))).await?;
+    assert_eq!(Vec::from_iter(keys.iter().map(|key| key.0)), Vec::from_iter(1..11));
+
+    let (second, keys) = db.create_records(numbered(11..1_011)).await?;
+    assert_eq!(Vec::from_iter(keys.iter().map(|key| key.0)), Vec::from_iter(11..1_011));
+    let rounds = second.round().expect("it has written") - first.round().expect("it has written");
+    assert!(rounds < 100, "{rounds}");
+
+    assert!(db.create_records(numbered(0..0)).await?.1.is_empty());
+    let issues = db.query(Issue::all()).await?;
+    assert!(issues.len() == 1_010 && are_numbered(&issues));
+    assert_eq!(db.create_record(issue(0, 1)).await?.1.id, 1_011);
+    cluster.shutdown().await
+}
+
+async fn a_refused_new_record_is_named_by_its_position(kind: HandleKind) -> Result<()> {
+    let (cluster, db) = tracker(kind).await?;
+    let refused = db.create_records(numbered(1..301).chain([issue(0, 99)])).await;
+    assert!(matches!(refused, Err(Error::Batch { applied: 300, index: 300, unknown: 0, .. })), "{refused:?}");
+    assert_eq!(db.count(Issue::all()).await?, 300);
+    cluster.shutdown().await
+}
+
+#[test]
+fn a_store_numbers_many_new_records_and_reuses_no_key() -> Result<()> {
+    let store = Store::<Tracker>::open("", StoreKind::Memory)?;
+    store.put_record(Project { id: 1 })?;
+    let keys = store.create_records(numbered(1..101))?;
+    assert_eq!(Vec::from_iter(keys.iter().map(|key| key.0)), Vec::from_iter(1..101));
+    assert!(are_numbered(&store.query(Issue::all())?));
+
+    assert_eq!(store.remove_records(Issue::all())?, 100);
+    assert_eq!(store.create_records(numbered(101..102))?[0].0, 101);
+    store.verify().map(drop)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -137,5 +189,10 @@ async fn eventual_records_get_uuids_and_have_all_kinds_of_queries(kind: HandleKi
     assert_eq!(db.count(Card::by_title("json fr")).await?, 1);
     assert_eq!(db.remove_records(Card::by_title("card")).await?, 39);
     assert_eq!(db.count_by(Card::by_tags(..)).await?, [("t1".to_owned(), 2)]);
+
+    let voted = |votes: i64| Card { votes: Counter::from(votes), ..Card::default() };
+    let (_, keys) = db.create_records([1, 2, 3].map(voted)).await?;
+    let stored = db.get_records::<Card>(keys).await?;
+    assert_eq!(Vec::from_iter(stored.iter().flatten().map(|card| card.votes.value())), [1, 2, 3]);
     cluster.shutdown().await
 }
