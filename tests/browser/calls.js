@@ -22,6 +22,18 @@ export async function aConditionThatIsNotUnderstoodSelectsNothing(db) {
     equal(await db.removeAll("task", {}), 3);
 }
 
+export async function aRecordThatLeavesAWatchArrivesWithoutItsValue(db) {
+    await db.put("task", task(1, { list: 7 }));
+    const changes = db.watch("task", { index: "list", equals: 7 });
+    equal((await changes.next()).value.key, 1);
+
+    await db.put("task", task(1, { list: 8 }));
+    const { record, previous, has_left } = (await changes.next()).value;
+    equal([record, previous.list, has_left], [null, 7, true]);
+    await changes.return();
+    await db.remove("task", 1);
+}
+
 export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     const stored = async (field, value) => {
         await db.put("account", account(1, { [field]: value }));

@@ -108,8 +108,10 @@ impl Session<'_> {
             false => records.watch_from_now(name, &query).await?,
         };
         while let Some(change) = changes.next().await.transpose()? {
-            self.options
-                .print(&change, || change_text(&change.key, change.previous.as_ref(), change.record.as_ref()))?;
+            self.options.print(&change, || match change.has_left {
+                true => format!("{}  left the selection", cell(&change.key)),
+                false => change_text(&change.key, change.previous.as_ref(), change.record.as_ref()),
+            })?;
         }
         Ok(())
     }

@@ -199,9 +199,12 @@ type Shown<V> = V extends [infer Only] ? Only : V;
 /** A write to a record. */
 export interface Change<N extends Name> {
     key: Records[N]["key"];
-    /** `null` if the record was removed, or has expired. */
+    /** `null` if the record was removed, has expired, or has left the selection. */
     record: ReadRecords[N] | null;
+    /** `null` if the record is new, or has entered the selection. */
     previous: ReadRecords[N] | null;
+    /** Present if `record` is `null` although the record still exists. */
+    has_left?: true;
     /** Pass it to `watch` to continue after this change. */
     cursor: string;
 }

@@ -183,7 +183,7 @@ impl Watch {
                 self.ready.extend(lagged.map(|missed| Err(Error::Lagged { missed })));
                 for change in events {
                     let event = self.event(change);
-                    if self.selects(&event.change) {
+                    if let Some(event) = self.selected(event) {
                         self.ready.push_back(Ok(event));
                     }
                 }
@@ -205,14 +205,17 @@ impl Watch {
         }
     }
 
-    fn selects(&self, change: &Change) -> bool {
-        let Some(selector) = &self.selector else { return true };
-        change.values().any(|value| matches!(selector.position(&change.key, value), Ok(Some(_))))
+    /// Returns the part of an event that the watch selects.
+    fn selected(&self, event: Event) -> Option<Event> {
+        let Some(selector) = &self.selector else { return Some(event) };
+        let change = &event.change;
+        let is_selected = change.values().any(|value| matches!(selector.position(&change.key, value), Ok(Some(_))));
+        is_selected.then(|| event.within(selector))
     }
 
     fn event(&self, change: PlacedChange) -> Event {
-        let PlacedChange { place, round, key, before, after } = change;
-        Event { place, round, change: Arc::new(Change { record: self.plan.record, key, before, after }) }
+        let PlacedChange { place, round, key, before, after, has_left } = change;
+        Event { place, round, change: Arc::new(Change { record: self.plan.record, key, before, after }), has_left }
     }
 }
 

@@ -233,11 +233,8 @@ impl Watches {
                 Poll::Ready(Some(Ok(Filtered::Shown(event)))) => {
                     watched.next = watcher.start_after(&event);
                     bytes += event.change.encoded_bytes();
-                    watched.events.push(PlacedChange::new(
-                        event.place,
-                        event.round,
-                        Arc::unwrap_or_clone(event.change),
-                    ));
+                    let change = PlacedChange::new(event.place, event.round, Arc::unwrap_or_clone(event.change));
+                    watched.events.push(PlacedChange { has_left: event.has_left, ..change });
                     if bytes >= ANSWER_BYTES {
                         break;
                     }

@@ -327,6 +327,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
         key: bytes(),
         before: Some((1, bytes())),
         after: None,
+        has_left: true,
     };
     let refusal = Refusal::UniqueViolation { record: record_id::<Person>(), index: IndexId::named("email") };
     let settled = vec![

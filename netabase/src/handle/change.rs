@@ -11,7 +11,7 @@ use crate::network::ClusterId;
 use crate::schema::{Key, LogEntry, Record, RecordOf, Schema};
 use crate::storage::ChangePosition;
 
-/// A write that a watch reports.
+/// A write that a watch reports. It has only records that the query of the watch selects.
 ///
 /// Later versions may add fields, so match with `..`.
 ///
@@ -40,27 +40,30 @@ use crate::storage::ChangePosition;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(bound = "R: Serialize, R::Key: Serialize")]
 pub enum Change<R: Record> {
-    /// A record was stored.
+    /// A record was stored, and the query selects it.
     #[non_exhaustive]
     Put {
         /// The round in which the write was decided. `None` for a record type without consensus.
         round: Option<u64>,
         /// The stored record.
         record: R,
-        /// The record that was replaced; `None` if there was none. It may have expired without having been removed yet.
+        /// The record that was replaced; `None` if there was none, or if the query did not select it. It may have expired without
+        /// having been removed yet.
         previous: Option<R>,
         #[doc(hidden)]
         cursor: Cursor,
     },
-    /// A record was removed, or has expired.
+    /// A record is no longer among the watched ones: it was removed, has expired, or has left the selection.
     #[non_exhaustive]
     Remove {
         /// The round in which the write was decided. `None` for a record type without consensus.
         round: Option<u64>,
         /// The key of the record.
         key: R::Key,
-        /// The removed record.
+        /// The record before the change.
         previous: Option<R>,
+        /// Whether the record still exists. It was changed so that the query no longer selects it, or so that the rules hide it.
+        has_left: bool,
         #[doc(hidden)]
         cursor: Cursor,
     },
@@ -98,7 +101,7 @@ impl<R: Record> Change<R> {
             None => {
                 let key = R::Key::decode(&mut &change.key[..]);
                 let key = key.map_err(|error| Error::Codec { record: R::NAME.into(), reason: error.to_string() })?;
-                Ok(Change::Remove { round, key, previous, cursor })
+                Ok(Change::Remove { round, key, previous, has_left: event.has_left, cursor })
             }
         }
     }

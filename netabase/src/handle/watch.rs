@@ -25,8 +25,8 @@ impl<S: Schema> Netabase<S> {
     /// Await the returned [`Watch`] to start it. It then reports every write that this node applies from now on. To
     /// start elsewhere, first call one of its methods.
     ///
-    /// With an index, a change is reported if the query selects the record before or after it. So a watch of one city
-    /// also reports the records that leave this city. Storing a record without changing it counts as a change.
+    /// A record that enters the selection arrives like a new one, and one that leaves it as a [`Change::Remove`] with `has_left`.
+    /// Storing a record without changing it counts as a change.
     ///
     /// ```
     /// use netabase::prelude::*;
@@ -43,12 +43,11 @@ impl<S: Schema> Netabase<S> {
     ///
     /// let arrival = changes.next().await.expect("the node runs")?;
     /// let departure = changes.next().await.expect("the node runs")?;
-    /// let Change::Put { record, previous, .. } = departure else { panic!("it was not removed") };
-    /// assert_eq!((record.city.as_str(), previous.map(|account| account.city).as_deref()), ("Rome", Some("Paris")));
+    /// assert!(matches!(departure, Change::Remove { has_left: true, .. }));
     ///
     /// // After a restart, here or on another node: continue after the first change.
     /// let mut resumed = db.watch(Account::by_city("Paris")).after(arrival.cursor()).await?;
-    /// assert!(matches!(resumed.next().await, Some(Ok(Change::Put { .. }))));
+    /// assert!(matches!(resumed.next().await, Some(Ok(Change::Remove { .. }))));
     /// # db.shutdown().await
     /// # }
     /// ```

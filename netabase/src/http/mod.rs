@@ -51,7 +51,7 @@
 //! | --- | --- |
 //! | `record` | with `current=true`, each record that the query selects at the start |
 //! | `ready` | `{}`. Changes follow |
-//! | `change` | `key`, `record` and `previous`, also if the record leaves the query. `record` is `null` if it was removed, or if the user may no longer read it |
+//! | `change` | `key`, `record` and `previous`. Each of these two records is `null` unless it exists, the query selects it, and the user may read it. With `"has_left": true`, the record still exists |
 //! | `quiet` | `{}`, after 15 seconds without another event |
 //! | `problem` | an error, which ends the stream |
 //!

@@ -128,7 +128,10 @@ impl Watch {
         let event = |name| Event::default().event(name);
         if self.is_ready {
             let change = self.changes.next(&self.call.caller).await?;
-            let data = json!({"key": change.key, "record": change.record, "previous": change.previous});
+            let mut data = json!({"key": change.key, "record": change.record, "previous": change.previous});
+            if change.has_left {
+                data["has_left"] = true.into();
+            }
             return Ok(event("change").id(change.cursor.to_string()).data(data.to_string()));
         }
         if let Some(record) = self.changes.next_current(&self.call.caller).await? {

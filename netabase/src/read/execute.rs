@@ -109,11 +109,13 @@ pub(crate) struct PlacedChange {
     pub(crate) key: Bytes,
     pub(crate) before: Option<(u64, Bytes)>,
     pub(crate) after: Option<Bytes>,
+    /// Only in a watch: whether `after` is missing although the record still exists.
+    pub(crate) has_left: bool,
 }
 
 impl PlacedChange {
     pub(crate) fn new(place: ChangePosition, round: u64, Change { key, before, after, .. }: Change) -> Self {
-        PlacedChange { place, round, key, before, after }
+        PlacedChange { place, round, key, before, after, has_left: false }
     }
 }
 

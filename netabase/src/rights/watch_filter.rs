@@ -30,12 +30,16 @@ impl Filtered {
 
         let Change { record, key, before, after } = &*event.change;
         let before = before.clone().filter(|(_, value)| access.may_read(*record, value));
+        let exists = event.has_left || after.is_some();
         let after = access.shown(*record, after.clone());
         if before.is_none() && after.is_none() {
             return Ok(Filtered::Hidden);
         }
+
+        // A hidden record has left whatever its values are. Otherwise the user would learn whether these meet the query.
+        let has_left = exists && after.is_none();
         let change = Arc::new(Change { record: *record, key: key.clone(), before, after });
-        Ok(Filtered::Shown(Event { change, ..event }))
+        Ok(Filtered::Shown(Event { change, has_left, ..event }))
     }
 }
 

@@ -132,14 +132,17 @@ impl Observer {
     fn apply(&mut self, previous: Option<Row>, record: Option<Row>) -> Checked {
         let key = self.table.key_of(record.as_ref().or(previous.as_ref()).ok_or("a change has no record")?);
         let is_selected = |row: &Row| selects(&Model::default(), None, self.table, &self.select, row);
-        let shown = match record.filter(is_selected) {
+        if let Some(row) = previous.iter().chain(&record).find(|row| !is_selected(row)) {
+            return Err(format!("it delivers {}, which its query does not select", show(row)).into());
+        }
+        let shown = match record {
             Some(record) => self.rebuilt.insert(key, record),
             None => self.rebuilt.remove(&key),
         };
 
         // A watch does not start with an expired record, but reports its removal.
         let shown = shown.filter(|row| !is_expired(row));
-        let previous = previous.filter(|row| is_selected(row) && !is_expired(row));
+        let previous = previous.filter(|row| !is_expired(row));
         if shown != previous {
             return Err(
                 format!("a change replaces {}, but the last one stored {}", show(&previous), show(&shown)).into()

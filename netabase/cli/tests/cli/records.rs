@@ -87,6 +87,20 @@ async fn writes_reach_the_program_and_a_watch() -> Result {
     cli.fails("rm account 0", 3, "there is no").await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_tells_a_departure_from_a_removal() -> Result {
+    let cluster = Cluster::start(1, 1).await?;
+    let mut watch = cluster.cli.command("watch account --index city --equals Paris --current").spawn()?;
+    let mut lines = BufReader::new(watch.stdout.take().ok_or("no output")?).lines();
+    let mut next =
+        async || -> Result<String> { Ok(tokio::time::timeout(DEADLINE, lines.next_line()).await??.ok_or("it ended")?) };
+    assert!(next().await?.starts_with("0  {"));
+
+    cluster.nodes[0].put_record(Account { city: "Rome".into(), ..account(0) }).await?;
+    assert_eq!(next().await?, "0  left the selection");
+    Ok(())
+}
+
 /// `NETABASE_RECORDS=160000` makes this a measurement.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pipe_moves_all_records_to_a_new_cluster() -> Result {

@@ -24,10 +24,13 @@ use crate::storage::ChangePosition;
 pub struct JsonChange {
     /// The key of the record.
     pub key: Value,
-    /// The stored record. `None` if it was removed, or has expired.
+    /// The stored record. `None` if it was removed, has expired, or has left the selection.
     pub record: Option<Value>,
-    /// The record before the change.
+    /// The record before the change, if the query selected it.
     pub previous: Option<Value>,
+    /// Whether `record` is `None` although the record still exists. JSON has this field only if it is true.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_left: bool,
     /// The position of the change. A watch can continue after it. In JSON, it is a string.
     #[serde(serialize_with = "to_text")]
     pub cursor: Cursor,
@@ -173,7 +176,13 @@ impl JsonChanges {
             .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
         let previous = change.before.as_ref().map(|(_, value)| self.to_json(value));
         let record = change.after.as_deref().map(|value| self.to_json(value));
-        Ok(JsonChange { key, record, previous, cursor: Cursor::new(self.source.log(), event.place) })
+        Ok(JsonChange {
+            key,
+            record,
+            previous,
+            has_left: event.has_left,
+            cursor: Cursor::new(self.source.log(), event.place),
+        })
     }
 }
 

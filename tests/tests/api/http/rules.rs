@@ -108,6 +108,26 @@ async fn a_user_changes_only_own_records() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_watch_does_not_tell_whether_a_hidden_record_meets_its_query() -> Result<()> {
+    let (cluster, admin, _) = started().await?;
+    let db = cluster.node(0);
+    let urgent = |id, project, priority| Issue { id, project, priority, ..Issue::default() };
+    db.put_records([urgent(1, 1, 9), urgent(3, 1, 9), urgent(4, 1, 0), urgent(5, 1, 9)]).await?;
+    let mut events = admin.with_token("1").watch("issue?index=priority&equals=9").await;
+    events.expect("ready").await;
+
+    // Issue 4 meets the query only once it is hidden. Issue 5 leaves it, and stays readable.
+    for issue in [urgent(4, 2, 9), urgent(1, 2, 9), urgent(3, 2, 0), urgent(5, 1, 0)] {
+        db.put_record(issue).await?;
+    }
+    for id in [1, 3, 5] {
+        let left = json!({"key": id, "record": null, "previous": urgent(id, 1, 9), "has_left": true});
+        assert_eq!(events.expect("change").await, left);
+    }
+    cluster.shutdown().await
+}
+
+#[tokio::test]
 async fn a_watch_shows_only_own_records_and_ends_with_the_login() -> Result<()> {
     let (cluster, admin, expired) = started().await?;
     let mut events = admin.with_token("2").watch("issue?current=true").await;

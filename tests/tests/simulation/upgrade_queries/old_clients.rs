@@ -213,8 +213,13 @@ fn ids(model: &BTreeMap<u64, Fields>, is_selected: impl Fn(&Fields) -> bool) -> 
 /// Applies the waiting changes to the sorted ids that a watch selects.
 async fn follow<R: Record>(watch: &mut Changes<R>, ids: &mut Vec<u64>, read: impl Fn(&R) -> (u64, bool)) -> Result<()> {
     while let Some(change) = soon(next_change(watch)).await {
-        let Change::Put { record, .. } = change? else { panic!("no record is removed") };
-        let (id, is_selected) = read(&record);
+        let (record, is_selected) = match change? {
+            Change::Put { record, .. } => (record, true),
+            Change::Remove { previous: Some(previous), has_left: true, .. } => (previous, false),
+            Change::Remove { .. } => panic!("no record is removed"),
+        };
+        let (id, meets_query) = read(&record);
+        assert!(meets_query, "the watch delivers {id}, which it does not select");
         ids.retain(|other| *other != id);
         ids.extend(is_selected.then_some(id));
         ids.sort_unstable();

@@ -7,15 +7,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use netabase::testing::{Cluster, spawn};
-use netabase::{Change, Changes, Cursor, Error, Netabase, Record, Tuning};
+use netabase::{Change, Changes, Cursor, Error, JsonQuery, Netabase, Record, Tuning};
 use netabase_tests::{HandleKind, Note, Random, next_change, test_in_simulation};
+use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 test_in_simulation!(
     node and client:
     a_watch_returns_current_records_and_then_changes,
-    a_watch_returns_each_write_of_a_transaction
+    a_watch_returns_each_write_of_a_transaction,
+    a_record_enters_like_a_new_one_and_leaves_like_a_removed_one
 );
 
 test_in_simulation!(
@@ -192,11 +194,9 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
                         Change::Put { record, previous, .. } => {
                             // The text of the last write, which every watcher receives.
                             let over = record.text == "over";
-                            let selected = !by_index || record.writer == "writer 3";
-                            let id = record.id;
-                            let before = if selected { state.insert(id, record) } else { state.remove(&id) };
-                            let known = previous.filter(|note| !by_index || note.writer == "writer 3");
-                            assert_eq!(before, known, "the previous record is the last known one");
+                            assert!(!by_index || record.writer == "writer 3", "the query selects {record:?}");
+                            let known = state.insert(record.id, record);
+                            assert_eq!(known, previous, "the previous record is the last known one");
                             if over {
                                 return Ok::<_, Error>(state);
                             }
@@ -219,6 +219,38 @@ async fn a_watch_returns_current_records_and_then_changes(handle_kind: HandleKin
         let mut expected = db.query(query).await?;
         expected.sort_by_key(|note| note.id);
         assert_eq!(state.into_values().collect::<Vec<_>>(), expected, "by index: {by_index}");
+    }
+    cluster.shutdown().await
+}
+
+/// A record that left once arrived as a put, so a cache kept it.
+async fn a_record_enters_like_a_new_one_and_leaves_like_a_removed_one(handle_kind: HandleKind) -> netabase::Result<()> {
+    let cluster = Cluster::<Note>::start(1).await?;
+    let db = handle_kind.of(&cluster).await?;
+    let mut changes = db.watch(Note::by_writer("writer 1")).await?;
+    let mut in_json = db.json()?.watch_from_now("note", &JsonQuery::index("writer").equals("writer 1")).await?;
+    for (writer, version) in [(2, 0), (1, 1), (1, 2), (2, 3), (3, 4), (1, 5)] {
+        db.put_record(note(7, writer, version)).await?;
+    }
+    db.remove_record::<Note>(7).await?;
+
+    let text = |version: Option<u64>| version.map(|version| version.to_string());
+    let text_in_json = |note: Option<Value>| note.and_then(|note| note["text"].as_str().map(str::to_owned));
+    for (before, after, has_left) in [
+        (None, Some(1), false),
+        (Some(1), Some(2), false),
+        (Some(2), None, true),
+        (None, Some(5), false),
+        (Some(5), None, false),
+    ] {
+        let change = next_change(&mut changes).await?;
+        assert_eq!(matches!(change, Change::Remove { has_left: true, .. }), has_left, "{change:?}");
+        let (_, id, previous, record) = seen(change);
+        assert_eq!((id, previous, record), (7, text(before), text(after)));
+
+        let change = in_json.next().await.expect("the node runs")?;
+        let shown = (text_in_json(change.previous), text_in_json(change.record), change.has_left);
+        assert_eq!(shown, (text(before), text(after), has_left));
     }
     cluster.shutdown().await
 }

@@ -156,6 +156,6 @@ impl Current {
 
     fn event(&self, key: Bytes, round: u64, value: Bytes) -> Event {
         let change = Change { record: self.filter.record, key, before: None, after: Some(value) };
-        Event { place: ChangePosition::of_current(self.base), round, change: Arc::new(change) }
+        Event { place: ChangePosition::of_current(self.base), round, change: Arc::new(change), has_left: false }
     }
 }

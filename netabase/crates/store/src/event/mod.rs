@@ -32,6 +32,7 @@ pub use self::watcher::{Start, Watcher};
 
 use std::sync::Arc;
 
+use crate::schema::Selector;
 use crate::storage::{Change, ChangePosition};
 
 /// How much of the change table is read at a time.
@@ -44,12 +45,35 @@ pub struct Event {
     pub place: ChangePosition,
     /// The round of the write.
     pub round: u64,
+    /// Has only the values that the watch selects.
     pub change: Arc<Change>,
+    /// Whether the change lacks its new value although the record still exists.
+    pub has_left: bool,
 }
 
 impl Event {
     fn of(place: ChangePosition, change: Arc<Change>) -> Event {
-        Event { place, round: place.round, change }
+        Event { place, round: place.round, change, has_left: false }
+    }
+
+    /// Drops the value that is outside of the selection. So a record that enters it looks new, and one that leaves it looks removed.
+    ///
+    /// A value that cannot be decoded stays, so that its reader gets that error.
+    #[must_use]
+    pub fn within(self, selector: &Selector) -> Event {
+        let change = &*self.change;
+        let (Some((_, before)), Some(after)) = (&change.before, &change.after) else { return self };
+        let is_outside = |value: &[u8]| matches!(selector.position(&change.key, value), Ok(None));
+
+        if is_outside(after) {
+            let change = Arc::new(Change { after: None, ..change.clone() });
+            Event { change, has_left: true, ..self }
+        } else if is_outside(before) {
+            let change = Arc::new(Change { before: None, ..change.clone() });
+            Event { change, ..self }
+        } else {
+            self
+        }
     }
 
     /// Returns the position of the change; `None` if this is one of the current records.

@@ -31,7 +31,7 @@ fn an_index_watch_yields_records_that_enter_stay_or_leave() {
     let mut fed = stage.watch(&with_first(b"Paris"), Start::Now).expect("the watch starts");
     let mut reader = stage.watch(&with_first(b"Paris"), Start::Now).expect("the watch starts");
     fed.until_fed();
-    let mut expected = Vec::new();
+    let mut expected: Vec<(ChangePosition, Change)> = Vec::new();
     for (write, told) in [
         (put(1, b"Rome"), false),
         (put(1, b"Paris"), true),
@@ -44,6 +44,11 @@ fn an_index_watch_yields_records_that_enter_stay_or_leave() {
     ] {
         let changes = stage.apply(&[write]);
         expected.extend(changes.into_iter().filter(|_| told));
+    }
+    let in_paris = value(b"Paris", None, 0);
+    for (_, change) in &mut expected {
+        change.before.take_if(|(_, before)| *before != in_paris);
+        change.after.take_if(|after| *after != in_paris);
     }
     for expected in expected {
         assert_eq!(fed.event(), expected);
@@ -306,6 +311,10 @@ proptest! {
             }
         }
         changes.retain(|(_, change)| filter.matches(change));
+        for (_, Change { key, before, after, .. }) in &mut changes {
+            before.take_if(|(_, value)| filter.position(key, value).is_none());
+            after.take_if(|value| filter.position(key, value).is_none());
+        }
         while events.len() < there.len() + changes.len() {
             events.push(reader.next());
         }

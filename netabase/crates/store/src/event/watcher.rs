@@ -110,7 +110,7 @@ impl Watcher {
             self.stage = Stage::Ended(event.change_position());
             return Poll::Ready(Some(Err(error)));
         }
-        Poll::Ready(next)
+        Poll::Ready(next.map(|event| event.map(|event| event.within(&self.filter.selector))))
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {

@@ -114,7 +114,10 @@ async fn reads_return_only_what_the_rules_allow() -> netabase::Result<()> {
     let change = changes.next().await.ok_or(Error::ShutDown)??;
     assert!(matches!(&change, Change::Put { record, previous: None, .. } if *record == task(9, "ada")), "{change:?}");
     let change = changes.next().await.ok_or(Error::ShutDown)??;
-    assert!(matches!(&change, Change::Remove { key, .. } if key.0 == 9), "it is not hers any more: {change:?}");
+    assert!(
+        matches!(&change, Change::Remove { key, has_left: true, .. } if key.0 == 9),
+        "it is not hers any more: {change:?}"
+    );
     ada.shutdown().await?;
     cluster.shutdown().await
 }
