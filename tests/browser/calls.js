@@ -34,6 +34,21 @@ export async function aRecordThatLeavesAWatchArrivesWithoutItsValue(db) {
     await db.remove("task", 1);
 }
 
+export async function aWatchContinuesAfterTheCursorOfACurrentRecord(db) {
+    await db.putAll("task", range(3).map((id) => task(id, { list: 7 })));
+    const query = { index: "list", equals: 7 };
+    let cursor = null;
+    for (const id of range(3)) {
+        const changes = db.watch("task", query, cursor);
+        const { value } = await changes.next();
+        equal(value.key, id);
+        cursor = value.cursor;
+        await changes.return();
+    }
+    await fails(() => db.watch("task", { ...query, limit: 1 }).next(), /^InvalidCall.*`live`/);
+    equal(await db.removeAll("task", query), 3);
+}
+
 export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     const stored = async (field, value) => {
         await db.put("account", account(1, { [field]: value }));

@@ -421,10 +421,10 @@ export interface Database {
         query?: Query<N, I>,
         options?: StreamOptions,
     ): AsyncGenerator<Array<ReadRecords[N]>, void, void>;
-    /** Reports the current records, and then each change. With a cursor, continues after that change. */
+    /** Reports the current records, and then each change. With a cursor, continues after that record or change. */
     watch<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
-        query?: Query<N, I>,
+        query?: Omit<Query<N, I>, "limit">,
         after?: string | null,
         options?: StreamOptions,
     ): AsyncGenerator<Change<N> | Missed, void, void>;

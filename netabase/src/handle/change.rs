@@ -1,12 +1,13 @@
 //! The changes that a watch returns, and the cursor with which a watch resumes.
 
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
-use crate::event::Event;
+use crate::event::{Event, Start};
 use crate::network::ClusterId;
 use crate::schema::{Key, LogEntry, Record, RecordOf, Schema};
 use crate::storage::ChangePosition;
@@ -73,9 +74,8 @@ impl<R: Record> Change<R> {
     /// Returns the position of this change. Store it, and pass it to [`Watch::after`](crate::Watch::after) to continue
     /// after this change, on any node of the cluster.
     ///
-    /// The records with which a watch starts under [`with_current`](crate::Watch::with_current) all have the same
-    /// position: that of the first change after them. If you resume there, the current records that you have not read
-    /// yet are not repeated.
+    /// After one of the records with which a watch starts under [`with_current`](crate::Watch::with_current), the same query
+    /// continues with the remaining ones.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         match self {
@@ -94,7 +94,7 @@ impl<R: Record> Change<R> {
 
     pub(super) fn of(event: &Event, cluster: ClusterId) -> Result<Self> {
         let round = (!R::__VTABLE.eventual).then_some(event.round);
-        let (cursor, change) = (Cursor::new(cluster, event.place), &event.change);
+        let (cursor, change) = (Cursor::of(cluster, event), &event.change);
         let previous = change.before.as_ref().map(|(_, value)| R::__decode(value)).transpose()?;
         match &change.after {
             Some(value) => Ok(Change::Put { round, record: R::__decode(value)?, previous, cursor }),
@@ -116,7 +116,8 @@ impl<S: Schema + From<R>, R: RecordOf<S>> From<Change<R>> for LogEntry<S> {
     }
 }
 
-/// The position of a change in a cluster, which is the same on every node. Cursors are ordered like the changes.
+/// The position of a change in a cluster, which is the same on every node. Cursors are ordered like the changes. Those of
+/// the current records of a watch come before its changes, and have no order among each other.
 ///
 /// Store it with serde, or as text:
 ///
@@ -131,12 +132,51 @@ impl<S: Schema + From<R>, R: RecordOf<S>> From<Change<R>> for LogEntry<S> {
 pub struct Cursor {
     cluster: [u8; 16],
     round: u64,
+    /// The number of a change in its round, `u32::MAX` after all of them, or the mark of a current record.
     position: u32,
+}
+
+/// The marks of current records. No round has that many changes.
+const MARKS: Range<u32> = 1 << 31..u32::MAX;
+
+/// Returns a hash of a key. Programs copy cursors and store them in their records, so the key itself cannot be in one.
+///
+/// Among a million records, one in 2,000 cursors also fits an earlier record. A watch then repeats the records between the two.
+fn mark_of(key: &[u8]) -> u32 {
+    let [a, b, c, d, ..] = *blake3::hash(key).as_bytes();
+    MARKS.start + u32::from_be_bytes([a, b, c, d]) % (MARKS.end - MARKS.start)
 }
 
 impl Cursor {
     pub(super) fn new(cluster: ClusterId, place: ChangePosition) -> Self {
         Cursor { cluster: cluster.0, round: place.round, position: place.position }
+    }
+
+    /// Returns the cursor after this event.
+    pub(super) fn of(cluster: ClusterId, event: &Event) -> Self {
+        match event.change_position() {
+            Some(place) => Cursor::new(cluster, place),
+            None => Cursor { cluster: cluster.0, round: event.place.round, position: mark_of(&event.change.key) },
+        }
+    }
+
+    /// Returns whether current records may follow this cursor.
+    pub(super) fn is_among_current(self) -> bool {
+        MARKS.contains(&self.position)
+    }
+
+    /// Returns whether this is the cursor of the current record with this key.
+    pub(super) fn is_of_record(self, key: &[u8]) -> bool {
+        self.position == mark_of(key)
+    }
+
+    /// Returns the start of a watch that continues here. Among the current records, it must skip those that were read.
+    pub(super) fn start(self) -> Start {
+        if self.is_among_current() {
+            Start::Rest { base: self.round, last: None }
+        } else {
+            Start::At(self.position().next())
+        }
     }
 
     /// Returns the id of the cluster, or of the copy of eventually consistent records, whose changes the cursor counts.
@@ -145,6 +185,9 @@ impl Cursor {
     }
 
     pub(super) fn position(self) -> ChangePosition {
+        if self.is_among_current() {
+            return ChangePosition::of_current(self.round);
+        }
         ChangePosition { round: self.round, position: self.position }
     }
 

@@ -120,9 +120,13 @@ impl<R: Record> Watch<R> {
     ///
     /// Awaiting the watch returns [`Error::Compacted`] if the next changes are no longer kept, and
     /// [`Error::InvalidCall`] if the cursor belongs to another cluster, for example to the one before a restore.
+    ///
+    /// After the cursor of a current record, the watch continues with the remaining ones, as they were at that time. It reads the
+    /// earlier ones again to find that place. So it fails with [`Error::InvalidCall`] if that record has expired or is hidden by now,
+    /// or if the query does not select it. Start again [with the current records](Self::with_current) then.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.cursor = Some(cursor);
-        self.starting(Start::At(cursor.position().next()))
+        self.starting(cursor.start())
     }
 
     /// Starts with the current records that the query selects, each as a [`Change::Put`] without a previous record. All

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use netabase::testing::Cluster;
-use netabase::{Changes, Error, Record as _};
-use netabase_tests::{HandleKind, Note, test_in_simulation};
+use netabase::{Change, Changes, Error, JsonQuery, Record as _, Tuning};
+use netabase_tests::{HandleKind, Note, next_change, test_in_simulation};
 use tokio::time::timeout;
 
 test_in_simulation!(
@@ -12,8 +12,12 @@ test_in_simulation!(
     the_cursor_of_a_quiet_watch_advances,
     the_cursor_of_a_watch_never_passes_an_unread_change,
     the_current_records_have_an_end,
+    a_watch_continues_after_each_current_record,
+    a_cursor_among_other_records_is_refused,
     a_json_watch_tells_its_progress
 );
+
+test_in_simulation!(a_node_that_lags_continues_among_the_current_records, a_cursor_among_discarded_records_is_refused);
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -95,6 +99,89 @@ async fn the_current_records_have_an_end(handle_kind: HandleKind) -> netabase::R
         if !is_quiet {
             assert_eq!(next_id(&mut changes).await?, 0);
         }
+    }
+    cluster.shutdown().await
+}
+
+/// The cursor of each current record once continued after all of them.
+async fn a_watch_continues_after_each_current_record(handle_kind: HandleKind) -> netabase::Result<()> {
+    const COUNT: u64 = 12;
+    let cluster = Cluster::<Note>::start(1).await?;
+    let db = handle_kind.of(&cluster).await?;
+    // They take several pages on a node, and several answers on a client. The index reverses their order.
+    let note = |id: u64| Note { id, writer: (99 - id).to_string(), text: "x".repeat(90_000) };
+    db.put_records((0..COUNT).map(note)).await?;
+
+    let mut changes = db.watch(Note::by_writer(..)).with_current().await?;
+    let mut in_json = db.json()?.watch("note", &JsonQuery::all(), None).await?;
+    db.remove_record::<Note>(5).await?;
+    db.put_record(note(COUNT)).await?;
+    for position in 0..COUNT {
+        let change = next_change(&mut changes).await?;
+        assert!(matches!(&change, Change::Put { record, .. } if *record == note(COUNT - 1 - position)), "{position}");
+        changes = db.watch(Note::by_writer(..)).after(change.cursor().to_string().parse()?).await?;
+
+        let change = in_json.next().await.expect("the node runs")?;
+        assert!(change.key == position && change.record.is_some(), "{position}");
+        in_json = db.json()?.watch("note", &JsonQuery::all(), Some(change.cursor)).await?;
+    }
+
+    for id in [5, COUNT] {
+        assert_eq!(next_id(&mut changes).await?, id);
+        assert_eq!(in_json.next().await.expect("the node runs")?.key, id);
+    }
+    cluster.shutdown().await
+}
+
+async fn a_cursor_among_other_records_is_refused(handle_kind: HandleKind) -> netabase::Result<()> {
+    let cluster = Cluster::<Note>::start(1).await?;
+    let db = handle_kind.of(&cluster).await?;
+    db.put_records((0..3).map(Note::of)).await?;
+    let cursor = next_change(&mut db.watch(Note::all()).with_current().await?).await?.cursor();
+
+    let refused = db.watch(Note::range(1..)).after(cursor).await;
+    assert!(matches!(refused, Err(Error::InvalidCall { call: "after", .. })), "{refused:?}");
+    cluster.shutdown().await
+}
+
+async fn a_cursor_among_discarded_records_is_refused() -> netabase::Result<()> {
+    let cluster = Cluster::<Note>::start(1).tuning(Tuning::default().history_bytes_max(8 << 20)).await?;
+    let db = cluster.node(0);
+    db.put_records((0..3).map(Note::of)).await?;
+    let cursor = next_change(&mut db.watch(Note::all()).with_current().await?).await?.cursor();
+
+    let pruned = async {
+        while db.watch(Note::all()).from_round(cursor.round() + 1).await.is_ok() {
+            db.put_record(Note { text: "x".repeat(500_000), ..Note::of(1) }).await?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Ok::<_, Error>(())
+    };
+    timeout(Duration::from_secs(300), pruned).await.expect("the history is pruned in time")?;
+    let refused = db.watch(Note::all()).after(cursor).await;
+    assert!(matches!(refused, Err(Error::Compacted { .. })), "{refused:?}");
+    cluster.shutdown().await
+}
+
+/// From its own older records, the node would skip the changes up to the round of the cursor.
+async fn a_node_that_lags_continues_among_the_current_records() -> netabase::Result<()> {
+    let mut cluster = Cluster::<Note>::start(3).await?;
+    let leader = cluster.leader().await?;
+    let [other, lagging] = [1, 2].map(|step| (leader + step) % 3);
+    let db = cluster.node(leader);
+    db.put_record(Note::of(0)).await?;
+    cluster.converged().await?;
+
+    cluster.partition([&[leader, other], &[lagging]]);
+    db.put_records((1..3).map(Note::of)).await?;
+    let cursor = next_change(&mut db.watch(Note::all()).with_current().await?).await?.cursor();
+    let mut resuming = cluster.node(lagging).watch(Note::all()).after(cursor).into_future();
+    assert!(timeout(Duration::from_millis(100), &mut resuming).await.is_err(), "the node lacks these records");
+
+    cluster.heal();
+    let mut changes = timeout(DEADLINE, resuming).await.expect("the node catches up in time")?;
+    for id in 1..3 {
+        assert_eq!(next_id(&mut changes).await?, id);
     }
     cluster.shutdown().await
 }

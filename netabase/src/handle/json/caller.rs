@@ -18,7 +18,7 @@ pub(crate) use self::operations::{Operation, OperationKind, Rejection, Written};
 pub(crate) use self::tag::{Condition, Tag};
 use super::{JsonEntry, JsonQuery, JsonRecords, JsonTotals, JsonType, RecordType};
 use crate::command::OwnerId;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::handle::{Cursor, Page, PageToken};
 use crate::read::ReadKind;
 use crate::read::execute::{Count, Entries, Totals};
@@ -157,6 +157,11 @@ impl Caller {
         with_current: bool,
     ) -> Result<CallerChanges> {
         let (record_type, version) = (self.records.record_type(name)?, self.version(name)?);
+        // HTTP hands out no such cursor. The search for its record would tell a user whether a hidden one meets the query.
+        if !self.access.is_unlimited() && after.is_some_and(Cursor::is_among_current) {
+            return Err(Error::InvalidCall { call: "after", reason: "it is the id of no event".to_owned() });
+        }
+
         // Taken before the watch starts, so that none of its changes is earlier.
         let next_round = self.reader(record_type.vtable)?.map_or(0, |reader| reader.applied() + 1);
         let first_round = after.map_or(next_round, |cursor| cursor.position().next().round);

@@ -44,8 +44,8 @@ impl JsonRecords {
     /// Reports the changes to the records that a query selects, as [`Netabase::watch`](crate::Netabase::watch) does. Starts with
     /// the current records, or after a cursor.
     ///
-    /// All current records have the same cursor. To continue after one of them with the remaining ones, also pass the record to
-    /// [`JsonQuery::after`]. `reverse` and `limit` concern only the current records. For a list with a limit, use [`live`](Self::live).
+    /// After the cursor of a current record, the remaining ones follow. That is faster if you also pass the record to
+    /// [`JsonQuery::after`]. `reverse` concerns only the current records. For a list with a `limit`, use [`live`](Self::live).
     ///
     /// ```
     /// # use netabase::{JsonQuery, prelude::*};
@@ -101,17 +101,26 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let version = self.written_version(record_type)?;
         let mut plan = query.plan(self, record_type, version)?;
+        let refused = |reason: &str| Error::InvalidCall { call: "watch", reason: reason.to_owned() };
+        if plan.limit.is_some() {
+            return Err(refused("a watch reports all selected records: remove `limit`, or use `live`"));
+        }
+        if plan.reverse && without_cursor == Start::Now {
+            return Err(refused("a watch reports changes in the order of the writes: remove `reverse`"));
+        }
+
         let start = match (after, plan.after.take()) {
             (None, Some(_)) => {
-                let reason = "`after` in its query continues an earlier watch: also pass the cursor, or use `above`";
-                return Err(Error::InvalidCall { call: "watch", reason: reason.to_owned() });
+                return Err(refused(
+                    "`after` in its query continues an earlier watch: also pass the cursor, or use `above`",
+                ));
             }
             (None, None) => without_cursor,
             (Some(cursor), Some(last)) if cursor.position() == ChangePosition::of_current(cursor.round()) => {
                 let (index_key, key) = last.keys();
                 Start::Rest { base: cursor.round(), last: Some((index_key.to_vec(), key.to_vec().into())) }
             }
-            (Some(cursor), _) => Start::At(cursor.position().next()),
+            (Some(cursor), _) => cursor.start(),
         };
         let source = self.source(record_type).watch(record_type.vtable).start(plan, start, after).await?;
         Ok(JsonChanges {
@@ -176,13 +185,7 @@ impl JsonChanges {
             .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
         let previous = change.before.as_ref().map(|(_, value)| self.to_json(value));
         let record = change.after.as_deref().map(|value| self.to_json(value));
-        Ok(JsonChange {
-            key,
-            record,
-            previous,
-            has_left: event.has_left,
-            cursor: Cursor::new(self.source.log(), event.place),
-        })
+        Ok(JsonChange { key, record, previous, has_left: event.has_left, cursor: Cursor::of(self.source.log(), event) })
     }
 }
 

@@ -29,7 +29,12 @@ impl StartWatch {
 
     /// Starts the watch. The start follows from `cursor`, if there is one.
     pub(in crate::handle) fn start(self, plan: Plan, start: Start, cursor: Option<Cursor>) -> Answer<Source> {
-        (self.0)(plan, start, cursor.map(Cursor::log))
+        let last_read = cursor.filter(|_| matches!(start, Start::Rest { last: None, .. }));
+        let source = (self.0)(plan, start, cursor.map(Cursor::log));
+        match last_read {
+            Some(cursor) => Answer::pending(async move { source.await?.skip_through(cursor).await }),
+            None => source,
+        }
     }
 }
 
@@ -66,11 +71,36 @@ impl Source {
 
     /// Returns the value of the next current record, or `None` once they are complete.
     pub(in crate::handle) async fn next_current(&mut self) -> Result<Option<Bytes>> {
+        Ok(self.next_current_event().await?.and_then(|event| event.change.after.clone()))
+    }
+
+    /// Skips the current records up to and including the one of this cursor.
+    async fn skip_through(mut self, cursor: Cursor) -> Result<Source> {
+        loop {
+            tokio::task::coop::consume_budget().await;
+            match self.next_current_event().await {
+                Ok(Some(event)) if cursor.is_of_record(&event.change.key) => return Ok(self),
+                Ok(Some(_)) => {}
+                Ok(None) => {
+                    let reason = "the record of this cursor has expired or is hidden by now, or the query is another one: start \
+                                  with the current records (`with_current()`)";
+                    return Err(Error::InvalidCall { call: "after", reason: reason.to_owned() });
+                }
+                // The records of that time can no longer be restored.
+                Err(Error::Lagged { missed }) => {
+                    return Err(Error::Compacted { oldest: cursor.round().saturating_add(missed).saturating_add(1) });
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn next_current_event(&mut self) -> Result<Option<Event>> {
         poll_fn(|cx| {
             if self.cursor().is_none() {
                 match self.poll_next(cx)? {
                     Poll::Ready(Some(event)) if event.change_position().is_some() => self.first_change = Some(event),
-                    Poll::Ready(Some(event)) => return Poll::Ready(Ok(event.change.after.clone())),
+                    Poll::Ready(Some(event)) => return Poll::Ready(Ok(Some(event))),
                     _ if self.cursor().is_some() => {}
                     Poll::Ready(None) => return Poll::Ready(Err(Error::ShutDown)),
                     Poll::Pending => return Poll::Pending,

@@ -113,6 +113,10 @@ async fn a_watch_does_not_tell_whether_a_hidden_record_meets_its_query() -> Resu
     let db = cluster.node(0);
     let urgent = |id, project, priority| Issue { id, project, priority, ..Issue::default() };
     db.put_records([urgent(1, 1, 9), urgent(3, 1, 9), urgent(4, 1, 0), urgent(5, 1, 9)]).await?;
+    let of_hidden = db.watch(Issue::range(2..)).with_current().await?.next().await.expect("the node runs")?.cursor();
+    let probing = admin.with_token("1").with("last-event-id", of_hidden.to_string());
+    assert_eq!(probing.get("watch/issue?index=priority&equals=0").await.problem(), (410, "missed_changes"));
+
     let mut events = admin.with_token("1").watch("issue?index=priority&equals=9").await;
     events.expect("ready").await;
 

@@ -12,7 +12,8 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use crate::error::{Error, Result};
 use crate::schema::{Plan, RecordVtable};
 use crate::storage::history_start;
 use crate::storage::{ChangePosition, Changes, RowsExt, View};
+use crate::sync::lock;
 
 /// The start position of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,10 +52,14 @@ pub struct Watcher {
     filter: Filter,
     /// The plan, if a newer program can retire one of its fields while this one runs.
     at_risk: Option<Box<(Plan, RecordVtable)>>,
+    /// Until this node has applied the round of the current records, which another node has named. The mutex makes it `Sync`.
+    catching_up: Option<Mutex<CatchingUp>>,
     stage: Stage,
     /// Events that were read but not yielded yet.
     ready: VecDeque<Event>,
 }
+
+type CatchingUp = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
 enum Stage {
     Current(Box<Current>),
@@ -88,6 +94,14 @@ impl Watcher {
             }
         }
         let (id, inbox) = hub.register(&filter, from)?;
+        let catching_up = match start {
+            Start::Rest { base, .. } if base > view.applied() => {
+                let hub = Arc::clone(&hub);
+                let applied: CatchingUp = Box::pin(async move { hub.wait_for_round(base).await });
+                Some(Mutex::new(applied))
+            }
+            _ => None,
+        };
         let current = |base, last| Stage::Current(Box::new(Current::new(plan.clone(), filter.clone(), base, last)));
         let stage = match start {
             Start::Current => current(view.applied(), None),
@@ -95,7 +109,7 @@ impl Watcher {
             Start::Now | Start::At(_) => Stage::Reading { from, fed: None },
         };
         let at_risk = (vtable.eventual && plan.indexes().next().is_some()).then(|| Box::new((plan.clone(), vtable)));
-        Ok(Watcher { hub, id, inbox, filter, at_risk, stage, ready: VecDeque::new() })
+        Ok(Watcher { hub, id, inbox, filter, at_risk, catching_up, stage, ready: VecDeque::new() })
     }
 
     /// Returns the next event; `None` at the end. An error is yielded once. After [`Error::Lagged`] the watcher
@@ -114,6 +128,14 @@ impl Watcher {
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
+        if let Some(catching_up) = &self.catching_up {
+            let caught_up = std::task::ready!(lock(catching_up).as_mut().poll(cx));
+            self.catching_up = None;
+            if caught_up.is_err() {
+                return Poll::Ready(self.end());
+            }
+        }
+
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Poll::Ready(Some(Ok(event)));
