@@ -22,6 +22,33 @@ export async function aConditionThatIsNotUnderstoodSelectsNothing(db) {
     equal(await db.removeAll("task", {}), 3);
 }
 
+export async function aRecordThatLeavesAWatchArrivesWithoutItsValue(db) {
+    await db.put("task", task(1, { list: 7 }));
+    const changes = db.watch("task", { index: "list", equals: 7 });
+    equal((await changes.next()).value.key, 1);
+
+    await db.put("task", task(1, { list: 8 }));
+    const { record, previous, has_left } = (await changes.next()).value;
+    equal([record, previous.list, has_left], [null, 7, true]);
+    await changes.return();
+    await db.remove("task", 1);
+}
+
+export async function aWatchContinuesAfterTheCursorOfACurrentRecord(db) {
+    await db.putAll("task", range(3).map((id) => task(id, { list: 7 })));
+    const query = { index: "list", equals: 7 };
+    let cursor = null;
+    for (const id of range(3)) {
+        const changes = db.watch("task", query, cursor);
+        const { value } = await changes.next();
+        equal(value.key, id);
+        cursor = value.cursor;
+        await changes.return();
+    }
+    await fails(() => db.watch("task", { ...query, limit: 1 }).next(), /^InvalidCall.*`live`/);
+    equal(await db.removeAll("task", query), 3);
+}
+
 export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     const stored = async (field, value) => {
         await db.put("account", account(1, { [field]: value }));
@@ -37,6 +64,7 @@ export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     const wrong = { score: Infinity, balance: 2 ** 60, owner: "😀".slice(0, 1), limits: Promise.resolve(), avatar: new Date("soon") };
     for (const [field, value] of Object.entries(wrong)) await fails(() => stored(field, value), new RegExp(`^Invalid.*\`${field}\``));
 
+    await fails(() => db.put("account", account(0)), /^InvalidCall.*placeholder.*`create`/);
     await fails(() => db.create("message", { extra: new Error() }), /^InvalidCall.*`extra`/);
 
     await db.put("post", post(1, { likes: 41, tags: new Set(["a"]) }));

@@ -177,6 +177,7 @@ type Part<V> = V | FirstFields<V> | (V extends Array<infer Field> ? Field : neve
 
 type FirstFields<V> = V extends [...infer First, unknown] ? (First extends [] ? never : First | FirstFields<First>) : never;
 
+/** An inner query only selects. An order, an `offset`, a `limit` or an `after` in it is an error. */
 type Condition<N extends Name> = Query<N> | { [I in keyof Indexes<N>]: Query<N, I> }[keyof Indexes<N>];
 
 /** The totals of an index or a filter. */
@@ -198,9 +199,12 @@ type Shown<V> = V extends [infer Only] ? Only : V;
 /** A write to a record. */
 export interface Change<N extends Name> {
     key: Records[N]["key"];
-    /** `null` if the record was removed, or has expired. */
+    /** `null` if the record was removed, has expired, or has left the selection. */
     record: ReadRecords[N] | null;
+    /** `null` if the record is new, or has entered the selection. */
     previous: ReadRecords[N] | null;
+    /** Present if `record` is `null` although the record still exists. */
+    has_left?: true;
     /** Pass it to `watch` to continue after this change. */
     cursor: string;
 }
@@ -417,10 +421,10 @@ export interface Database {
         query?: Query<N, I>,
         options?: StreamOptions,
     ): AsyncGenerator<Array<ReadRecords[N]>, void, void>;
-    /** Reports the current records, and then each change. With a cursor, continues after that change. */
+    /** Reports the current records, and then each change. With a cursor, continues after that record or change. */
     watch<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
-        query?: Query<N, I>,
+        query?: Omit<Query<N, I>, "limit">,
         after?: string | null,
         options?: StreamOptions,
     ): AsyncGenerator<Change<N> | Missed, void, void>;

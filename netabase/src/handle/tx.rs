@@ -19,6 +19,7 @@ use bytes::Bytes;
 use super::Answer;
 use super::backend::Reads as _;
 use super::encode::{encode, encode_update};
+use super::placeholder::Placeholder;
 use super::removal::remove_values;
 use super::transaction::Run;
 use super::typed;
@@ -219,7 +220,7 @@ impl<S: Schema> Tx<S> {
         query: Query<R>,
         mut change: impl FnMut(&mut R),
     ) -> Result<u64> {
-        let selected = self.run.query(query.for_removal().plan::<S>(), &R::__VTABLE).await?;
+        let selected = self.run.query(query.plan::<S>(), &R::__VTABLE).await?;
         for stored in &selected {
             let record = apply_change(R::__decode(stored)?, &mut change)?;
             let value = encode_update::<S, R>(&self.run.origin, &record, Some(stored))?;
@@ -237,9 +238,16 @@ impl<S: Schema> Tx<S> {
     ///
     /// After an error, the transaction is as before the call. The closure can handle the error and continue, or return
     /// it to abort.
+    ///
+    /// If the key is the placeholder of a generated one and has no record, the whole transaction fails with [`Error::InvalidCall`].
+    /// Use [`Tx::create_record`].
     pub fn put_record<R: RecordOf<S> + Agreed>(&self, record: R) -> Result<()> {
         let value = encode::<S, R>(&self.run.origin, &record)?;
-        self.run.write(Write::Put { record: RecordId::of_member::<S, R>(), value })
+        let put = Write::Put { record: RecordId::of_member::<S, R>(), value };
+        match Placeholder::of::<S, R>(&record) {
+            Some(placeholder) => self.run.put_under(placeholder, put),
+            None => self.run.write(put),
+        }
     }
 
     /// Stores a record if there is none with the same key.
@@ -281,7 +289,7 @@ impl<S: Schema> Tx<S> {
     pub fn remove_records<R: RecordOf<S> + Agreed>(&self, query: Query<R>) -> Answer<u64> {
         let run = Arc::clone(&self.run);
         let record = RecordId::of_member::<S, R>();
-        let found = run.query(query.for_removal().plan::<S>(), &R::__VTABLE);
+        let found = run.query(query.plan::<S>(), &R::__VTABLE);
         Answer::pending(async move { remove_values(&run, record, &R::__VTABLE, &found.await?) })
     }
 

@@ -25,8 +25,8 @@ impl<S: Schema> Netabase<S> {
     /// Await the returned [`Watch`] to start it. It then reports every write that this node applies from now on. To
     /// start elsewhere, first call one of its methods.
     ///
-    /// With an index, a change is reported if the query selects the record before or after it. So a watch of one city
-    /// also reports the records that leave this city. Storing a record without changing it counts as a change.
+    /// A record that enters the selection arrives like a new one, and one that leaves it as a [`Change::Remove`] with `has_left`.
+    /// Storing a record without changing it counts as a change.
     ///
     /// ```
     /// use netabase::prelude::*;
@@ -43,12 +43,11 @@ impl<S: Schema> Netabase<S> {
     ///
     /// let arrival = changes.next().await.expect("the node runs")?;
     /// let departure = changes.next().await.expect("the node runs")?;
-    /// let Change::Put { record, previous, .. } = departure else { panic!("it was not removed") };
-    /// assert_eq!((record.city.as_str(), previous.map(|account| account.city).as_deref()), ("Rome", Some("Paris")));
+    /// assert!(matches!(departure, Change::Remove { has_left: true, .. }));
     ///
     /// // After a restart, here or on another node: continue after the first change.
     /// let mut resumed = db.watch(Account::by_city("Paris")).after(arrival.cursor()).await?;
-    /// assert!(matches!(resumed.next().await, Some(Ok(Change::Put { .. }))));
+    /// assert!(matches!(resumed.next().await, Some(Ok(Change::Remove { .. }))));
     /// # db.shutdown().await
     /// # }
     /// ```
@@ -121,9 +120,13 @@ impl<R: Record> Watch<R> {
     ///
     /// Awaiting the watch returns [`Error::Compacted`] if the next changes are no longer kept, and
     /// [`Error::InvalidCall`] if the cursor belongs to another cluster, for example to the one before a restore.
+    ///
+    /// After the cursor of a current record, the watch continues with the remaining ones, as they were at that time. It reads the
+    /// earlier ones again to find that place. So it fails with [`Error::InvalidCall`] if that record has expired or is hidden by now,
+    /// or if the query does not select it. Start again [with the current records](Self::with_current) then.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.cursor = Some(cursor);
-        self.starting(Start::At(cursor.position().next()))
+        self.starting(cursor.start())
     }
 
     /// Starts with the current records that the query selects, each as a [`Change::Put`] without a previous record. All

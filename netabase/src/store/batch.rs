@@ -2,15 +2,20 @@
 
 use std::cell::Cell;
 
-use super::{Inner, Store, StoreTx, Writer, encode};
+use super::{Inner, Store, StoreTx, Writer, encode, put_of};
 use crate::batch_size::batch_size;
 use crate::command::Write;
 use crate::error::{Error, Result};
+use crate::new_uuid::new_uuid;
 use crate::read::execute::Keys;
 use crate::read::typed;
 use crate::read::{UpdateProgress, UpdateSteps};
 use crate::receipt::Receipt;
-use crate::schema::{Key as _, Query, QueryInternal as _, RecordId, RecordOf, Schema};
+use crate::schema::{
+    Generated, Generator, Key as _, OnePlaceholder, Query, QueryInternal as _, RecordId, RecordOf, Schema,
+    placeholder_of, with_key,
+};
+use crate::storage::Draft;
 
 /// The most records in one part. The memory budget limits its size.
 const PART_RECORDS: usize = 16_384;
@@ -25,14 +30,62 @@ impl<S: Schema> Store<S> {
     /// [`Error::Batch`] with the index of the first record that failed, the reason, and the number of records stored
     /// before it.
     pub fn put_records<R: RecordOf<S>>(&self, records: impl IntoIterator<Item = R>) -> Result<Receipt> {
+        let mut placeholder = OnePlaceholder::of::<R>();
+        self.write_all(records.into_iter(), |draft, _, record| {
+            if let Some(key) = placeholder_of(&record) {
+                placeholder.check(&key)?;
+            }
+            put_of::<S, R>(&self.inner, &*draft, &record)
+        })
+    }
+
+    /// Stores any number of records under new keys, and returns these keys in the order of the records. It works like
+    /// [`Store::put_records`].
+    ///
+    /// # Errors
+    /// As for [`Store::put_records`].
+    pub fn create_records<R: RecordOf<S> + Generated>(
+        &self,
+        records: impl IntoIterator<Item = R>,
+    ) -> Result<Vec<R::Key>> {
+        let id = RecordId::of_member::<S, R>();
+        let generator = Generator::of(&R::Key::form());
+        let mut keys = Vec::new();
+        let mut last: Option<TakenNumber> = None;
+        self.write_all(records.into_iter(), |draft, round, record| {
+            let key = match generator {
+                Generator::Uuid => new_uuid(),
+                Generator::Number => {
+                    let number = match last {
+                        // Nobody else writes during a round, and a stored key counts as used.
+                        Some(last) if last.round == round && last.number < u64::MAX => last.number + 1,
+                        _ => self.inner.take_number(draft, id, round)?,
+                    };
+                    last = Some(TakenNumber { round, number });
+                    number.to_bytes()
+                }
+            };
+
+            let record = with_key(record, &key)?;
+            keys.push(record.key());
+            Ok(Write::Insert { record: id, value: encode::<S, R>(&self.inner, &record)? })
+        })?;
+        Ok(keys)
+    }
+
+    /// Makes a write for each record. `write_of` also gets the rows so far, and the round of their part.
+    fn write_all<R>(
+        &self,
+        mut records: impl Iterator<Item = R>,
+        mut write_of: impl FnMut(&mut Draft<'_>, u64, R) -> Result<Write>,
+    ) -> Result<Receipt> {
         let mut all = PartResult { done: 0, receipt: Receipt::nothing(), error: None, ended: false };
-        let mut records = records.into_iter();
         let failed =
             |done, unknown, source| Error::Batch { applied: done, index: done, unknown, source: Box::new(source) };
         while !all.ended {
             let mut writer = self.inner.writer().map_err(|source| failed(all.done, 0, source))?;
             self.inner.expire(&mut writer).map_err(|source| failed(all.done, 0, source))?;
-            let part = self.inner.write_part::<S, R>(&mut writer, &mut records);
+            let part = self.inner.write_part(&mut writer, &mut records, &mut write_of);
             // Commit also after an error: the records before the failed one are kept.
             writer.commit().map_err(|source| failed(all.done, part.done.saturating_sub(1), source))?;
             all = PartResult { done: all.done + part.done, receipt: all.receipt.and(part.receipt), ..part };
@@ -53,7 +106,7 @@ impl<S: Schema> Store<S> {
     /// its key and their number. [`Error::InvalidCall`] if a `matching` or a `referred_by` leads to the changed type, and more than 256
     /// records match.
     pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, mut change: impl FnMut(&mut R)) -> Result<u64> {
-        let mut steps = UpdateSteps::of(query.for_removal().plan::<S>());
+        let mut steps = UpdateSteps::of(query.plan::<S>());
         let mut progress = UpdateProgress::default();
         while !progress.has_failed() {
             let mut records = 0;
@@ -113,6 +166,12 @@ impl<S: Schema> Store<S> {
     }
 }
 
+#[derive(Clone, Copy)]
+struct TakenNumber {
+    round: u64,
+    number: u64,
+}
+
 /// The result of writing one part.
 struct PartResult {
     done: u64,
@@ -123,10 +182,11 @@ struct PartResult {
 }
 
 impl Inner {
-    fn write_part<S: Schema, R: RecordOf<S>>(
+    fn write_part<R>(
         &self,
         writer: &mut Writer,
         records: &mut impl Iterator<Item = R>,
+        write_of: &mut impl FnMut(&mut Draft<'_>, u64, R) -> Result<Write>,
     ) -> PartResult {
         let round = writer.store.applied() + 1;
         let bytes_max = writer.store.view().memory().budget().batch_bytes();
@@ -138,9 +198,8 @@ impl Inner {
                 part.ended = true;
                 break;
             };
-            let written = encode::<S, R>(self, &record).and_then(|value| {
-                bytes += value.len();
-                let write = Write::Put { record: RecordId::of_member::<S, R>(), value };
+            let written = write_of(&mut draft, round, record).and_then(|write| {
+                bytes += write.payload_bytes();
                 let (rows, outcome) = self.write_rules.apply(&draft, &self.versions, &write, round)?;
                 let applied = outcome.map_err(|refusal| refusal.into_error(&self.catalog))?;
                 draft.write(rows);

@@ -7,10 +7,9 @@ use std::ops::RangeFull;
 
 use bytes::Bytes;
 
-use super::{Inner, Store, encode, encode_update, within_limit};
+use super::{Inner, Store, encode, encode_update, put_of, within_limit};
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::machine::take_number;
 use crate::new_uuid::new_uuid;
 use crate::read::{Loaded, Page, PageToken, typed};
 use crate::schema::{
@@ -185,7 +184,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::update_record`]. The records before a refused one stay changed, so return the error from the closure.
     pub fn update_records<R: RecordOf<S>>(&self, query: Query<R>, change: impl FnMut(&mut R)) -> Result<u64> {
-        self.update_selected(&query.for_removal().plan::<S>(), change).map(|updated| updated.records)
+        self.update_selected(&query.plan::<S>(), change).map(|updated| updated.records)
     }
 
     pub(super) fn update_selected<R: RecordOf<S>>(
@@ -217,8 +216,8 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::put_record`]. A failed call changes nothing in the transaction.
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Result<()> {
-        let value = encode::<S, R>(self.inner, &record)?;
-        self.write(&Write::Put { record: RecordId::of_member::<S, R>(), value })
+        let put = put_of::<S, R>(self.inner, &*self.draft.borrow(), &record)?;
+        self.write(&put)
     }
 
     /// Stores a record if there is none with the same key.
@@ -238,9 +237,8 @@ impl<S: Schema> StoreTx<'_, S> {
         let key = match Generator::of(&R::Key::form()) {
             Generator::Uuid => new_uuid(),
             Generator::Number => {
-                let taken = take_number(&mut self.draft.borrow_mut(), RecordId::of_member::<S, R>(), self.round)?;
-                let taken = taken.map_err(|refusal| refusal.into_error(&self.inner.catalog))?;
-                taken.number.expect("`take_number` returns a number").to_bytes()
+                let mut draft = self.draft.borrow_mut();
+                self.inner.take_number(&mut draft, RecordId::of_member::<S, R>(), self.round)?.to_bytes()
             }
         };
         let record = with_key(record, &key)?;
@@ -253,7 +251,7 @@ impl<S: Schema> StoreTx<'_, S> {
     /// # Errors
     /// As for [`Store::remove_record`]. A failed call changes nothing in the transaction.
     pub fn remove_records<R: RecordOf<S>>(&self, query: Query<R>) -> Result<u64> {
-        let plan = query.for_removal().plan::<S>();
+        let plan = query.plan::<S>();
         let keys: Vec<_> =
             self.draft.borrow().select(&plan, &R::__VTABLE)?.map(|row| Ok(row?.key)).collect::<Result<_>>()?;
         self.write(&Write::remove_all(plan.record, &keys))?;

@@ -68,7 +68,9 @@ pub use self::descriptor::{IndexDescriptor, VersionDescriptor};
 pub use self::evolution::{ValueVersion, VersionGap, encode_without_loss, invisible_in};
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
-pub use self::generated::{Generated, Generator, with_key};
+pub use self::generated::{
+    Generated, Generator, OnePlaceholder, is_placeholder, placeholder_of, put_would_create, with_key,
+};
 pub use self::group_order::{GroupOrder, order_is_for_records};
 pub use self::ids::{IndexId, RecordId};
 pub use self::index::{ComputedKeys, IndexKeys, IndexVtable, VecKey, combinations};
@@ -107,7 +109,7 @@ pub use self::reference::{ClearElements, Link, OnRemoval, RefersTo, change_value
 pub use self::retyped::{RetypedFrom, old_value, through_json, with_retyped_fields};
 pub use self::schema_type::{Agreed, Eventual, RecordOf, Schema, assert_no_merged_fields, cast};
 pub use self::scope::{IntoScope, ScopeVtable, scoped};
-pub use self::search::{Cuts, Search};
+pub use self::search::{Modifiers, Search};
 pub use self::selection::{
     AnyOf, Between, IntoKey, IntoPrefix, IntoRange, IntoSelection, Leading, Matching, Selection, StartsWith, Then,
     any_of, between, leading, matching, starts_with,
