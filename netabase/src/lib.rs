@@ -158,7 +158,6 @@ pub mod encryption;
 mod migrations;
 mod new_uuid;
 mod read;
-mod receipt;
 pub mod store;
 
 // Nodes and clients both use these modules.
@@ -202,7 +201,7 @@ mod tests;
 // The modules of the inner crates.
 #[cfg(feature = "testing")]
 use netabase_base::simulated;
-use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sealing, sync, system};
+use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, receipt, sealing, sync, system};
 #[doc(hidden)]
 pub use netabase_schema::__private;
 use netabase_schema::schema;
@@ -236,7 +235,7 @@ pub use crate::migrations::{MigrationTx, Migrations};
 pub use crate::read::{Loaded, Page, PageToken, QueryPlan, Referenced};
 pub use crate::receipt::Receipt;
 pub use crate::storage::StoreKind;
-pub use error::{Cause, Error, KeyProblem, OrAbort, Reason, Result};
+pub use error::{Cause, Error, KeyProblem, OrAbort, Overload, Reason, Result};
 #[cfg(feature = "handle")]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 pub use netabase_macros::{NetabaseKey, NetabaseSchema};

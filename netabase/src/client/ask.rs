@@ -15,7 +15,7 @@ use crate::cluster::ErrorFactory;
 use crate::cluster::client_message::{Request, ServerError, Welcome};
 use crate::cluster::rpc::{Head, Rpc, decode_answer};
 use crate::entropy;
-use crate::error::{Cause, Error, Result};
+use crate::error::{Cause, Error, Overload, Result};
 use crate::network::{Channel, RequestError};
 use crate::schema::Plan;
 use crate::tasks::time;
@@ -295,7 +295,9 @@ pub(super) fn into_error(failure: RequestFailure) -> Error {
             Error::Network { reason: reason.with_text(format!("the member cannot serve: {reason}")) }
         }
         ServerError::Compacted { oldest } => Error::Compacted { oldest },
-        ServerError::Overloaded { limit } => Error::Overloaded { limit: usize::try_from(limit).unwrap_or(usize::MAX) },
+        ServerError::Overloaded { limit } => {
+            Error::Overloaded { cause: Overload::Queue, limit: usize::try_from(limit).unwrap_or(usize::MAX) }
+        }
         ServerError::NotAuthorized { reason } => Error::NotAuthorized { reason },
         ServerError::OtherCluster { cluster } => Error::Configuration {
             option: "connect",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use crate::cluster::client_message::{COMMANDS_IN_PROGRESS_MAX, LEASES_MAX, REQUESTS_MAX, WRITES_MAX};
-use crate::error::{Error, Result};
+use crate::error::{Error, Overload, Result};
 
 /// How many reads, steps of transactions and counts may wait for an answer. Further ones wait here.
 const ASKS_MAX: usize = 160;
@@ -63,6 +63,8 @@ impl Permits {
     }
 
     pub(super) fn watch(&self) -> Result<OwnedSemaphorePermit> {
-        Arc::clone(&self.watches).try_acquire_owned().map_err(|_| Error::Overloaded { limit: WATCHES_MAX })
+        Arc::clone(&self.watches)
+            .try_acquire_owned()
+            .map_err(|_| Error::Overloaded { cause: Overload::Queue, limit: WATCHES_MAX })
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::cluster::client_message::{WRITES_MAX, WriteId};
 use crate::entropy;
-use crate::error::{Error, Result};
+use crate::error::{Error, Overload, Result};
 use crate::sync::lock;
 
 /// The maximum size of the writes that are sent at the same time, except for a single larger one. More would delay the regular
@@ -38,7 +38,7 @@ impl WriteSlots {
     pub(super) async fn take(&self) -> Result<WriteSlot<'_>> {
         let permit = self.permits.acquire().await.map_err(|_| Error::ShutDown)?;
         // There are as many permits as slots, so this never fails.
-        let slot = lock(&self.free).pop().ok_or(Error::Overloaded { limit: WRITES_MAX })?;
+        let slot = lock(&self.free).pop().ok_or(Error::Overloaded { cause: Overload::Queue, limit: WRITES_MAX })?;
         Ok(WriteSlot { slots: self, slot, _permit: permit })
     }
 

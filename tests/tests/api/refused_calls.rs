@@ -285,7 +285,7 @@ async fn a_transaction_names_the_limit_of_its_member() -> Result<()> {
         biased;
         _ = outer => panic!("64 transactions never end"),
         refused = tokio::time::timeout(Duration::from_secs(30), errors.recv()) => {
-            assert!(matches!(refused, Ok(Some(Err(Error::Overloaded { limit: 64 })))), "{refused:?}");
+            assert!(matches!(refused, Ok(Some(Err(Error::Overloaded { limit: 64, .. })))), "{refused:?}");
         }
     }
     cluster.shutdown().await

@@ -17,7 +17,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ("clock", &["simulated"]),
     ("collections", &["simulated"]),
     ("entropy", &["simulated"]),
-    ("error", &[]),
+    ("error", &["receipt"]),
     ("level", &["simulated"]),
     ("memory", &[]),
     ("new_uuid", &["clock", "entropy"]),
@@ -32,6 +32,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
         "command",
         &[
             "clock",
+            "receipt",
             "schema",
             "storage::Mark",
             "storage::StepFailure",
@@ -196,7 +197,7 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
     ),
     ("read", &["machine::last_number", "schema", "storage", "tasks"]),
     ("migrations", &["machine", "new_uuid", "schema"]),
-    ("receipt", &["command"]),
+    ("receipt", &[]),
     ("sequence", &["schema"]),
     (
         "handle",

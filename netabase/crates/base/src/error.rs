@@ -4,6 +4,7 @@ mod handle_kind;
 mod internal;
 mod key_problem;
 mod node_failure;
+mod overload;
 mod reason;
 mod repair;
 
@@ -14,8 +15,10 @@ pub use self::handle_kind::HandleKind;
 pub use self::internal::{ErrorInternal, is_disk_full};
 pub use self::key_problem::{KeyProblem, key_error};
 pub use self::node_failure::NodeFailure;
+pub use self::overload::Overload;
 pub use self::reason::{Cause, Reason};
 pub use self::repair::{REPAIR_EVENTUAL, damaged_directory, lost_log_advice, repair_advice, store_advice};
+use crate::receipt::Receipt;
 
 /// The result of a Netabase operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -215,11 +218,24 @@ pub enum Error {
         source: Box<Error>,
     },
 
-    /// Too many operations are waiting. Nothing was done. Writes wait instead of returning this error.
-    #[error("the queue is full ({limit} operations): retry later")]
+    /// Too many operations are waiting, or there is no space for another request id. Nothing was done. Writes wait for a full queue
+    /// instead of returning this error.
+    #[error("{}", cause.message(*limit))]
     Overloaded {
-        /// The capacity of the full queue.
+        /// What is full.
+        cause: Overload,
+        /// Its capacity: operations for a queue, and MiB for request ids.
         limit: usize,
+    },
+
+    /// Another call under this request id has succeeded. This call has written nothing.
+    #[error(
+        "an earlier call under this request id has happened, and this one differs from it, so it was not made: take a new id for \
+         each write. If this is a retry with fresh values, such as a time, do not write again, and give such calls a `fingerprint`"
+    )]
+    RequestIdReused {
+        /// The receipt of the earlier call.
+        first: Receipt,
     },
 
     /// The role of this client or the rules for clients forbid the call. Nothing was written. Check the invite and the token.

@@ -1,6 +1,6 @@
 //! What all parts of Netabase stand on.
 //!
-//! **Owns** the error type, the protocol levels, the memory budget, the keys of encrypted files, and each source of nondeterminism: clocks, random numbers, tasks and the order of
+//! **Owns** the error type, receipts, the protocol levels, the memory budget, the keys of encrypted files, and each source of nondeterminism: clocks, random numbers, tasks and the order of
 //! hash maps. A simulation replaces those here, so the other crates run in it unchanged.
 //!
 //! **May use** no other crate of Netabase, and neither libp2p nor a store engine.
@@ -16,6 +16,7 @@ pub mod entropy;
 pub mod error;
 pub mod level;
 pub mod memory;
+pub mod receipt;
 pub mod sealing;
 #[cfg(feature = "testing")]
 pub mod simulated;

@@ -29,7 +29,7 @@ use netabase_base::error::Error;
 use netabase_base::simulated;
 #[cfg(feature = "tasks")]
 use netabase_base::tasks;
-use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, sealing, sync, system};
+use netabase_base::{batch_size, clock, collections, entropy, error, level, memory, receipt, sealing, sync, system};
 use netabase_schema::schema;
 #[cfg(test)]
 use {netabase_macros::NetabaseSchema, netabase_schema::__private};

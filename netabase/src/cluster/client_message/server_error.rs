@@ -93,7 +93,7 @@ impl From<Error> for ServerError {
         match error {
             Error::NoQuorum | Error::Timeout | Error::ConnectionLost => ServerError::NoQuorum,
             Error::Compacted { oldest } => ServerError::Compacted { oldest },
-            Error::Overloaded { limit } => ServerError::Overloaded { limit: limit as u64 },
+            Error::Overloaded { limit, .. } => ServerError::Overloaded { limit: limit as u64 },
             Error::Codec { record, reason } => ServerError::Codec { record, reason },
             Error::InvalidCall { call: "query", reason } => ServerError::InvalidQuery { reason },
             Error::InvalidCall { reason, .. } => ServerError::After { reason },

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::READERS_MAX;
 use crate::cluster::Submitter;
-use crate::error::{Error, Result};
+use crate::error::{Error, Overload, Result};
 use crate::network::Reply;
 use crate::sync::lock;
 use crate::tasks::time::{self, Instant};
@@ -88,7 +88,7 @@ impl ReadQueue {
             let mut queue = lock(&self.shared.readers);
             let readers = queue.as_mut()?;
             if readers.len() >= READERS_MAX {
-                return Some(Err(Error::Overloaded { limit: READERS_MAX }));
+                return Some(Err(Error::Overloaded { cause: Overload::Queue, limit: READERS_MAX }));
             }
             readers.push(reader);
             readers.len() == 1

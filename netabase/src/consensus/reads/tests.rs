@@ -130,7 +130,7 @@ async fn the_queue_is_bounded_and_ends_with_the_member() {
     for reader in &mut waiting {
         assert!(poll!(reader).is_pending());
     }
-    assert!(matches!(queue.wait().await, Some(Err(Error::Overloaded { limit: READERS_MAX }))));
+    assert!(matches!(queue.wait().await, Some(Err(Error::Overloaded { limit: READERS_MAX, .. }))));
     inbox.woken().await;
     assert_eq!(inbox.take(10).len(), 10);
     // The inbox is notified again about the remaining readers.

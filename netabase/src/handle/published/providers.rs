@@ -3,7 +3,7 @@
 use libp2p::{Multiaddr, PeerId};
 
 use super::{FETCH_TIMEOUT, content};
-use crate::error::{Error, Result};
+use crate::error::{Error, Overload, Result};
 use crate::handle::{Answer, Netabase};
 use crate::network::DhtHandle;
 use crate::schema::{IntoKey, Key, RecordOf, Schema};
@@ -41,7 +41,7 @@ impl<S: Schema> Netabase<S> {
             if dht?.start_providing(name).await? {
                 return Ok(());
             }
-            Err(Error::Overloaded { limit: DhtHandle::PROVIDED_MAX })
+            Err(Error::Overloaded { cause: Overload::Queue, limit: DhtHandle::PROVIDED_MAX })
         })
     }
 

@@ -375,7 +375,7 @@ async fn a_thousand_callers_share_one_client() -> netabase::Result<()> {
             Err(error) => break error,
         }
     };
-    assert!(matches!(refused, Error::Overloaded { limit } if limit == watches.len()), "{refused}");
+    assert!(matches!(refused, Error::Overloaded { limit, .. } if limit == watches.len()), "{refused}");
     client.put_record(note(7, "sent to all watchers")).await?;
     for watch in &mut watches {
         assert_eq!(next_change(watch).await?.key().0, 7);

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Write;
+use crate::receipt::Receipt;
 use crate::schema::{IndexId, RecordId};
 use crate::{Error, schema::Catalog};
 
@@ -38,6 +39,12 @@ impl Applied {
     /// Returns the bit of `number` that is set if the record of that write existed.
     pub(crate) fn bit_of_write(position: usize) -> u64 {
         u32::try_from(position).ok().and_then(|position| 1_u64.checked_shl(position)).unwrap_or(0)
+    }
+}
+
+impl From<Applied> for Receipt {
+    fn from(applied: Applied) -> Self {
+        Receipt::new(applied.round, applied.existed, applied.is_repetition)
     }
 }
 

@@ -1,11 +1,9 @@
 //! The result of a successful write.
 
-use crate::command::Applied;
-
 /// Confirms that a write is durable.
 ///
 /// A majority of the voters has synced the write to disk, and this node has applied it. For a
-/// [`Store`](crate::store::Store), the write is on its disk.
+/// `Store`, the write is on its disk.
 ///
 /// ```
 /// # use netabase::prelude::*;
@@ -37,34 +35,41 @@ impl PartialEq for Receipt {
     }
 }
 
+/// For the other crates of Netabase.
+#[doc(hidden)]
 impl Receipt {
-    pub(crate) fn of(applied: Applied) -> Self {
-        Receipt { round: applied.round, existed: applied.existed, is_repetition: applied.is_repetition }
+    pub fn new(round: u64, existed: bool, is_repetition: bool) -> Self {
+        Receipt { round, existed, is_repetition }
     }
 
-    /// Creates the receipt of a [`Store`](crate::store::Store), which has no rounds.
-    pub(crate) fn local(applied: Applied) -> Self {
-        Receipt { round: 0, ..Receipt::of(applied) }
+    pub fn of(applied: impl Into<Receipt>) -> Self {
+        applied.into()
     }
 
-    pub(crate) fn nothing() -> Self {
+    /// Creates the receipt of a `Store`, which has no rounds.
+    pub fn local(applied: impl Into<Receipt>) -> Self {
+        Receipt { round: 0, ..applied.into() }
+    }
+
+    pub fn nothing() -> Self {
         Receipt { round: 0, existed: false, is_repetition: false }
     }
 
     /// Returns the receipt of an update that has found its record.
-    #[cfg(feature = "client")]
-    pub(crate) fn of_update(self) -> Self {
+    pub fn of_update(self) -> Self {
         Receipt { existed: true, ..self }
     }
 
     /// Returns one receipt for the writes of both.
-    pub(crate) fn and(self, other: Receipt) -> Self {
+    pub fn and(self, other: Receipt) -> Self {
         Receipt { round: self.round.max(other.round), existed: self.existed || other.existed, is_repetition: false }
     }
+}
 
+impl Receipt {
     /// Returns the consensus round in which the write was decided. Later writes have higher rounds.
     ///
-    /// `None` if nothing was written, or if the write was made by a [`Store`](crate::store::Store).
+    /// `None` if nothing was written, or if the write was made by a `Store`.
     #[must_use]
     pub fn round(&self) -> Option<u64> {
         (self.round > 0).then_some(self.round)
@@ -80,7 +85,7 @@ impl Receipt {
 
     /// Returns whether an earlier call under the same request id has made this write. This call has then changed nothing.
     ///
-    /// Always `false` for eventually consistent records.
+    /// A successful write to an eventually consistent record always has `false`.
     #[must_use]
     pub fn is_repetition(&self) -> bool {
         self.is_repetition
