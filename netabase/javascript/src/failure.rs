@@ -74,7 +74,7 @@ fn message_of(error: &Error) -> String {
 fn code_of(error: &Error) -> &'static str {
     match error {
         Error::Batch { source, .. } => code_of(source),
-        Error::InvalidCall { .. } | Error::Configuration { .. } => "InvalidCall",
+        Error::InvalidCall { .. } | Error::Configuration { .. } | Error::RequestIdReused { .. } => "InvalidCall",
         Error::Codec { .. } => "InvalidRecord",
         Error::CheckFailed { .. } => "CheckFailed",
         Error::RecordTooLarge { .. } | Error::TransactionTooLarge { .. } | Error::CascadeTooLarge { .. } => "TooLarge",

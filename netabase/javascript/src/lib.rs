@@ -382,7 +382,7 @@ impl Connection {
         let Operation { tab, number } = from_js(operation)?;
         let tab = u128::from_str_radix(&tab.replace('-', ""), 16)?;
         // Random numbers of 128 bits stay far apart.
-        Ok(self.records.request_id(tab.wrapping_add(number.into()).to_be_bytes()))
+        Ok(self.records.numbered_request_id(tab.wrapping_add(number.into()).to_be_bytes()))
     }
 }
 

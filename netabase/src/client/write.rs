@@ -17,7 +17,7 @@ use crate::cluster::client_message::{
     IsRemovable, ReadText, RemoveEventual, SaveText, SentBasis, ServerError, WriteEventual, WriteId,
 };
 use crate::cluster::rpc::Rpc;
-use crate::command::{Applied, Refusal, RequestId, Write};
+use crate::command::{Applied, Refusal, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::{Basis, MERGED_BYTES_MAX, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::schema::merge::{Stamp, StampChange, StampSource};
@@ -36,7 +36,7 @@ impl Shared {
     ///
     /// # Errors
     /// [`Error::ConnectionLost`] or [`Error::Timeout`] if a member has received the write and its answer is lost.
-    pub(crate) async fn write(&self, request: Option<RequestId>, basis: Basis, write: Write) -> Result<Applied> {
+    pub(crate) async fn write(&self, request: Option<WriteRequest>, basis: Basis, write: Write) -> Result<Applied> {
         self.check_write(write.record(), write.payload_bytes(), self.record_bytes_max() + MERGED_BYTES_MAX)?;
 
         let basis = match basis {
@@ -82,7 +82,7 @@ impl Shared {
         self.read_long(ReadText { field, last }).await
     }
 
-    pub(crate) async fn save_text(&self, request: Option<RequestId>, save: TextSave) -> Result<TextSaved> {
+    pub(crate) async fn save_text(&self, request: Option<WriteRequest>, save: TextSave) -> Result<TextSaved> {
         let bytes = save.edits.bytes();
         self.check_write(save.field.record, bytes, MERGED_BYTES_MAX)?;
         let message = |id| SaveText { id, request, save: save.clone() };

@@ -22,7 +22,7 @@ use super::vtables::{check_removal, record_vtable, vtable};
 use crate::cluster::client_message::{
     RemoveEventual, SaveText, SentBasis, ServerError, ValueHash, WriteEventual, WriteId,
 };
-use crate::command::{Outcome, Refusal, RequestId, Write};
+use crate::command::{Outcome, Refusal, Write, WriteRequest};
 use crate::error::Error;
 use crate::eventual::{Basis, REMOVAL_KEYS_MAX, TextOutcome};
 use crate::rights::ValueForm;
@@ -129,7 +129,7 @@ impl EventualWrites {
         &self,
         client: &Client,
         older_version: Option<u8>,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         basis: SentBasis,
         write: Write,
     ) -> Result<Outcome, ServerError> {

@@ -15,7 +15,7 @@ pub(crate) use self::server_error::ServerError;
 use super::removal_message::{MarkedRemoval, Roots};
 use super::rpc::requests;
 use crate::cluster::Round;
-use crate::command::{Call, MemberRole, Outcome, RecordKey, Refusal, RequestId, SessionId, Write};
+use crate::command::{Call, MemberRole, Outcome, RecordKey, Refusal, RequestId, SessionId, Write, WriteRequest};
 use crate::event::Start;
 use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave};
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
@@ -123,7 +123,7 @@ requests! {
     Conclude { writes: StepWrites } -> StepResult<Bytes>;
 
     /// Makes a write to an eventually consistent record: once for each `request`, from whichever client it comes.
-    WriteEventual { id: WriteId, request: Option<RequestId>, basis: SentBasis, write: Write } -> Outcome;
+    WriteEventual { id: WriteId, request: Option<WriteRequest>, basis: SentBasis, write: Write } -> Outcome;
     /// Whether the rules allow the removal of all eventually consistent records that a plan selects.
     IsRemovable { plan: Plan } -> bool;
     /// Removes those of these records that the plan still selects, or none if the rules refuse one. The outcome has their number.
@@ -133,7 +133,7 @@ requests! {
     /// A text with the identities of its characters, unless its record has the version `last`.
     ReadText { field: TextField, last: Option<RecordVersion> } -> TextRead;
     /// Stores the edits of an editor, once for each `request`.
-    SaveText { id: WriteId, request: Option<RequestId>, save: TextSave } -> TextOutcome;
+    SaveText { id: WriteId, request: Option<WriteRequest>, save: TextSave } -> TextOutcome;
     /// An encoded request of a device about its scopes (`eventual::scopes`), and its encoded answer.
     Scopes { waits: bool, request: Bytes } -> Bytes;
 

@@ -58,6 +58,7 @@ impl CommandKey {
                     | Action::Prepare(_)
                     | Action::Migrate(_)
                     | Action::Erasure(_)
+                    | Action::Requests(_)
                     | Action::Expire { .. },
                 ..
             }

@@ -306,6 +306,7 @@ impl ConsensusTask {
         if self.paxos.leads() {
             self.chores.upgrade(Instant::now(), context, &self.peers);
             self.chores.expire(Instant::now(), context, &self.peers)?;
+            self.chores.age_requests(Instant::now(), context, &self.peers)?;
             self.chores.remove(Instant::now(), context)?;
         }
         self.paxos.seal_if(context, || due_seal(Instant::now(), context, &self.peers, self.membership.addresses()));

@@ -13,15 +13,17 @@ use super::origin::Origin;
 use super::request::{Request, transact_once};
 use super::transaction::OwnError;
 use super::{Answer, Netabase, Receipt, Tx};
-use crate::command::{CallKind, Fingerprint, RequestId, Write};
+use crate::command::{CallKind, Fingerprint, RequestId, Write, WriteRequest};
 use crate::error::{Error, Result};
-use crate::schema::{Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, with_key};
+use crate::schema::{
+    Agreed, Generated, IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, comparable_bytes, with_key,
+};
 
 /// Writes with a request id: each one happens once, however often the call is repeated. Created by
 /// [`Netabase::request_id`].
 pub struct Idempotent<S: Schema> {
     origin: Origin,
-    request: Request,
+    request: WriteRequest,
     schema: PhantomData<fn() -> S>,
 }
 
@@ -29,16 +31,19 @@ impl<S: Schema> Netabase<S> {
     /// Names the next write, so that you can repeat it after an error that leaves its outcome open. The write happens
     /// once, and every repetition returns the outcome of the first call. You can also repeat it from another program.
     ///
-    /// Use each id for one write only. Under a known id, another kind of call or another record type fails with
-    /// [`Error::InvalidCall`]. Keys and values are not compared, since a repetition may have a fresh time or UUID: add a
-    /// [`fingerprint`](Idempotent::fingerprint) for that. [`Receipt::is_repetition`] says whether an earlier call has made the write.
+    /// Use each id for one write only. A call under a known id is compared with the first one: its kind, its record type, and the
+    /// keys and values that you pass. If they differ, it writes nothing and fails with [`Error::RequestIdReused`], which has the
+    /// receipt of the first call. If a repetition may have other values, such as a fresh time, or may come from another release of
+    /// your program, give it a [`fingerprint`](Idempotent::fingerprint). [`Receipt::is_repetition`] says whether an earlier call has
+    /// made the write.
     ///
-    /// A [transaction](Idempotent::transaction) also stores the value of its closure, up to 4 KiB. All transactions are
-    /// one kind of call, whatever they write, so only a fingerprint tells them apart.
+    /// Closures cannot be compared. So only a fingerprint tells two transactions apart, or two updates of one record. A
+    /// [transaction](Idempotent::transaction) also stores the value of its closure, up to 4 KiB.
     ///
-    /// The cluster keeps the outcomes of the last 65,536 such writes. At 1,000 of them per second, that is about a
-    /// minute. After that, a repetition counts as a new write. To detect later repetitions, let your transaction insert
-    /// a record whose key is the id.
+    /// The cluster keeps each outcome on disk for at least 24 hours, whatever the load. After that, a repetition counts as a new
+    /// write. To detect later repetitions, let your transaction insert a record whose key is the id. The outcomes may take 4 GiB,
+    /// which is enough for about 400 writes per second, day and night. Above that, a call with a new id fails with
+    /// [`Error::Overloaded`].
     ///
     /// Each user of `ClientRules` has ids of its own. All other handles of the cluster share theirs.
     ///
@@ -62,34 +67,36 @@ impl<S: Schema> Netabase<S> {
     /// ```
     #[must_use]
     pub fn request_id(&self, id: [u8; 16]) -> Idempotent<S> {
-        Idempotent { origin: self.origin.clone(), request: Request::new(RequestId(id)), schema: PhantomData }
+        Idempotent { origin: self.origin.clone(), request: WriteRequest::new(RequestId(id)), schema: PhantomData }
     }
 }
 
 impl<S: Schema> Idempotent<S> {
-    /// Describes the request, for example by its body. If the first call under this id had another fingerprint, the write fails with
-    /// [`Error::InvalidCall`]. A call without a fingerprint matches each one. Only a hash is stored.
+    /// Describes the request, for example by its body. If the first call under this id had a fingerprint too, these two are
+    /// compared in place of the keys and values. If they differ, the write fails with [`Error::RequestIdReused`]. The kind of call
+    /// and the record type must still be the same. Only a hash is stored.
     ///
     /// ```
     /// # use netabase::prelude::*;
     /// # use serde::{Deserialize, Serialize};
     /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    /// # struct Order { #[netabase(key)] id: u64, cups: u32 }
+    /// # struct Order { #[netabase(key)] id: u64, cups: u32, time: u64 }
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> netabase::Result<()> {
     /// # let directory = tempfile::tempdir().expect("a temporary directory");
     /// # let db = Netabase::<Order>::start().data_dir(directory.path()).await?;
-    /// let order = |cups| db.request_id([7; 16]).fingerprint(format!("{cups} cups")).put_record(Order { id: 1, cups });
-    /// assert!(!order(2).await?.is_repetition());
-    /// assert!(order(2).await?.is_repetition());
-    /// assert!(matches!(order(3).await, Err(Error::InvalidCall { .. })));
+    /// let order = |cups, time| db.request_id([7; 16]).fingerprint(format!("{cups} cups")).put_record(Order { id: 1, cups, time });
+    /// let receipt = order(2, 1_000).await?;
+    /// assert!(order(2, 1_005).await?.is_repetition());
+    /// assert!(matches!(order(3, 1_005).await, Err(Error::RequestIdReused { first }) if first == receipt));
     /// # db.shutdown().await
     /// # }
     /// ```
     #[must_use]
     pub fn fingerprint(&self, bytes: impl AsRef<[u8]>) -> Self {
-        let request = Request { fingerprint: Some(Fingerprint::of(bytes.as_ref())), ..self.request };
-        Idempotent { request, ..self.clone() }
+        let mut described = self.clone();
+        described.request.hashes.fingerprint = Some(Fingerprint::of(bytes.as_ref()));
+        described
     }
 
     /// Stores a record, like [`Netabase::put_record`].
@@ -97,8 +104,7 @@ impl<S: Schema> Idempotent<S> {
     /// # Errors
     /// As for [`Netabase::put_record`]. If the write may have happened, repeat the call under the same id.
     pub fn put_record<R: RecordOf<S> + Agreed>(&self, record: R) -> Answer<Receipt> {
-        let value = encode::<S, R>(&self.origin, &record);
-        self.write::<R>(value.map(|value| Write::Put { record: RecordId::of_member::<S, R>(), value }))
+        self.store(&record, |record, value| Write::Put { record, value })
     }
 
     /// Stores a record if there is none with the same key, like [`Netabase::insert_record`].
@@ -108,8 +114,7 @@ impl<S: Schema> Idempotent<S> {
     /// # Errors
     /// As for [`Netabase::insert_record`]. If the write may have happened, repeat the call under the same id.
     pub fn insert_record<R: RecordOf<S> + Agreed>(&self, record: R) -> Answer<Receipt> {
-        let value = encode::<S, R>(&self.origin, &record);
-        self.write::<R>(value.map(|value| Write::Insert { record: RecordId::of_member::<S, R>(), value }))
+        self.store(&record, |record, value| Write::Insert { record, value })
     }
 
     /// Stores a record under a new key, like [`Netabase::create_record`].
@@ -124,7 +129,8 @@ impl<S: Schema> Idempotent<S> {
             // Only the key is stored for repetitions, because a record can exceed 4 KiB.
             let create = |run| Tx::<S>::of(run).create_record(record.__clone()).map(|created| created.key().to_bytes());
             let kind = CallKind::Create(RecordId::of_member::<S, R>());
-            let (receipt, key) = transact_once(&named.origin, named.request, kind, None, create).await?;
+            let request = named.request_with(&comparable_bytes(&record)?);
+            let (receipt, key) = transact_once(&named.origin, request, kind, None, create).await?;
             Ok((receipt, with_key(record, &key)?))
         })
     }
@@ -135,8 +141,9 @@ impl<S: Schema> Idempotent<S> {
     /// As for [`Netabase::remove_record`]. If the write may have happened, repeat the call under the same id.
     pub fn remove_record<R: RecordOf<S> + Agreed>(&self, key: impl IntoKey<R::Key>) -> Answer<Receipt> {
         let key = Bytes::from(key.into_key().to_bytes());
+        let request = self.request_with(&key);
         let size = check_size(&self.origin, R::NAME, key.len());
-        self.write::<R>(size.map(|()| Write::Remove { record: RecordId::of_member::<S, R>(), key }))
+        self.write::<R>(size.map(|()| (request, Write::Remove { record: RecordId::of_member::<S, R>(), key })))
     }
 
     /// Changes the record with this key, like [`Netabase::update_record`], but returns only the receipt. A repetition does
@@ -149,7 +156,9 @@ impl<S: Schema> Idempotent<S> {
         key: impl IntoKey<R::Key>,
         change: impl Fn(&mut R) + Send + Sync + 'static,
     ) -> Answer<Option<Receipt>> {
-        let (origin, request, key) = (self.origin.clone(), self.request, key.into_key());
+        let origin = self.origin.clone();
+        let key = key.into_key();
+        let request = self.request_with(&key.to_bytes());
         Answer::pending(async move {
             let (key, change) = (&key, &change);
             let run =
@@ -210,8 +219,8 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        transact_once(&self.origin, self.request, CallKind::Transaction, None, move |untyped| run(Tx::of(untyped)))
-            .await
+        let request = Request::new(self.request);
+        transact_once(&self.origin, request, CallKind::Transaction, None, move |untyped| run(Tx::of(untyped))).await
     }
 
     /// Like [`transaction`](Self::transaction), for a closure with your own error type.
@@ -232,10 +241,24 @@ impl<S: Schema> Idempotent<S> {
         own.restore(self.transaction(move |tx| own.keep(run(tx))).await)
     }
 
-    fn write<R: RecordOf<S>>(&self, write: Result<Write>) -> Answer<Receipt> {
-        let Idempotent { origin, request, .. } = self.clone();
+    /// Returns the request of a call with this key or record.
+    fn request_with(&self, arguments: &[u8]) -> Request {
+        Request::new(self.request.with_arguments(Fingerprint::of(arguments)))
+    }
+
+    fn store<R: RecordOf<S>>(&self, record: &R, write: fn(RecordId, Bytes) -> Write) -> Answer<Receipt> {
+        // The stored value cannot be compared: its version changes with the switch of an upgrade.
+        let named = encode::<S, R>(&self.origin, record).and_then(|value| {
+            let request = self.request_with(&comparable_bytes(record)?);
+            Ok((request, write(RecordId::of_member::<S, R>(), value)))
+        });
+        self.write::<R>(named)
+    }
+
+    fn write<R: RecordOf<S>>(&self, named: Result<(Request, Write)>) -> Answer<Receipt> {
+        let origin = self.origin.clone();
         let vtable = &R::__VTABLE;
-        Answer::ready(write).then(move |write| submit(origin, vtable, request, write))
+        Answer::ready(named).then(move |(request, write)| submit(origin, vtable, request, write))
     }
 }
 

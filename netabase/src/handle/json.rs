@@ -8,6 +8,7 @@ mod kept_stamps;
 mod live;
 mod options;
 mod query;
+mod request;
 #[cfg(feature = "client")]
 mod scopes;
 mod totals;
@@ -34,7 +35,7 @@ pub use self::write::CheckedRecord;
 use super::Netabase;
 use super::backend::{Backend, RecordSource};
 use super::origin::Origin;
-use crate::command::RequestId;
+use crate::command::{Fingerprint, WriteRequest};
 use crate::error::{Error, Result};
 use crate::read::StoredType;
 use crate::schema::{
@@ -125,7 +126,9 @@ pub struct JsonRecords {
     /// Replaces the descriptor of the catalog after [`readable`](Self::readable).
     readable: Option<Arc<Descriptor>>,
     ignores_unknown_fields: bool,
-    request: Option<RequestId>,
+    request: Option<WriteRequest>,
+    /// Becomes a part of `request` with the call.
+    fingerprint: Option<Fingerprint>,
 }
 
 /// A record type of the schema.
@@ -180,34 +183,6 @@ impl JsonRecords {
     #[doc(hidden)]
     pub fn sync_progress(&self) -> Option<crate::SyncProgress> {
         self.origin("sync_progress").ok()?.exchanged("sync_progress").ok()?.progress()
-    }
-
-    /// Names the next write, as [`Netabase::request_id`] does: a repetition under the same id returns the outcome of the first
-    /// call. For records with `consistency = "eventual"`, each copy keeps the ids for a week. So a client without a copy must
-    /// repeat the call at the same member. For those records, puts, inserts and updates count as one kind of call.
-    ///
-    /// ```
-    /// # use netabase::prelude::*;
-    /// # use serde::{Deserialize, Serialize};
-    /// # use serde_json::json;
-    /// # #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-    /// # struct Account { #[netabase(key)] id: u64 }
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> netabase::Result<()> {
-    /// # let directory = tempfile::tempdir().expect("a temporary directory");
-    /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
-    /// let records = db.json()?;
-    /// records.put_record("account", &json!({"id": 7})).await?;
-    /// let removal = records.request_id(*b"removal 00000042");
-    /// for _ in 0..2 {
-    ///     assert!(removal.remove_record("account", &json!(7)).await?.existed());
-    /// }
-    /// # db.shutdown().await
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn request_id(&self, id: [u8; 16]) -> JsonRecords {
-        JsonRecords { request: Some(RequestId(id)), ..self.clone() }
     }
 
     /// Shows UUIDs and network addresses as their usual text, as serde_json does, also in keys. Writes accept both forms anyway.
@@ -315,7 +290,14 @@ impl JsonRecords {
     }
 
     pub(crate) fn new(backend: Arc<dyn Backend>, catalog: Catalog) -> Self {
-        JsonRecords { backend, catalog, readable: None, ignores_unknown_fields: false, request: None }
+        JsonRecords {
+            backend,
+            catalog,
+            readable: None,
+            ignores_unknown_fields: false,
+            request: None,
+            fingerprint: None,
+        }
     }
 
     /// Returns the running node or client, which `call` needs. Each public write or watch checks this first.

@@ -10,22 +10,24 @@ use super::Receipt;
 use super::origin::Origin;
 use super::stored_result::{decode_result, encode_result};
 use super::transaction::{Run, TransactOptions, transact};
-use crate::command::{Call, CallKind, Fingerprint, IdempotentRequest, Login, RecordKey, RequestId, RequestOwner};
+use crate::command::{
+    Call, CallHashes, CallKind, IdempotentRequest, Login, RecordKey, RequestId, RequestOwner, WriteRequest,
+};
 use crate::error::{Error, Result};
 use crate::machine::Recorded;
 
-/// What a caller says about its request.
+/// A request for agreed records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request {
     pub(super) id: RequestId,
-    pub(super) fingerprint: Option<Fingerprint>,
+    pub(super) hashes: CallHashes,
     /// The user over HTTP to whom the id belongs.
     pub(super) login: Option<Login>,
 }
 
 impl Request {
-    pub(super) fn new(id: RequestId) -> Request {
-        Request { id, fingerprint: None, login: None }
+    pub(super) fn new(WriteRequest { id, hashes, .. }: WriteRequest) -> Request {
+        Request { id, hashes, login: None }
     }
 
     /// Returns it as the log stores it. A member names the owner for a client.
@@ -36,7 +38,7 @@ impl Request {
     }
 
     fn call(&self, kind: CallKind) -> Call {
-        Call { kind, fingerprint: self.fingerprint }
+        Call { kind, hashes: self.hashes }
     }
 
     /// Returns the outcome of the first call under this id. `None` if there is none here.

@@ -10,7 +10,7 @@ use super::merged_put::{insert_merged, put_merged};
 use super::origin::Origin;
 use super::save::{Change, save};
 use super::{Answer, Netabase, Receipt};
-use crate::command::{RequestId, Write};
+use crate::command::{Write, WriteRequest};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -264,7 +264,7 @@ fn submit_encoded(
 pub(super) fn submit(
     origin: Origin,
     vtable: &'static RecordVtable,
-    request: Option<RequestId>,
+    request: Option<WriteRequest>,
     write: Write,
 ) -> Answer<Receipt> {
     // The box keeps the code of the future in this crate.
@@ -275,7 +275,7 @@ pub(super) fn submit(
 async fn run_write(
     origin: Origin,
     vtable: &'static RecordVtable,
-    request: Option<RequestId>,
+    request: Option<WriteRequest>,
     write: Write,
 ) -> Result<Receipt> {
     #[cfg(feature = "client")]

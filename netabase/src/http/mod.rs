@@ -43,7 +43,7 @@
 //!
 //! # Idempotency keys
 //!
-//! Another request with a used key fails. A failed condition or the patch of a missing record does not use up its key.
+//! A key stays in use for a day, and another request with it fails. A failed condition or the patch of a missing record does not use up its key.
 //!
 //! # Watches
 //!
@@ -188,11 +188,16 @@ impl Api {
     /// Returns the routes, for `Router::nest` or as a whole site.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if there are neither rules nor a token, so that every request would be refused.
+    /// [`Error::Configuration`] if there are neither rules nor a token, so that every request would be refused, or if the records
+    /// have a request id.
     pub fn router<T>(self) -> Result<Router<T>> {
         if self.token.is_none() && !self.has_users {
             let reason = "nobody could use the API: call `with_token` or `with_client_rules`";
             return Err(invalid_token(reason.into()));
+        }
+        if self.unlimited.has_request_id() {
+            let reason = "all requests would share it: pass `db.json()?` to `Api::new`, and let each request send an `Idempotency-Key`";
+            return Err(Error::Configuration { option: "request_id", reason: reason.to_owned() });
         }
         let no_route = |status| Problem::new(status, "no_route", "there is no such route: `openapi.json` lists them");
         let cors = (!self.origins.is_empty()).then(|| origins::layer(&self.origins));

@@ -90,6 +90,7 @@ impl Problem {
                 (StatusCode::PAYLOAD_TOO_LARGE, "too_large")
             }
             Error::Codec { .. } => (StatusCode::UNPROCESSABLE_ENTITY, "invalid_record"),
+            Error::RequestIdReused { .. } => (StatusCode::UNPROCESSABLE_ENTITY, "reused_idempotency_key"),
             Error::NoQuorum
             | Error::Timeout
             | Error::ConnectionLost

@@ -208,6 +208,7 @@ impl Tail {
                 | Action::Expire { .. }
                 | Action::TakeNumber(_)
                 | Action::Numbers(_)
+                | Action::Requests(_)
                 | Action::Erasure(_) => {}
                 _ => return None,
             }

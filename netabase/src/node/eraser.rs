@@ -12,15 +12,15 @@ use super::damage::SAVE_RECORDS;
 use super::upkeep::compact;
 use super::volume::{SnapshotFile, Volume};
 use crate::cluster::{Round, Submitter};
-use crate::command::{Action, ErasureStep, MemberId};
+use crate::command::{Action, ErasureStep, MemberId, RequestsStep};
 use crate::consensus::{Replica, member_id};
 use crate::error::{Error, Result};
 use crate::eventual::{ClusterNodes as _, ExchangedRecords};
-use crate::machine::Erasure;
+use crate::machine::{Erasure, requests_with_values};
 use crate::network::Network;
 use crate::storage::{StoreKind, Urgency};
 use crate::sync::lock;
-use crate::tasks::time;
+use crate::tasks::{self, time};
 
 /// In this time, running watches read the changes that are about to be dropped.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -143,6 +143,7 @@ fn last_erasure(replica: &Replica) -> Result<Erasure> {
 
 pub(super) async fn forget_history(node: &Node, failure: &ErasureFailure) -> Result<()> {
     let invalid = |reason| Err(Error::InvalidCall { call: "forget_history", reason });
+    erase_returned_values(node).await?;
     node.submit(Action::Erasure(Arc::new(ErasureStep::Begin))).await?;
 
     *lock(failure) = None;
@@ -160,6 +161,21 @@ pub(super) async fn forget_history(node: &Node, failure: &ErasureFailure) -> Res
             let Some(reason) = remains(&pending, &nodes_among(node, &erasure.incomplete)?) else { return Ok(()) };
             return invalid(reason);
         }
+    }
+}
+
+/// Erases what the transactions with a request id have returned, before the nodes rewrite their files.
+async fn erase_returned_values(node: &Node) -> Result<()> {
+    node.confirm_reads().await?;
+    let mut after = None;
+    loop {
+        let view = node.view()?;
+        let stored_ids = tasks::spawn_blocking(move || requests_with_values(&view, after)).await??;
+        after = stored_ids.last().copied();
+        if after.is_none() {
+            return Ok(());
+        }
+        node.submit(Action::Requests(Arc::new(RequestsStep::EraseValues { stored_ids }))).await?;
     }
 }
 

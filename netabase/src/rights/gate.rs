@@ -12,7 +12,7 @@ use super::login::LoginError;
 use super::reader::Reader;
 use super::scope_limits::ScopeLimits;
 use super::watch_filter::GuardedWatcher;
-use crate::command::{Applied, Outcome, RequestId, Write};
+use crate::command::{Applied, Outcome, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::event::{Hub, Start, Watcher};
 use crate::eventual::{
@@ -105,7 +105,7 @@ impl Gate {
         &self,
         access: &Access,
         older_version: Option<u8>,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         basis: Basis,
         write: Write,
         catch_up: impl Future<Output = bool>,
@@ -126,7 +126,7 @@ impl Gate {
     pub(crate) async fn save_text(
         &self,
         access: &Access,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         save: TextSave,
         catch_up: impl Future<Output = bool>,
     ) -> Result<TextOutcome> {

@@ -2,7 +2,7 @@
 
 use super::access::Access;
 use super::removal_order::{Checked, RemovalOrder};
-use crate::command::{Outcome, OwnerId, Refusal, RequestId, Write};
+use crate::command::{Outcome, OwnerId, Refusal, RequestId, Write, WriteRequest};
 use crate::error::Result;
 use crate::eventual::{Author, Basis, EventualRecords, TextOutcome, TextSave};
 use crate::machine::{OpenTransaction, WriteRules, last_number};
@@ -21,7 +21,7 @@ impl Access {
         &self,
         records: &EventualRecords,
         older_version: Option<u8>,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         basis: Basis,
         write: Write,
         catch_up: impl Future<Output = bool>,
@@ -39,7 +39,7 @@ impl Access {
     pub(crate) async fn save_text(
         &self,
         records: &EventualRecords,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         save: TextSave,
         catch_up: impl Future<Output = bool>,
     ) -> Result<TextOutcome> {
@@ -107,10 +107,10 @@ fn uses_up_numbers(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Result<bool
     Ok(number > last_number(rows, record)?.saturating_add(NUMBERS_AHEAD_MAX))
 }
 
-/// Keeps the last bytes of the id, since a copy drops the old ones among consecutive ids.
-fn of_user(request: RequestId, user: OwnerId) -> RequestId {
-    let (series, counter) = request.0.split_at(12);
+/// Keeps the last bytes of the id, since a copy drops the old ones among numbered ids.
+fn of_user(request: WriteRequest, user: OwnerId) -> WriteRequest {
+    let (series, counter) = request.id.0.split_at(12);
     let mut id = OwnerId::of("eventual request", &[&user.0, series].concat()).0;
     id[series.len()..].copy_from_slice(counter);
-    RequestId(id)
+    WriteRequest { id: RequestId(id), ..request }
 }

@@ -125,6 +125,7 @@ async fn write(db: &Netabase<Bank>, id: u64) -> Result<()> {
     let twice = || db.insert_record(Account { id: 99, ..account(1) });
     wait_until(|| async { matches!(twice().await, Err(Error::UniqueViolation { .. })) }).await;
     let again = || db.request_id(REQUEST).put_record(Account { balance: 0, ..account(ONCE) });
+    // No release so far has stored the values of a call, so any value passes for a retry.
     wait_until(|| async { again().await.is_ok() }).await;
     assert_eq!(db.get_record::<Account>(ONCE).await?, Some(account(ONCE)), "a request was executed twice");
     Ok(())

@@ -364,6 +364,7 @@ pub(crate) enum Refusal {
     CheckFailed,
     NotAllowed,
     InvalidRequest,
+    ReusedIdempotencyKey,
     ConditionFailed,
     Aborted,
     /// The model never accepts this.

@@ -15,7 +15,7 @@ use crate::ways::Place::{self, Client, Copy, Device, Follower, Leader, Store, To
 const OTHER_CALLS: &[(&str, &str)] = &[
     // They return another handle.
     ("Netabase", "start connect json linearizable request_id inspector"),
-    ("JsonRecords", "request_id readable ignoring_unknown_fields"),
+    ("JsonRecords", "request_id fingerprint readable ignoring_unknown_fields"),
     ("Store", "open options open_in_browser open_with_migrations"),
     // They operate a node, a client or a device.
     ("Netabase", "shutdown peer_id status events failure metrics network sync_progress caught_up set_token"),
@@ -29,7 +29,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("JsonRecords", "set_token set_invite sync_progress sync_status synced set_sync_paused record_bytes_max"),
     // They exist only in web pages. The test `browser` checks them.
     ("JsonRecords", "detects_repetitions is_merged skip_saved_changes field_needing_before restore_encoded"),
-    ("JsonRecords", "get_with_token read_open_text save_open_text is_login_refused"),
+    ("JsonRecords", "get_with_token read_open_text save_open_text is_login_refused numbered_request_id"),
     // It returns an editor. `year` checks that, and the simulation `editors` does so on each kind of handle.
     ("Netabase", "open_text"),
     // Only the import of a SQLite file uses it. The tests of the command line check it.

@@ -107,11 +107,11 @@ impl Way {
             // A repeated transaction must not run its closure.
             let expected = if matches!(call.op, Op::Transaction(_)) { &Outcome::Done } else { &outcome };
             assert_eq!(&self.run_once(call).await, expected, "a repetition must return the first outcome");
-            if matches!(self.interface, Interface::Typed(_)) {
+            if matches!(self.interface, Interface::Typed(_) | Interface::Json(_)) {
                 let other = Call { table: Table::Member, op: Op::Remove(vec![0, 0]) };
                 assert_eq!(
                     self.run_once(&other).await,
-                    Outcome::Refused(Refusal::InvalidRequest),
+                    Outcome::Refused(Refusal::ReusedIdempotencyKey),
                     "another call under the id"
                 );
             }
@@ -127,7 +127,7 @@ impl Way {
             (Interface::Typed(db), Some(id)) => Box::pin(typed::with_request_id(place, db, id, call)).await,
             (Interface::Linearizable(db), _) => Box::pin(typed::linearizable(place, db, call)).await,
             (Interface::Json(records), None) => Box::pin(json::run(self, records, call)).await,
-            (Interface::Json(records), Some(id)) => Box::pin(json::run(self, &records.request_id(id), call)).await,
+            (Interface::Json(records), Some(id)) => Box::pin(json::with_request_id(self, records, id, call)).await,
             (Interface::Http(router), _) => {
                 Ok(http::Client::new(self, router).run(call).await.unwrap_or_else(Outcome::Refused))
             }
@@ -154,6 +154,11 @@ impl fmt::Display for Way {
     }
 }
 
+/// Half of the calls with a request id have a fingerprint. The others are compared by their arguments.
+fn has_fingerprint(id: [u8; 16]) -> bool {
+    id[0] & 1 == 0
+}
+
 fn outcome(result: Result<Outcome>) -> Outcome {
     result.unwrap_or_else(|error| Outcome::Refused(refusal(error)))
 }
@@ -169,6 +174,7 @@ fn refusal(error: Error) -> Refusal {
         Error::Codec { reason, .. } if reason == INVALID_REASON => Refusal::CheckFailed,
         Error::NotAuthorized { .. } => Refusal::NotAllowed,
         Error::InvalidCall { .. } => Refusal::InvalidRequest,
+        Error::RequestIdReused { .. } => Refusal::ReusedIdempotencyKey,
         Error::Aborted(_) => Refusal::Aborted,
         Error::Batch { source, .. } | Error::UpdateFailed { source, .. } => refusal(*source),
         error => Refusal::Other(error.to_string()),

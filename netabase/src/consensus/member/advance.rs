@@ -79,6 +79,12 @@ impl ConsensusTask {
                     self.chores.expire(now, context, &self.peers)?;
                 }
             }
+            Report::RequestsAged { succeeded } => {
+                self.chores.on_requests_aged(now, succeeded);
+                if self.paxos.leads() {
+                    self.chores.age_requests(now, context, &self.peers)?;
+                }
+            }
             Report::RemovalStep { succeeded } => {
                 self.chores.on_removal_step(now, succeeded);
                 if self.paxos.leads() {

@@ -16,6 +16,8 @@
 //! - A single wrong clock, even the leader's, neither removes records early nor keeps them forever.
 //! - One step removes a limited number of rows.
 //!
+//! **Results of request ids** get their age from the same clocks, and are removed after a day.
+//!
 //! **Large removals**: the leader finishes a decided one, and gives up one whose caller has gone before the decision.
 
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ use futures::future::try_join_all;
 
 use super::peers::{NodeProgress, Peers};
 use super::report::{Report, Reporter};
-use crate::command::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, Action, MembershipChange, VoteLogId};
+use crate::command::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, Action, MembershipChange, RequestsStep, VoteLogId};
 use crate::consensus::addresses::{Addresses, member_id};
 use crate::consensus::context::EpochContext;
 use crate::consensus::submit::Submitter;
@@ -86,6 +88,7 @@ pub(super) struct Chores {
     is_expiry_stuck: bool,
     /// Whether the warning about the log's clock was already written.
     has_warned_of_clock: bool,
+    aging: Chore,
     removal: Chore,
     /// The round of the last step of a removal that is not decided, and when this node gives it up.
     marking: Option<(u64, Instant)>,
@@ -105,6 +108,7 @@ impl Chores {
             expiry: Chore::Ready,
             is_expiry_stuck: false,
             has_warned_of_clock: false,
+            aging: Chore::Ready,
             removal: Chore::Ready,
             marking: None,
             locks: None,
@@ -230,6 +234,34 @@ impl Chores {
             tracing::warn!("some expired records cannot be removed because they cannot be decoded");
         }
         self.expiry = Chore::returned(now, removed);
+    }
+
+    /// On the leader: submits the next step that dates or removes the results of request ids, if one is due.
+    pub(super) fn age_requests(&mut self, now: Instant, context: &EpochContext, peers: &Peers) -> Result<()> {
+        if !self.aging.is_ready(now) {
+            return Ok(());
+        }
+        // The round is read before the time, so that no result counts as older than it is.
+        let round = context.replica.machine().applied();
+        let Some(now_ms) = agreed_time_ms(now, context, peers) else { return Ok(()) };
+        if !context.replica.machine().is_aging_due(now_ms)? {
+            return Ok(());
+        }
+
+        self.aging = Chore::InFlight;
+        let submitter = Arc::clone(&self.submitter);
+        self.reporter.spawn(async move {
+            let aged = submitter.submit(Action::Requests(Arc::new(RequestsStep::Age { round, now_ms }))).await;
+            if let Err(error) = &aged {
+                tracing::debug!(%error, "cannot remove old results of request ids");
+            }
+            Report::RequestsAged { succeeded: aged.is_ok() }
+        });
+        Ok(())
+    }
+
+    pub(super) fn on_requests_aged(&mut self, now: Instant, succeeded: bool) {
+        self.aging = Chore::returned(now, succeeded);
     }
 
     /// On the leader: continues a large removal right after its decision, for which its caller would otherwise wait.

@@ -62,6 +62,8 @@ pub(crate) enum Report {
     Upgraded { succeeded: bool },
     /// One step of the removal of expired records has returned; `removed` if it removed any.
     Expired { succeeded: bool, removed: bool },
+    /// One step that dates or removes the results of request ids has returned.
+    RequestsAged { succeeded: bool },
     /// One step of a large removal has returned.
     RemovalStep { succeeded: bool },
     /// The snapshot file for peers is written, or that failed.

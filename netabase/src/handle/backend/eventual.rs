@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use crate::command::{Applied, RequestId, Write};
+use crate::command::{Applied, Write, WriteRequest};
 use crate::error::Result;
 use crate::eventual::{Author, Basis, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::handle::Origin;
@@ -22,7 +22,7 @@ impl Origin {
     /// Makes a write. Repetitions with the same request id count once in each copy.
     pub(crate) fn write_eventual(
         &self,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         basis: Basis,
         write: Write,
     ) -> BoxFuture<'_, Result<Applied>> {
@@ -50,7 +50,7 @@ impl Origin {
     }
 
     /// Stores the edits of an editor.
-    pub(crate) fn save_text(&self, request: Option<RequestId>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
+    pub(crate) fn save_text(&self, request: Option<WriteRequest>, save: TextSave) -> BoxFuture<'_, Result<TextSaved>> {
         #[cfg(feature = "client")]
         if let Some(client) = self.client_without(save.field.record) {
             return Box::pin(client.save_text(request, save));

@@ -97,8 +97,10 @@ async fn a_restored_directory_starts_a_new_cluster_with_its_records() {
         let status = db.status().await.expect("the node runs");
         assert!(status.peer_id != known.peer_id && status.applied_round >= backup.round);
         assert_eq!(db.count(<Item as crate::schema::Record>::all()).await.expect("the read succeeds"), 51 + start);
-        let again = db.request_id([7; 16]).put_record(item(200)).await.expect("the request id is known");
+        let again = db.request_id([7; 16]).put_record(item(100)).await.expect("the request id is known");
         assert!(again.round() <= Some(backup.round), "a repeated request id must not write again");
+        let other = db.request_id([7; 16]).put_record(item(200)).await;
+        assert!(matches!(other, Err(Error::RequestIdReused { first }) if first == again), "{other:?}");
         assert_eq!(db.get_record::<Item>(200_u64).await.expect("the read succeeds"), None);
         db.put_record(item(1_000 + start)).await.expect("the write succeeds");
         db.shutdown().await.expect("the node stops");

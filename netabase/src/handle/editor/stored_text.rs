@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::RequestId;
+use crate::command::WriteRequest;
 use crate::error::{Error, Result};
 use crate::eventual::{RecordVersion, TextField, TextRead, TextSave, TextSaved, TextStock};
 use crate::handle::Origin;
@@ -86,7 +86,7 @@ impl StoredText {
     pub(in crate::handle) async fn save(
         &mut self,
         source: &TextSource,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         edits: &[TextEdit],
     ) -> Result<()> {
         let failure = |cause| cannot_save(source.vtable.name, cause);

@@ -42,6 +42,10 @@ impl Caller {
         Caller { records, access: Access::UNLIMITED, long_reads: Turns::new(LONG_READS_MAX) }
     }
 
+    pub(crate) fn has_request_id(&self) -> bool {
+        self.records.request.is_some() || self.records.fingerprint.is_some()
+    }
+
     pub(crate) fn rules(&self) -> Option<&Arc<Rules>> {
         self.records.backend.as_member()?.program().client_rules.as_ref()
     }

@@ -160,6 +160,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::retry_refused_write`](crate::Netabase::retry_refused_write).
     pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
+        self.refuse_request_id("retry_refused_write")?;
         device(&*self.backend, "retry_refused_write")?.retry(id).await
     }
 
@@ -171,6 +172,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::dismiss_refused_write`](crate::Netabase::dismiss_refused_write).
     pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
+        self.refuse_request_id("dismiss_refused_write")?;
         device(&*self.backend, "dismiss_refused_write")?.dismiss(id).await
     }
 

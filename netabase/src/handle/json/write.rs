@@ -59,7 +59,8 @@ impl JsonRecords {
         self.origin("put_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, None).await?;
-        self.put(record_type, record, key, value).await
+        let named = self.for_call("put_record", &[record])?;
+        named.put(record_type, record, key, value).await
     }
 
     /// Stores a record if there is none with the same key, as [`Netabase::insert_record`] does.
@@ -74,11 +75,12 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let (_, value) = self.checked(record_type, record, None).await?;
         let insert = Write::Insert { record: record_type.id, value };
+        let named = self.for_call("insert_record", &[record])?;
         if !record_type.newest()?.has_merged_fields() {
-            return self.submit(record_type, insert).await;
+            return named.submit(record_type, insert).await;
         }
 
-        let applied = self.write_on(Basis::Nothing, insert).await?;
+        let applied = named.write_on(Basis::Nothing, insert).await?;
         self.stamps(record_type).on_stored(record, None, applied.number);
         Ok(Receipt::local(applied))
     }
@@ -105,7 +107,7 @@ impl JsonRecords {
         Ok(record)
     }
 
-    /// Removes the records that a query selects, as [`Netabase::remove_records`] does. A request id has no effect on this call.
+    /// Removes the records that a query selects, as [`Netabase::remove_records`] does.
     ///
     /// # Cancel safety
     /// As for [`Netabase::remove_records`].
@@ -113,13 +115,14 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::remove_records`] and of [`query`](Self::query).
     pub async fn remove_records(&self, record_type: &str, query: &JsonQuery) -> Result<u64> {
+        self.refuse_request_id("remove_records")?;
         let origin = self.origin("remove_records")?;
         let record_type = self.record_type(record_type)?;
         remove_all(&origin, query.removal_plan(self, record_type, self.read_version(record_type)?)?, record_type.vtable)
             .await
     }
 
-    /// Stores many records, as [`Netabase::put_records`] does. A request id has no effect on this call.
+    /// Stores many records, as [`Netabase::put_records`] does.
     ///
     /// # Cancel safety
     /// If you drop the future, no further record is sent. Any of the others may be stored.
@@ -127,6 +130,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::Batch`] with the position of the first record that failed. Nothing was written after any other error.
     pub async fn put_records(&self, record_type: &str, records: Vec<Value>) -> Result<Receipt> {
+        self.refuse_request_id("put_records")?;
         let origin = self.origin("put_records")?;
         let record_type = self.record_type(record_type)?;
         let checked = self.check_all(record_type, &records, None).await?;
@@ -149,7 +153,7 @@ impl JsonRecords {
             writes.push(checked.map(|(key, value)| (key.clone(), value.len(), (record, key, value))));
         }
         let put = |(record, key, value)| {
-            let (records, name) = (JsonRecords { request: None, ..self.clone() }, record_type.vtable.name);
+            let (records, name) = (self.clone(), record_type.vtable.name);
             async move { records.put(records.record_type(name)?, &record, key, value).await }
         };
         run_all(writes.into_iter(), IN_FLIGHT_MAX, origin.window(), put).await
@@ -175,10 +179,11 @@ impl JsonRecords {
         self.origin("put_changed_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, Some(before)).await?;
+        let named = self.for_call("put_changed_record", &[before, record])?;
         if record_type.vtable.separate.is_some() || record_type.newest()?.has_merged_fields() {
-            return self.put_changed_fields(record_type, &key, before, record).await;
+            return named.put_changed_fields(record_type, &key, before, record).await;
         }
-        self.submit(record_type, Write::Put { record: record_type.id, value }).await
+        named.submit(record_type, Write::Put { record: record_type.id, value }).await
     }
 
     /// Removes the record with this key, as [`Netabase::remove_record`] does.
@@ -191,9 +196,10 @@ impl JsonRecords {
     pub async fn remove_record(&self, record_type: &str, key: &Value) -> Result<Receipt> {
         let origin = self.origin("remove_record")?;
         let record_type = self.record_type(record_type)?;
+        let named = self.for_call("remove_record", &[key])?;
         let key = record_type.key(key)?;
         check_size(&origin, record_type.vtable.name, key.len())?;
-        self.submit(record_type, Write::Remove { record: record_type.id, key: key.into() }).await
+        named.submit(record_type, Write::Remove { record: record_type.id, key: key.into() }).await
     }
 
     /// Returns the key under which this record would be stored.

@@ -4,7 +4,7 @@
 
 use super::StoppedNode;
 use crate::cluster::Epoch;
-use crate::command::{Action, Batch, Command, Entry};
+use crate::command::{Action, Batch, Command, Entry, RequestsStep};
 use crate::consensus::{SalvagedLog, member_id};
 use crate::error::{Error, Result};
 use crate::node::eventual_starts::EVENTUAL_IS_OLDER;
@@ -91,10 +91,11 @@ impl StoppedNode {
 }
 
 /// Returns whether a backup needs this entry. It has no sessions or members, and a restored node removes expired records and
-/// raises its protocol level by itself.
+/// results, and raises its protocol level by itself.
 fn has_writes(entry: &Entry) -> bool {
     let is_write = |command: &Command| match command {
         Command::Execute { action: Action::Upgrade(record), .. } => *record != RecordId::LEVEL,
+        Command::Execute { action: Action::Requests(step), .. } => !matches!(**step, RequestsStep::Age { .. }),
         Command::Execute { action, .. } => !matches!(action, Action::MembershipChange(_) | Action::Expire { .. }),
         Command::Open { .. } | Command::OpenSecret { .. } | Command::Close { .. } | Command::Seal(_) => false,
     };

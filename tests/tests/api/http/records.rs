@@ -17,6 +17,7 @@ test_in_simulation!(
     a_write_needs_its_condition,
     a_transaction_writes_all_or_nothing,
     a_repetition_writes_nothing,
+    records_with_a_request_id_are_not_served,
     a_transaction_generates_no_number_that_it_has_used,
     eventual_records_are_written_alone,
     bad_requests_get_a_short_problem
@@ -113,6 +114,14 @@ async fn a_repetition_writes_nothing(kind: HandleKind) -> Result<()> {
     let named = user.with("idempotency-key", "one").with("if-none-match", "*");
     let first = named.send("PUT", "records/user/1", r#"{"id": 1, "tenant": 1, "email": "a"}"#).await.ok();
     assert_eq!(named.send("PUT", "records/user/1", r#"{"email":"a","tenant":1,"id":1}"#).await.ok(), first);
+    cluster.shutdown().await
+}
+
+async fn records_with_a_request_id_are_not_served(kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<Records>::start(1).await?;
+    let named = kind.of(&cluster).await?.json()?.request_id([1; 16]);
+    let router = Api::new(named).with_token("a-token-that-is-long-enough")?.router::<()>();
+    assert!(matches!(router, Err(Error::Configuration { option: "request_id", .. })));
     cluster.shutdown().await
 }
 

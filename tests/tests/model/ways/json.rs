@@ -3,7 +3,7 @@
 use netabase::{JsonQuery, JsonRecords, Result};
 use serde_json::{Value, json};
 
-use super::{Way, direction, plan_outcome};
+use super::{Way, direction, has_fingerprint, plan_outcome};
 use crate::call::{BARRED, Bounds, Call, Edit, Op, Outcome, Select, Selection, Table, plain};
 use crate::coverage::covered;
 use crate::reference::{NewField, is_expired};
@@ -107,6 +107,12 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
         }
         op => unreachable!("JSON has no {op:?}"),
     })
+}
+
+pub(super) async fn with_request_id(way: &Way, db: &JsonRecords, id: [u8; 16], call: &Call) -> Result<Outcome> {
+    let db = db.request_id(id);
+    let db = if has_fingerprint(id) { db.fingerprint(call.to_string()) } else { db };
+    run(way, &db, call).await
 }
 
 pub(super) fn json_key(key: &[u64]) -> Value {

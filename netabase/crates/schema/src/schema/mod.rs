@@ -119,8 +119,8 @@ pub use self::sort_key::{SortDirection, SortField, ThenBy};
 pub use self::summary::Summary;
 pub use self::totals::{EncodedTotals, Sum, Summable, Summand, Totals};
 pub use self::value::{
-    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, Writer, decode,
-    encode, encode_with_loss,
+    Declared, Formats, Mirror, Reader, RecordDeserialize, RecordRows, RecordSerialize, ValueFormat, Writer,
+    comparable_bytes, decode, encode, encode_with_loss,
 };
 pub use self::version_traits::{DowngradeTo, SameKeyAs, UpgradeFrom, with_same_key};
 

@@ -149,6 +149,16 @@ impl Shape {
         self.path_to(&Form::is_self_describing).is_some()
     }
 
+    /// Whether a value may contain a `HashMap` or a `HashSet`. serde shows the latter as a sequence. One of bytes does not count.
+    pub(crate) fn may_have_random_order(&self) -> bool {
+        let may_be_hashed = |form: &Form| match form {
+            Form::Seq(element) => !matches!(&**element, Form::Leaf(name) if name == "u8"),
+            Form::Map(..) | Form::OneOf(_) | Form::Unseen => true,
+            other => other.is_self_describing(),
+        };
+        self.path_to(&may_be_hashed).is_some()
+    }
+
     /// Returns the names of the fields and variants that lead to the first value for which `is_wanted` holds.
     fn path_to(&self, is_wanted: &dyn Fn(&Form) -> bool) -> Option<Vec<&str>> {
         let (mut visited, mut queue) = (vec![false; self.types.len()], VecDeque::from([(&self.root, Vec::new())]));

@@ -11,6 +11,7 @@
 //! - The encoding of a version follows from the program alone, so all nodes and clients choose the same one.
 
 mod adjust;
+mod comparable;
 pub(super) mod computed;
 pub(super) mod draft;
 mod field_notes;
@@ -22,6 +23,7 @@ mod refusal;
 mod serde_code;
 
 use self::adjust::{Deviation, adjust};
+pub use self::comparable::comparable_bytes;
 pub(crate) use self::field_notes::FieldNotes;
 pub use self::format::RecordRows;
 pub(super) use self::format::{AnyRecord, attempt};

@@ -1,6 +1,4 @@
 //! Which call a request id was used for. From protocol level 5 on.
-//!
-//! Keys and values are no part of it, since a valid repetition may have a fresh time or UUID.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -9,10 +7,23 @@ use super::wire::{Undecodable, take};
 use super::write::Write;
 use crate::schema::RecordId;
 
+/// The bits of the tag before the hashes.
+const HAS_FINGERPRINT: u8 = 1;
+const HAS_ARGUMENTS: u8 = 2;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
     pub kind: CallKind,
+    pub hashes: CallHashes,
+}
+
+/// Tells two calls of one kind apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallHashes {
+    /// Of the bytes by which the application describes its request.
     pub fingerprint: Option<Fingerprint>,
+    /// Of the keys and values that the application has passed. A closure has none. From protocol level 7 on.
+    pub arguments: Option<Fingerprint>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +36,7 @@ pub enum CallKind {
     Create(RecordId),
 }
 
-/// The hash of the bytes by which an application describes its request.
+/// The hash of a part of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fingerprint([u8; 16]);
 
@@ -48,12 +59,21 @@ impl CallKind {
     }
 }
 
-impl Call {
-    pub(super) const BYTES_MAX: usize = 1 + 4 + 1 + size_of::<Fingerprint>();
+impl CallHashes {
+    /// Two fingerprints decide alone, since a repetition may have a fresh time or UUID.
+    pub fn repeats(self, first: CallHashes) -> bool {
+        match (self.fingerprint.zip(first.fingerprint), self.arguments.zip(first.arguments)) {
+            (Some((now, first)), _) | (None, Some((now, first))) => now == first,
+            (None, None) => true,
+        }
+    }
+}
 
-    /// A missing fingerprint matches each one: the release that adds them may repeat the calls of its predecessor.
+impl Call {
+    pub(super) const BYTES_MAX: usize = 1 + 4 + 1 + 2 * size_of::<Fingerprint>();
+
     pub(crate) fn repeats(self, first: Call) -> bool {
-        self.kind == first.kind && self.fingerprint.zip(first.fingerprint).is_none_or(|(now, first)| now == first)
+        self.kind == first.kind && self.hashes.repeats(first.hashes)
     }
 
     pub(super) fn encode_into(self, out: &mut BytesMut) {
@@ -68,8 +88,9 @@ impl Call {
         out.put_u8(tag);
         out.put_u32(record.0);
 
-        out.put_u8(self.fingerprint.is_some().into());
-        if let Some(Fingerprint(hash)) = self.fingerprint {
+        let CallHashes { fingerprint, arguments } = self.hashes;
+        out.put_u8(fingerprint.map_or(0, |_| HAS_FINGERPRINT) | arguments.map_or(0, |_| HAS_ARGUMENTS));
+        for Fingerprint(hash) in [fingerprint, arguments].into_iter().flatten() {
             out.put_slice(&hash);
         }
     }
@@ -87,11 +108,12 @@ impl Call {
             _ => return Err(Undecodable("an unknown kind of call")),
         };
 
-        let fingerprint = match take(bytes)? {
-            [0] => None,
-            [1] => Some(Fingerprint(take(bytes)?)),
-            _ => return Err(Undecodable("an invalid tag before the fingerprint")),
-        };
-        Ok(Call { kind, fingerprint })
+        let [present] = take(bytes)?;
+        if present & !(HAS_FINGERPRINT | HAS_ARGUMENTS) != 0 {
+            return Err(Undecodable("an invalid tag before the hashes of a call"));
+        }
+        let fingerprint = if present & HAS_FINGERPRINT != 0 { Some(Fingerprint(take(bytes)?)) } else { None };
+        let arguments = if present & HAS_ARGUMENTS != 0 { Some(Fingerprint(take(bytes)?)) } else { None };
+        Ok(Call { kind, hashes: CallHashes { fingerprint, arguments } })
     }
 }

@@ -11,6 +11,7 @@ use super::numbers::NumbersCommand;
 use super::owner::UserTag;
 use super::prepare::PrepareCommand;
 use super::removal::RemovalCommand;
+use super::request::RequestsStep;
 use super::transaction::Transaction;
 use super::write::Write;
 use crate::schema::RecordId;
@@ -79,6 +80,7 @@ pub enum Action {
     Removal(Arc<RemovalCommand>),
     Erasure(Arc<ErasureStep>),
     Migrate(Arc<MigrationCommand>),
+    Requests(Arc<RequestsStep>),
 }
 
 /// A step of `machine::erasure`. From protocol level 4 on.

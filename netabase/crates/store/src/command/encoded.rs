@@ -11,7 +11,8 @@
 //!         3 and 4 are 1 and 2 of a trusted handle. 5 and 6 are those of a user, with [user 16][token 16][client 16] before the id
 //!         9 to 14 are 1 to 6, followed by a call
 //!         [reads BE4][read ...][writes BE4][write ...][turn, optional][grouped ...][4 if it is bulk]
-//!   call  [0: transaction, 1: put, 2: insert, 3: remove, 4: update, 5: create][RecordId or 0 BE4][0 | 1, fingerprint 16]
+//!   call  [0: transaction, 1: put, 2: insert, 3: remove, 4: update, 5: create][RecordId or 0 BE4]
+//!         [0 | 1, fingerprint 16 | 2, arguments 16 | 3, fingerprint 16, arguments 16]
 //!   turn  [1][queue BE8][milliseconds to hold BE2][0 | 1, RecordId BE4]
 //!   grouped [2 | 3: its record existed][a request id with its tag, as above]
 //!   read  [1][RecordId BE4][bytes key][round BE8]
@@ -40,6 +41,7 @@
 //! secret  [20][nonce 16][tag of the user or 0 BE4]
 //! erasure [21]     "         "         "          codec bytes of an `ErasureStep`
 //! migrate [22]     "         "         "          codec bytes of a `MigrationCommand`
+//! requests[23]     "         "         "          codec bytes of a `RequestsStep`
 //! ```
 //! This does not use the codec, so that a decoded command shares the memory of its entry instead of copying each value.
 //! Decoding is total and strict: each command has exactly one encoding, and all other bytes return [`Undecodable`].
@@ -54,8 +56,8 @@ use super::membership;
 use super::owner::UserTag;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, SEAL,
-    TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
+    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL,
+    REQUESTS, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
 };
 use crate::schema::RecordId;
 
@@ -140,6 +142,7 @@ impl Command {
                     Action::Prepare(_) => (PREPARE, 0),
                     Action::Erasure(_) => (ERASURE, 0),
                     Action::Migrate(_) => (MIGRATE, 0),
+                    Action::Requests(_) => (REQUESTS, 0),
                 };
                 out = BytesMut::with_capacity(HEAD_BYTES + action_bytes);
                 out.put_u8(tag);
@@ -162,6 +165,7 @@ impl Command {
                     Action::Expire { now_ms } => out.put_u64(*now_ms),
                     Action::Erasure(step) => out.put_slice(&to_codec(&**step)),
                     Action::Migrate(command) => out.put_slice(&to_codec(&**command)),
+                    Action::Requests(step) => out.put_slice(&to_codec(&**step)),
                     Action::Numbers(command) => out.put_slice(&to_codec(command)),
                     Action::Removal(command) => out.put_slice(&to_codec(&**command)),
                     Action::Prepare(command) => out.put_slice(&to_codec(&**command)),
@@ -189,7 +193,7 @@ impl Command {
                 expect_end(&bytes, command)
             }
             SEAL => Ok(Command::Seal(Arc::new(membership::decode(&bytes)?))),
-            PUT..=PREPARE | ERASURE | MIGRATE => {
+            PUT..=PREPARE | ERASURE | MIGRATE | REQUESTS => {
                 let session = take_session(&mut bytes)?;
                 let number = u64::from_be_bytes(take(&mut bytes)?);
                 let floor = u64::from_be_bytes(take(&mut bytes)?);
@@ -199,6 +203,7 @@ impl Command {
                     REFORM => Action::MembershipChange(Arc::new(membership::decode(&bytes)?)),
                     ERASURE => Action::Erasure(Arc::new(from_codec(&bytes)?)),
                     MIGRATE => Action::Migrate(Arc::new(from_codec(&bytes)?)),
+                    REQUESTS => Action::Requests(Arc::new(from_codec(&bytes)?)),
                     NUMBERS => Action::Numbers(from_codec(&bytes)?),
                     PREPARE => Action::Prepare(Arc::new(from_codec(&bytes)?)),
                     REMOVAL => Action::Removal(Arc::new(from_codec(&bytes)?)),

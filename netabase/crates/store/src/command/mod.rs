@@ -31,7 +31,7 @@ mod wire;
 pub use self::batch::{
     BATCH_BYTES, Batch, BatchBuilder, COMMANDS_MAX, entry_bytes_max, owned_entry_bytes_max, single_command_body_bytes,
 };
-pub use self::call::{Call, CallKind, Fingerprint};
+pub use self::call::{Call, CallHashes, CallKind, Fingerprint};
 pub use self::command::{Action, Command, ErasureStep, NODE_NUMBER_MIN, SessionId};
 pub use self::computed::Computed;
 pub use self::conversion::{Conversion, ConvertedValue};
@@ -47,13 +47,14 @@ pub use self::outcome::{Applied, MembershipRefusal, Outcome, Refusal, truncate_r
 pub use self::owner::{Login, OwnerId, RequestOwner, UserTag};
 pub use self::prepare::{PrepareCommand, PrepareStep};
 pub use self::removal::{RemovalCommand, RemovalStep};
-pub use self::request::{GroupedRequest, IdempotentRequest, VALUE_BYTES_MAX};
+pub use self::request::{GroupedRequest, IdempotentRequest, RequestsStep, VALUE_BYTES_MAX, WriteRequest};
 pub use self::transaction::{Digest, RangeRead, Read, Transaction};
 pub use self::turn::TurnRequest;
 pub use self::write::{RECORD_BYTES_CEILING, RequestId, Write};
 
 pub(crate) use self::computed::ComputedWrite;
 pub(crate) use self::prepare::{CheckedRecord, Claim};
+pub(crate) use self::request::RESULTS_MIB_MAX;
 pub(crate) use self::transaction::HIDDEN_ROWS_MAX;
 pub use self::transaction::RANGE_ROWS_MAX;
 

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Write;
+use super::{RESULTS_MIB_MAX, Write};
+use crate::error::Overload;
 use crate::receipt::Receipt;
 use crate::schema::{IndexId, RecordId};
 use crate::{Error, schema::Catalog};
@@ -117,7 +118,8 @@ pub enum Refusal {
     TooLarge { record: RecordId, bytes_max: u64 },
     /// The request id was used with another token, and the rules cannot tell whether by this user. From protocol level 4 on.
     OtherToken,
-    /// The request id was used for another call. From protocol level 5 on.
+    /// The request id was used for another call. From protocol level 5 on. From level 7 on, only if that call was refused, and for
+    /// a group.
     OtherCall,
     /// The write would have to wait for a step that has failed. Its key and reason are not for clients. From protocol level 5 on.
     MigrationFailed { step: String },
@@ -125,6 +127,10 @@ pub enum Refusal {
     UnknownRead { record: RecordId },
     /// The check of the app refuses the value. A member or a copy decides this, not the log. From protocol level 6 on.
     CheckFailed { record: RecordId, reason: String },
+    /// Another call under the request id has succeeded. From protocol level 7 on.
+    ReusedId { first: Applied },
+    /// The owner of a new request id has no space for its result. From protocol level 7 on.
+    RequestsFull,
 }
 
 /// Why a membership change was refused. The roster is unchanged.
@@ -215,9 +221,13 @@ impl Refusal {
             },
             Refusal::OtherCall => Error::InvalidCall {
                 call: "request_id",
-                reason: "this id was used for another kind of call, another record type or another fingerprint, so nothing was \
-                         written: take a new id for each write".to_owned(),
+                reason: "an earlier call under this id was refused, and this one differs from it. Neither has happened: take a new \
+                         id for each write".to_owned(),
             },
+            Refusal::ReusedId { first } => {
+                Error::RequestIdReused { first: Applied { is_repetition: true, ..first }.into() }
+            }
+            Refusal::RequestsFull => Error::Overloaded { cause: Overload::RequestIds, limit: RESULTS_MIB_MAX },
             Refusal::MigrationFailed { step } => Error::MigrationFailed {
                 step,
                 key: None,

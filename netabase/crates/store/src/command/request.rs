@@ -1,16 +1,37 @@
-//! The request id of a transaction. `encoded.rs` has its format.
+//! The request id of a write, and the commands that maintain the stored results. `encoded.rs` has their formats.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
 
-use super::call::{Call, CallKind};
+use super::call::{Call, CallHashes, CallKind, Fingerprint};
 use super::owner::{Login, OwnerId, RequestOwner};
 use super::wire::{Undecodable, put_bytes, take, take_bytes};
 use super::write::RequestId;
 
 /// The most bytes of a recorded return value.
 pub const VALUE_BYTES_MAX: usize = 4 << 10;
+/// The space for the results of all trusted handles. All users of the rules together have the same again.
+pub(crate) const RESULTS_MIB_MAX: usize = 4 << 10;
 /// The bit of the tag that announces a [`Call`].
 const HAS_CALL: u8 = 8;
+
+/// What a caller says about its write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteRequest {
+    pub id: RequestId,
+    pub hashes: CallHashes,
+    /// Whether its sender counts its writes with the id, and repeats only the last ones, as a tab of a browser does.
+    pub is_numbered: bool,
+}
+
+/// A step of `machine::requests`. From protocol level 7 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequestsStep {
+    /// The leader had applied this round at this time, in milliseconds since 1970. Removes some results that are a day old.
+    Age { round: u64, now_ms: u64 },
+    /// Erases the return values in the rows with these ids.
+    EraseValues { stored_ids: Vec<RequestId> },
+}
 
 /// A request id, with the return value that is recorded for repetitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +49,17 @@ pub struct GroupedRequest {
     pub name: IdempotentRequest,
     /// For the outcome that this closure would have had alone.
     pub existed: bool,
+}
+
+impl WriteRequest {
+    pub fn new(id: RequestId) -> WriteRequest {
+        WriteRequest { id, hashes: CallHashes::default(), is_numbered: false }
+    }
+
+    #[must_use]
+    pub fn with_arguments(self, arguments: Fingerprint) -> WriteRequest {
+        WriteRequest { hashes: CallHashes { arguments: Some(arguments), ..self.hashes }, ..self }
+    }
 }
 
 impl RequestId {

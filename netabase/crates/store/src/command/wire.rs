@@ -29,6 +29,7 @@ pub(super) const PREPARE: u8 = 19;
 pub(super) const OPEN_SECRET: u8 = 20;
 pub(super) const ERASURE: u8 = 21;
 pub(super) const MIGRATE: u8 = 22;
+pub(super) const REQUESTS: u8 = 23;
 
 /// The bytes are not a valid command or batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

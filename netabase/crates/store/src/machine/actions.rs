@@ -13,7 +13,7 @@ use super::sessions::LogPosition;
 use super::upgrade::{apply_conversion, retire, upgrade};
 use super::versions::Versions;
 use super::write_rules::{CascadeBudget, WriteRules};
-use super::{erasure, level, migration, numbers, prepare, quiet, read_set, removal};
+use super::{erasure, level, migration, numbers, prepare, quiet, read_set, removal, requests};
 use crate::Error;
 use crate::command::{
     Action, Applied, ComputedWrite, GroupedRequest, MembershipChange, NumbersCommand, NumbersStep, Outcome,
@@ -106,7 +106,8 @@ impl MutableState<'_, '_> {
             Action::Migrate(command) => {
                 return migration::execute(self.catalog, self.write_rules, self.versions, self.draft, command, round);
             }
-            Action::Erasure(step) => erasure::execute(self.roster, self.draft, step, round)?,
+            Action::Erasure(step) => erasure::execute(self.roster, self.draft, step, round, self.versions.level())?,
+            Action::Requests(step) => requests::execute(self.draft, step)?,
             Action::Convert(conversion) => apply_conversion(self.write_rules, self.versions, self.draft, conversion)?,
             Action::Upgrade(record) => self.upgrade(*record, 0, round)?,
             Action::UpgradeAt { record, now_ms } => self.upgrade(*record, *now_ms, round)?,
@@ -212,7 +213,10 @@ impl MutableState<'_, '_> {
         if let Some(name) = &transaction.name
             && let Some(known) = recorded(self.draft, name.id, name.owner)?
         {
-            return Ok(known.for_call(name.call).outcome);
+            return Ok(match known.for_call(name.call).outcome {
+                Err(Refusal::ReusedId { .. }) if self.versions.level() < Level::SEVENTH => Err(Refusal::OtherCall),
+                outcome => outcome,
+            });
         }
         if self.has_repetition(&transaction.grouped)? {
             return Ok(Err(Refusal::OtherCall));
@@ -221,6 +225,9 @@ impl MutableState<'_, '_> {
         let lacks_owner = transaction.names().any(|name| name.owner == RequestOwner::Unknown);
         if lacks_owner && self.versions.level() >= Level::FOURTH {
             return Ok(Err(Refusal::Conflict));
+        }
+        if self.versions.level() >= Level::SEVENTH && !self.requests.has_space(self.draft, transaction)? {
+            return Ok(Err(Refusal::RequestsFull));
         }
         if let Some(&Read::NextNumber { record, number }) = transaction.reads.first() {
             let taken = self.perform(&Action::TakeNumber(record), log_position)?;
@@ -319,16 +326,17 @@ impl MutableState<'_, '_> {
         );
         // Or once its sender has converted the values.
         let is_late = matches!(outcome, Err(Refusal::Outdated { .. })) && !self.versions.converts_locally();
+        let level = self.versions.level();
         if let Some(name) = &transaction.name
             && (outcome.is_ok() || (name.keeps_refusal() && !is_early && !is_late))
         {
-            self.draft.write(self.requests.record(name, log_position, outcome.clone())?);
+            self.requests.record(self.draft, level, name, log_position, outcome.clone())?;
         }
 
         if outcome.is_ok() {
             for GroupedRequest { name, existed } in &transaction.grouped {
                 let applied = Applied::new(log_position.round, *existed);
-                self.draft.write(self.requests.record(name, log_position, Ok(applied))?);
+                self.requests.record(self.draft, level, name, log_position, Ok(applied))?;
             }
         }
         Ok(())

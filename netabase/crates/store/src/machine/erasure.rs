@@ -4,10 +4,11 @@
 
 use bytes::Bytes;
 
-use super::requests::without_values;
+use super::requests::erase_all_values;
 use super::roster::Roster;
 use crate::Error;
 use crate::command::{ErasureStep, MemberId};
+use crate::level::Level;
 use crate::schema::codec;
 use crate::storage::layout::ERASURE_KEY;
 use crate::storage::{Draft, Rows, StoreError, WriteSet};
@@ -42,13 +43,21 @@ impl Erasure {
     }
 }
 
-pub(super) fn execute(roster: &Roster, draft: &mut Draft<'_>, step: &ErasureStep, round: u64) -> Result<(), Error> {
+pub(super) fn execute(
+    roster: &Roster,
+    draft: &mut Draft<'_>,
+    step: &ErasureStep,
+    round: u64,
+    level: Level,
+) -> Result<(), Error> {
     let mut erasure = Erasure::load(draft)?;
     match step {
         ErasureStep::Begin => {
             let nodes = roster.nodes();
             erasure = Erasure { round, pending: nodes.map(|(id, _)| id.clone()).collect(), incomplete: Vec::new() };
-            draft.write(without_values(draft)?);
+            if level < Level::SEVENTH {
+                erase_all_values(draft)?;
+            }
         }
         ErasureStep::Done { node, round } if *round == erasure.round => erasure.pending.retain(|other| other != node),
         ErasureStep::Incomplete { node, round } if *round == erasure.round => {

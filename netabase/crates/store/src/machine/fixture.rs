@@ -138,7 +138,15 @@ pub(super) fn write(session: SessionId, number: u64, floor: u64, write: Write) -
 
 /// Returns an entry that leaves the protocol level as it is.
 pub(super) fn entry(commands: &[Command]) -> Entry {
-    let mut builder = BatchBuilder::without_level();
+    entry_of(BatchBuilder::without_level(), commands)
+}
+
+/// Returns an entry as this program writes it.
+pub(super) fn newest_entry(commands: &[Command]) -> Entry {
+    entry_of(BatchBuilder::new(), commands)
+}
+
+fn entry_of(mut builder: BatchBuilder, commands: &[Command]) -> Entry {
     assert!(commands.iter().all(|command| builder.push(&command.encode())), "a test's entry is small");
     let body = builder.finish();
     Entry { id: EntryIds::new([0; 16]).next(&body), body }

@@ -83,8 +83,9 @@ mod tests {
 
     use super::*;
     use crate::command::{Refusal, RequestId};
+    use crate::level::Level;
     use crate::machine::requests::Requests;
-    use crate::machine::sessions::{LogPosition, Sessions};
+    use crate::machine::sessions::{LogPosition, SessionLimits, Sessions};
     use crate::machine::versions::StoredVersions;
     use crate::schema::RecordId;
     use crate::storage::{ConversionPass, MemoryEngine, Store, WriteSet};
@@ -99,15 +100,17 @@ mod tests {
         let mut sessions = Sessions::default();
         let session = sessions.open(log_position);
         sessions.record(session, 1, refused());
-        let mut requests = Requests::load(&store.view(), 1).expect("in-memory read");
-        let request = requests.record(&RequestId([7; 16]).returning(vec![1]), log_position, refused());
         let pass = ConversionPass { stuck: 1, reason: Some(reason.to_owned()), ..ConversionPass::default() };
         let (key, row) =
             StoredVersions { active: 2, floor: 1, pass: Some(pass), claimed: None }.row(RECORD).expect("it encodes");
         let mut versions = WriteSet::default();
         versions.put(key, row);
         let mut draft = store.draft();
-        draft.write(request.expect("it encodes"));
+        let mut requests = Requests::load(&draft, SessionLimits::default()).expect("in-memory read");
+        for (id, level) in [(6, Level::FIRST), (7, Level::SEVENTH)] {
+            let request = RequestId([id; 16]).returning(vec![1]);
+            requests.record(&mut draft, level, &request, log_position, refused()).expect("it encodes");
+        }
         draft.write(versions);
         draft.install(1).expect("in-memory read");
         HashableState::new(store.view(), sessions.capture())

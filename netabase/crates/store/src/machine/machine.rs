@@ -112,7 +112,7 @@ impl Machine {
         level::check(versions.level())?;
         let roster = Arc::new(Roster::load(&store.view())?.unwrap_or(founders));
         let sessions = Sessions::load(&store.view(), limits)?;
-        let requests = Requests::load(&store.view(), limits.requests_max)?;
+        let requests = Requests::load(&store.view(), limits)?;
         let write_rules = Arc::new(WriteRules::new(&catalog));
         Ok(Machine {
             store,
@@ -229,6 +229,12 @@ impl Machine {
     /// Returns whether a record has expired by `now_ms` and is not removed yet.
     pub fn is_due(&self, now_ms: u64) -> Result<bool, Error> {
         is_due(&self.write_rules, &self.store.view(), now_ms)
+    }
+
+    /// Returns whether the results of request ids need the step [`Age`](crate::command::RequestsStep::Age) at this time.
+    pub fn is_aging_due(&self, now_ms: u64) -> Result<bool, Error> {
+        // The first step must come after the last request of the earlier levels.
+        Ok(self.versions.level() >= Level::SEVENTH && self.requests.is_aging_due(&self.store.view(), now_ms)?)
     }
 
     /// Returns whether records of this type expire in any version.

@@ -77,7 +77,7 @@ pub use self::{
     machine::{Attempt, CommandAnswer, DueUpgrade, Flush, Locks, Machine},
     open_transaction::{OpenTransaction, RefusedWrite},
     read_set::{Extent, are_unchanged, explain_changed_index},
-    requests::{Recorded, recorded},
+    requests::{Recorded, recorded, requests_with_values},
     roster::{Roster, Voter},
     sessions::WriteReply,
     undo::{RemovalRounds, Removals, Undo, UndoBatch, UndoGroup, UndoOutcome, UndoReport},

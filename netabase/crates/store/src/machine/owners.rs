@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::requests::{REQUESTS_MAX, Requests, recorded};
 use super::roster::Roster;
-use super::sessions::{Admission, LogPosition, SESSIONS_MAX, Sessions};
+use super::sessions::{Admission, LogPosition, SESSIONS_MAX, SessionLimits, Sessions};
 use crate::command::{
     Applied, IdempotentRequest, KeptClient, Login, MemberId, MemberRole, MembershipChange, OwnerId, Refusal, RequestId,
     RequestOwner, SessionId, Transaction,
@@ -26,12 +26,13 @@ fn request(id: usize, owner: RequestOwner) -> IdempotentRequest {
     IdempotentRequest { owner, ..RequestId((id as u128).to_be_bytes()).returning("result") }
 }
 
+/// Stores them by the rules of protocol level 5.
 fn store_with(all: impl IntoIterator<Item = IdempotentRequest>) -> Store {
     let mut store = Store::open(Arc::new(MemoryEngine::default())).unwrap();
-    let mut requests = Requests::load(&store.view(), REQUESTS_MAX).unwrap();
+    let mut requests = Requests::load(&store.view(), SessionLimits::default()).unwrap();
     let mut draft = store.draft();
     for (round, request) in all.into_iter().enumerate() {
-        draft.write(requests.record(&request, at(round), Ok(Applied::new(1, false))).unwrap());
+        requests.record(&mut draft, Level::FIFTH, &request, at(round), Ok(Applied::new(1, false))).unwrap();
     }
     draft.install(1).unwrap();
     store
@@ -145,10 +146,11 @@ fn the_formats_with_owners_stay_valid() {
 /// The fixture of protocol level 5.
 #[test]
 fn the_formats_with_calls_stay_valid() {
-    use crate::command::{Call, CallKind, Fingerprint, GroupedRequest, TurnRequest};
+    use crate::command::{Call, CallHashes, CallKind, Fingerprint, GroupedRequest, TurnRequest};
     use crate::schema::RecordId;
 
-    let call = Call { kind: CallKind::Update(RecordId(9)), fingerprint: Some(Fingerprint::of(b"body")) };
+    let hashes = CallHashes { fingerprint: Some(Fingerprint::of(b"body")), arguments: None };
+    let call = Call { kind: CallKind::Update(RecordId(9)), hashes };
     let hash = &blake3::derive_key("netabase fingerprint v1", b"body")[..16];
     let name = IdempotentRequest { call: Some(call), ..request(0, RequestOwner::Trusted) };
     let transaction = Transaction {
@@ -167,10 +169,10 @@ fn the_formats_with_calls_stay_valid() {
 
 #[test]
 fn an_outcome_without_a_call_answers_each_call() {
-    use crate::command::{Call, CallKind};
+    use crate::command::{Call, CallHashes, CallKind};
 
     let old = request(0, RequestOwner::Trusted);
     let found = recorded(&store_with([old.clone()]).view(), old.id, old.owner).unwrap().unwrap();
-    let call = Call { kind: CallKind::Transaction, fingerprint: None };
+    let call = Call { kind: CallKind::Transaction, hashes: CallHashes::default() };
     assert!(found.for_call(Some(call)).outcome.unwrap().is_repetition);
 }

@@ -8,11 +8,14 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::fixture::{self, Person, catalog, entry, founders, put_note};
+use super::fixture::{self, Person, catalog, entry, founders, newest_entry, put_note};
 use super::machine::Flush;
 use super::sessions::SessionLimits;
 use super::{CommandAnswer, Machine, StateHash};
-use crate::command::{Action, Command, Digest, Entry, RangeRead, Read, RequestId, SessionId, Transaction, Write};
+use crate::command::{
+    Action, Command, Digest, Entry, IdempotentRequest, RangeRead, Read, RequestId, RequestOwner, RequestsStep,
+    SessionId, Transaction, Write,
+};
 #[cfg(any(feature = "fjall", feature = "sled"))]
 #[cfg(feature = "fjall")]
 use crate::storage::FjallEngine;
@@ -25,7 +28,8 @@ fn open(engine: Arc<dyn Engine>, limits: SessionLimits) -> Machine {
     Machine::open_with(store, catalog(), founders(), limits).expect("the machine opens")
 }
 
-const SMALL: SessionLimits = SessionLimits { sessions_max: 4, outcomes_bytes_max: 2_000, requests_max: 3 };
+const SMALL: SessionLimits =
+    SessionLimits { sessions_max: 4, outcomes_bytes_max: 2_000, requests_max: 3, result_bytes_max: 300 };
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -141,7 +145,10 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
         Read::Range(RangeRead { record, index: None, lower, upper, hidden_by_ms: 0, seen })
     });
     let reads = prop::collection::vec(prop_oneof![3 => read, 1 => range], 0..3);
-    let name = prop::option::of((1..6_u8).prop_map(|id| RequestId([id; 16]).returning(vec![id])));
+    let owner = prop_oneof![Just(RequestOwner::Unknown), Just(RequestOwner::Trusted)];
+    let name = prop::option::of(
+        (1..6_u8, owner).prop_map(|(id, owner)| IdempotentRequest { owner, ..RequestId([id; 16]).returning(vec![id]) }),
+    );
     let transaction = (name, reads, prop::collection::vec(write.clone(), 0..4)).prop_map(|(name, reads, writes)| {
         Action::Transact(Arc::new(Transaction { name, reads, writes, ..Transaction::default() }))
     });
@@ -149,13 +156,18 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
     let command = prop_oneof![
         2 => any::<[u8; 16]>().prop_map(|nonce| Command::Open { nonce }),
         1 => session.clone().prop_map(|session| Command::Close { session }),
-        9 => (session, 1..9_u64, 0..4_u64, action).prop_map(|(session, number, below, action)| {
+        9 => (session.clone(), 1..9_u64, 0..4_u64, action).prop_map(|(session, number, below, action)| {
             Command::Execute { session, number, floor: number.saturating_sub(below), action }
         }),
     ];
     let good = prop::collection::vec(command, 0..8).prop_map(|commands| entry(&commands));
+    // This also activates protocol level 7.
+    let aging = (session, 0..30_u64, 0..60_u64).prop_map(|(session, round, hours)| {
+        let action = Action::Requests(Arc::new(RequestsStep::Age { round, now_ms: hours * 3_600_000 }));
+        newest_entry(&[Command::Execute { session, number: 9 + hours, floor: 0, action }])
+    });
     let garbage = prop::collection::vec(any::<u8>(), 0..40).prop_map(|body| Entry { body: body.into(), ..entry(&[]) });
-    prop::collection::vec(prop_oneof![15 => good, 1 => garbage], 1..30)
+    prop::collection::vec(prop_oneof![15 => good, 2 => aging, 1 => garbage], 1..30)
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {

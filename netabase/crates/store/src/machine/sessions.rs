@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fair_queue::FairQueue;
 use crate::Error;
-use crate::command::{Outcome, Refusal, SessionId, UserTag};
+use crate::command::{Outcome, RESULTS_MIB_MAX, Refusal, SessionId, UserTag};
 use crate::schema::codec;
 use crate::storage::{Rows, StoreError, layout};
 
@@ -75,7 +75,10 @@ pub(super) struct Session {
 pub(super) struct SessionLimits {
     pub(super) sessions_max: usize,
     pub(super) outcomes_bytes_max: usize,
+    /// Below protocol level 7.
     pub(super) requests_max: usize,
+    /// For the results of the trusted handles, and again for those of all users.
+    pub(super) result_bytes_max: u64,
 }
 
 impl Default for SessionLimits {
@@ -84,6 +87,7 @@ impl Default for SessionLimits {
             sessions_max: SESSIONS_MAX,
             outcomes_bytes_max: OUTCOMES_BYTES_MAX,
             requests_max: super::requests::REQUESTS_MAX,
+            result_bytes_max: (RESULTS_MIB_MAX as u64) << 20,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! record   [0x01][RecordId BE4][key]                            -> [round of last write BE8][stored value]
 //! index    [0x02][RecordId BE4][IndexId BE4][index key][key]    -> [length of the index key BE4]
 //! session  [0x03][round BE8][position BE4]                      -> codec(Session)
-//! request  [0x04][request id 16]                                -> codec(position, outcome[, returned value])
+//! request  [0x04][request id 16]                                -> see `machine/requests/row.rs`
 //! floors   [0x05][0]                                            -> see the module `type_floors`
 //! change   [0x05][round BE8][position of the first BE4]         -> [bytes written so far BE8][change]…
 //! floor    [0x05]                                               -> [oldest round BE8][bytes written before it BE8]
@@ -21,6 +21,8 @@
 //! check    [0x08][RecordId BE4][UpgradeRow][key]                -> see `UpgradeRow`
 //! note     [0x08][RecordId BE4][NoteKind][key]                  -> see `NoteKind`
 //! failure  [0x08][RecordId::LEVEL][9]                           -> [1]codec(StepFailure)
+//! ages     [0x08][RecordId::LEVEL][16]                          -> see `machine/requests/aging.rs`
+//! usage    [0x08][RecordId::LEVEL][17][0 | 1 | 2, user 16]      -> [bytes of results BE8]
 //! batch    [0x08][0][1: remove | 2: clear][height BE8]          -> codec(MarkBatch)
 //! removal  [0x08][0]                                            -> codec(PendingRemoval)
 //! erasure  [0x08][1]                                            -> codec(Erasure)
@@ -369,6 +371,16 @@ pub(crate) fn split_clock_row(row: &[u8]) -> Option<(u64, Option<ExpiryBacklog>)
 /// The row of the step that has failed in the last rehearsal. It is a note of the id that no record type has.
 pub(crate) fn failed_step_key() -> Bytes {
     note_key(RecordId::LEVEL, 9, &[])
+}
+
+/// The key of the ages of the request rows. From protocol level 7 on.
+pub(crate) fn request_ages_key() -> Bytes {
+    note_key(RecordId::LEVEL, 16, &[])
+}
+
+/// The key of the size of the request rows of some owners. From protocol level 7 on.
+pub(crate) fn request_usage_key(owners: &[u8]) -> Bytes {
+    note_key(RecordId::LEVEL, 17, owners)
 }
 
 pub fn meta_key(name: &str) -> Bytes {

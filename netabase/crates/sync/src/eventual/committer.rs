@@ -29,7 +29,7 @@ use super::scopes::EarlierForms;
 use super::scopes::{Served, Waiters};
 use super::upgrades::Upgrades;
 use super::write_pauses::WritePauses;
-use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
+use crate::command::{Applied, Outcome, Refusal, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::machine::ArchiveSource;
@@ -128,7 +128,7 @@ impl EventualRecords {
     pub async fn write(
         &self,
         author: Author,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         basis: Basis,
         mut write: Write,
     ) -> Result<Outcome> {
@@ -149,7 +149,7 @@ impl EventualRecords {
     pub(super) async fn try_write(
         &self,
         author: Author,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         basis: Basis,
         mut write: Write,
         retried: Option<u64>,

@@ -15,6 +15,7 @@
 //! unread       [0x10][RecordId BE4]                  -> [number BE8]                records that need another program
 //! finish       [0x12]                                -> codec(Finish)               the session that is being finished
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
+//!                                                       [RecordId BE4][1: a removal][codec(CallHashes), if it has one]
 //! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           with `merge_fields`, or after an old edit
 //! returned     [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
@@ -48,8 +49,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::message::{KeyRange, RowKey};
 use super::row::{Content, Contribution, CurrentWrite, HybridTime, Row, Timestamp, WritePosition, WriterId};
 use super::scopes::ScopeId;
-use crate::command::{Applied, RequestId, Write};
-use crate::schema::{Catalog, RecordId};
+use crate::command::{Applied, CallHashes, RequestId, Write};
+use crate::schema::{Catalog, RecordId, codec};
 use crate::storage::layout::{SPACE_LATER_WRITE, SPACE_RECORD, SPACE_TIMESTAMP};
 pub(super) use crate::storage::layout::{later_write_key, timestamp_key};
 
@@ -248,15 +249,20 @@ pub(super) struct RequestRow {
     pub(super) applied: Applied,
     /// `None` in the rows of 0.1.4 and earlier.
     pub(super) kind: Option<WriteKind>,
+    /// Empty in the rows of 0.1, and in those of a tab.
+    pub(super) hashes: CallHashes,
 }
 
-pub(super) fn request_value(now_ms: u64, applied: Applied, kind: WriteKind) -> Bytes {
+pub(super) fn request_value(now_ms: u64, applied: Applied, kind: WriteKind, hashes: CallHashes) -> Bytes {
     let mut row = BytesMut::with_capacity(22);
     row.put_u64(now_ms);
     row.put_u64(applied.round);
     row.put_u8(applied.existed.into());
     row.put_u32(kind.record.0);
     row.put_u8(kind.is_removal.into());
+    if hashes != CallHashes::default() {
+        row.put_slice(&codec::encode(&hashes).expect("plain data always encodes"));
+    }
     row.freeze()
 }
 
@@ -264,14 +270,16 @@ pub(super) fn split_request_value(row: &[u8]) -> Option<RequestRow> {
     let (made_ms, rest) = split_number(row)?;
     let (round, rest) = split_number(rest)?;
     let (existed, rest) = rest.split_first()?;
-    let kind = match rest.split_last() {
-        Some((is_removal, record)) => {
-            let record = RecordId(u32::from_be_bytes(record.try_into().ok()?));
-            Some(WriteKind { record, is_removal: *is_removal != 0 })
-        }
-        None => None,
-    };
-    Some(RequestRow { made_ms, applied: Applied::new(round, *existed != 0), kind })
+    let applied = Applied::new(round, *existed != 0);
+    if rest.is_empty() {
+        return Some(RequestRow { made_ms, applied, kind: None, hashes: CallHashes::default() });
+    }
+
+    let (record, rest) = rest.split_first_chunk::<4>()?;
+    let (is_removal, rest) = rest.split_first()?;
+    let kind = WriteKind { record: RecordId(u32::from_be_bytes(*record)), is_removal: *is_removal != 0 };
+    let hashes = if rest.is_empty() { CallHashes::default() } else { codec::decode(rest).ok()? };
+    Some(RequestRow { made_ms, applied, kind: Some(kind), hashes })
 }
 
 pub(super) fn returned_prefix() -> [u8; 1] {

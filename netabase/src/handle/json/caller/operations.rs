@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{Caller, Condition, Tag};
 use crate::client_server::CATCH_UP_TIMEOUT;
-use crate::command::{Applied, CallKind, Refusal, RequestId, Write};
+use crate::command::{Applied, CallKind, Refusal, RequestId, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::Basis;
 use crate::handle::encode::check_size;
@@ -73,7 +73,10 @@ pub(crate) enum Rejection {
     Missing(usize),
     #[error("the record has the key {0}, but the path has another one: make them equal")]
     OtherKey(Value),
-    #[error("this `Idempotency-Key` was used for another request: use a new one, such as a UUID, for each")]
+    #[error(
+        "an earlier request with this `Idempotency-Key` has happened, and this one differs from it, so it was not made: use a new \
+         key, such as a UUID, for each request"
+    )]
     ReusedIdempotencyKey,
 }
 
@@ -317,7 +320,8 @@ impl Caller {
         let updated = patched.as_ref().filter(|_| all[0].operation.condition.is_empty());
         let (_, outcome) = match idempotency_key {
             Some(key) => {
-                let request = Request { login: self.access.login(), ..Request::new(request_id(key)) };
+                let request =
+                    Request { login: self.access.login(), ..Request::new(WriteRequest::new(request_id(key))) };
                 transact_once(origin, request, CallKind::Transaction, updated, closure).await?
             }
             None => {

@@ -47,6 +47,7 @@ impl JsonRecords {
                 "the two versions have different keys: to move a record, put the new one and remove the old one";
             return Err(invalid(reason.to_owned()));
         }
+        let named = self.for_call("save_changes", &[before, after])?;
         if before == after {
             return Ok(Receipt::nothing());
         }
@@ -63,11 +64,11 @@ impl JsonRecords {
             let (_, value) = self.checked(record_type, &changed, Some(before)).await?;
             Ok(Change::Replace(facts.attach_to_save(edited(value)?, Some(&stored)).await?))
         };
-        let applied = save(self, record_type.stored_type(), &key, &change).await.map_err(explain_replaced)?;
+        let applied = save(&*named, record_type.stored_type(), &key, &change).await.map_err(explain_replaced)?;
         Ok(applied.map_or_else(Receipt::nothing, |applied| facts.on_saved(applied)))
     }
 
-    /// Removes a record, and returns a token for its undo, as [`Netabase::take_record`] does. A request id has no effect on this call.
+    /// Removes a record, and returns a token for its undo, as [`Netabase::take_record`] does.
     ///
     /// # Cancel safety
     /// If you drop the future, the removal may still happen.
@@ -75,6 +76,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::take_record`] and of [`remove_record`](Self::remove_record).
     pub async fn take_record(&self, record_type: &str, key: &Value) -> Result<Option<RemovedRecord<Value>>> {
+        self.refuse_request_id("take_record")?;
         let origin = self.origin("take_record")?;
         let record_type = self.record_type(record_type)?;
         let key = record_type.key(key)?;
@@ -93,7 +95,7 @@ impl JsonRecords {
         take(origin, stored_type, found).await
     }
 
-    /// Undoes that removal, as [`Netabase::restore_record`] does. A request id has no effect on this call.
+    /// Undoes that removal, as [`Netabase::restore_record`] does.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -101,11 +103,12 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::restore_record`].
     pub async fn restore_record(&self, removed: &RemovedRecord<Value>) -> Result<Receipt> {
+        self.refuse_request_id("restore_record")?;
         self.origin("restore_record")?;
         self.restore(removed.token.clone()).await
     }
 
-    /// Stores those of these records whose key has none, as [`Netabase::import_records`] does. A request id has no effect on this call.
+    /// Stores those of these records whose key has none, as [`Netabase::import_records`] does.
     ///
     /// # Cancel safety
     /// As for [`put_records`](Self::put_records).
@@ -113,6 +116,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::import_records`].
     pub async fn import_records(&self, record_type: &str, records: Vec<Value>) -> Result<u64> {
+        self.refuse_request_id("import_records")?;
         let origin = self.origin("import_records")?;
         let record_type = self.record_type(record_type)?;
         let RecordType { id: record, vtable, .. } = record_type;

@@ -127,6 +127,7 @@ impl JsonRecords {
         records: Vec<CheckedRecord>,
         may_continue: fn(&Error) -> bool,
     ) -> Result<Vec<Result<Receipt>>> {
+        self.refuse_request_id("put_checked")?;
         let origin = self.origin("put_checked")?;
         let outcomes = Arc::new(Mutex::new(Vec::new()));
         let has_ended = Arc::new(AtomicBool::new(false));
@@ -151,7 +152,7 @@ impl JsonRecords {
             let writes =
                 writes.map(|(position, checked)| Ok((checked.key.clone(), checked.value.len(), (position, checked))));
             let put = |(position, CheckedRecord { record_type, key, value, record, .. })| {
-                let records = JsonRecords { request: None, ..self.clone() };
+                let records = self.clone();
                 let note = note.clone();
                 async move { note(position, records.put(records.record_type(record_type)?, &record, key, value).await) }
             };
@@ -180,6 +181,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`put_record`](Self::put_record), and [`Error::InvalidCall`] for an eventually consistent type.
     pub async fn put_encoded(&self, record_type: &str, values: Vec<Vec<u8>>) -> Result<()> {
+        self.refuse_request_id("put_encoded")?;
         let origin = self.origin("put_encoded")?;
         let record_type = self.record_type(record_type)?;
         if record_type.vtable.eventual {

@@ -38,6 +38,7 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::InvalidCall`] if `last` is 2⁶³ or more, and [`Error::NotAuthorized`] for a user of the rules.
     pub async fn skip_numbers(&self, record_type: &str, last: u64) -> Result<()> {
+        self.refuse_request_id("skip_numbers")?;
         let origin = self.origin("skip_numbers")?;
         let record_type = self.record_type(record_type)?;
         if !has_numbers(record_type)? {

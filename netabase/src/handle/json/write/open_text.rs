@@ -2,7 +2,7 @@
 //! another tab may have the connection by then.
 
 use data_encoding::BASE64;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::error::Result;
 use crate::eventual::TextField;
@@ -58,8 +58,10 @@ impl JsonRecords {
     ) -> Result<String> {
         let mut stored = decode(characters)?;
         let source = self.text_source(record_type, key, field)?;
+        let shown = Value::from_iter(edits.iter().map(|edit| json!([edit.range.start, edit.range.end, edit.text])));
+        let request = self.for_call("save_open_text", &[key, &json!(field), &shown])?.request;
         if !(is_retry && stored.confirm(&source, edits).await?) {
-            stored.save(&source, self.request, edits).await?;
+            stored.save(&source, request, edits).await?;
         }
         encode(&stored)
     }

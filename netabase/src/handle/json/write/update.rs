@@ -49,16 +49,17 @@ impl JsonRecords {
     pub async fn update_record(&self, record_type: &str, key: &Value, patch: &Value) -> Result<Option<Receipt>> {
         self.origin("update_record")?;
         let record_type = self.record_type(record_type)?;
+        let named = self.for_call("update_record", &[key, patch])?;
         let key = record_type.key(key)?;
         #[cfg(feature = "client")]
         if !record_type.vtable.eventual {
-            return self.update_agreed(record_type, key, patch).await;
+            return named.update_agreed(record_type, key, patch).await;
         }
 
-        Ok(self.update_eventual(self, record_type, &key, patch).await?.map(Receipt::local))
+        Ok(self.update_eventual(&*named, record_type, &key, patch).await?.map(Receipt::local))
     }
 
-    /// Applies a patch to each record that a query selects, as [`Netabase::update_records`] does. A request id has no effect on this call.
+    /// Applies a patch to each record that a query selects, as [`Netabase::update_records`] does.
     ///
     /// # Cancel safety
     /// As for [`Netabase::update_records`].
@@ -66,6 +67,7 @@ impl JsonRecords {
     /// # Errors
     /// Those of [`Netabase::update_records`], of [`update_record`](Self::update_record) and of [`query`](Self::query).
     pub async fn update_records(&self, record_type: &str, query: &JsonQuery, patch: &Value) -> Result<u64> {
+        self.refuse_request_id("update_records")?;
         let origin = self.origin("update_records")?;
         let record_type = self.record_type(record_type)?;
         let plan = query.removal_plan(self, record_type, self.read_version(record_type)?)?;
@@ -99,8 +101,8 @@ impl JsonRecords {
         let origin = self.origin("write")?;
         let updated = Some(&(record_type.id, Bytes::from(key.clone())));
         let (receipt, has_existed) = match self.request {
-            Some(id) => {
-                transact_once(&origin, Request::new(id), CallKind::Update(record_type.id), updated, update).await?
+            Some(request) => {
+                transact_once(&origin, Request::new(request), CallKind::Update(record_type.id), updated, update).await?
             }
             None => transact(&origin, TransactOptions { updated, ..TransactOptions::default() }, update).await?,
         };

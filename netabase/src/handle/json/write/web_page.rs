@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::check::Checked;
 use crate::cluster::Window;
-use crate::command::Write;
+use crate::command::{RequestId, Write, WriteRequest};
 use crate::error::Result;
 use crate::eventual::{Basis, EventualRecords};
 use crate::handle::json::{JsonRecords, RecordType, invalid};
@@ -38,6 +38,12 @@ impl JsonRecords {
 /// Only `netabase-javascript` calls these.
 #[doc(hidden)]
 impl JsonRecords {
+    /// Like `request_id`, for a tab that counts its writes with the id.
+    pub fn numbered_request_id(&self, id: [u8; 16]) -> JsonRecords {
+        let request = WriteRequest { is_numbered: true, ..WriteRequest::new(RequestId(id)) };
+        JsonRecords { request: Some(request), ..self.clone() }
+    }
+
     /// Like `take_record`, but leaves the removal to the caller, which gives it a request id.
     pub async fn get_with_token(&self, record_type: &str, key: &Value) -> Result<Option<RemovedRecord<Value>>> {
         let record_type = self.record_type(record_type)?;
@@ -48,6 +54,7 @@ impl JsonRecords {
 
     /// Like `restore_record`, for the result of `encoded_token`.
     pub async fn restore_encoded(&self, record_type: &str, token: &str) -> Result<Receipt> {
+        self.refuse_request_id("restore_encoded")?;
         match BASE64.decode(token.as_bytes()).ok().and_then(|bytes| codec::decode::<Token>(&bytes).ok()) {
             Some(token) if token.record_type == record_type => self.restore(token).await,
             _ => Err(invalid("the token is damaged: pass the result of `take` as it is".to_owned())),

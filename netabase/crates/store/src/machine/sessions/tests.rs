@@ -7,7 +7,8 @@ use crate::command::{Applied, Refusal};
 use crate::schema::RecordId;
 use crate::storage::{Engine, MemoryEngine, Store};
 
-const SMALL: SessionLimits = SessionLimits { sessions_max: 3, outcomes_bytes_max: 10 * OUTCOME_BYTES, requests_max: 3 };
+const SMALL: SessionLimits =
+    SessionLimits { sessions_max: 3, outcomes_bytes_max: 10 * OUTCOME_BYTES, requests_max: 3, result_bytes_max: 300 };
 
 fn log_position(round: u64) -> LogPosition {
     LogPosition { round, position: 0 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::EventualRecords;
 use super::thread::RequestKind;
-use crate::command::{RequestId, Write};
+use crate::command::{Write, WriteRequest};
 use crate::error::Result;
 use crate::eventual::local_copy::{Batch, Rights, stored_value};
 use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved};
@@ -28,7 +28,12 @@ impl EventualRecords {
     }
 
     /// Stores edits of a text. Returns when they are durable here.
-    pub async fn save_text(&self, rights: Rights, request: Option<RequestId>, save: TextSave) -> Result<TextOutcome> {
+    pub async fn save_text(
+        &self,
+        rights: Rights,
+        request: Option<WriteRequest>,
+        save: TextSave,
+    ) -> Result<TextOutcome> {
         let _timer = self.writes.start();
         let TextField { record, ref key, .. } = save.field;
         let Some(vtable) = self.catalog.record(record) else { return Ok(Ok(TextSaved::NoRecord)) };

@@ -28,7 +28,7 @@ use super::rights::{Rights, User};
 use super::scopes::{UploadRules, decide};
 use super::tombstones::{drop_tombstones, tombstones_kept};
 use super::versions::complete_write;
-use crate::command::{Applied, Outcome, Refusal, RequestId, Write};
+use crate::command::{Applied, Outcome, Refusal, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
@@ -77,14 +77,18 @@ impl<'c> Batch<'c> {
         changed
     }
 
-    pub(in crate::eventual) fn earlier_result(&self, request: RequestId, kind: WriteKind) -> Result<Option<Outcome>> {
+    pub(in crate::eventual) fn earlier_result(
+        &self,
+        request: WriteRequest,
+        kind: WriteKind,
+    ) -> Result<Option<Outcome>> {
         earlier_result(&self.parts.draft, request, kind)
     }
 
     /// Makes a write, unless this request was made before. Then returns the outcome of that time.
     pub(in crate::eventual) fn once(
         &mut self,
-        request: RequestId,
+        request: WriteRequest,
         kind: WriteKind,
         write: impl FnOnce(&mut Self) -> Result<Outcome>,
     ) -> Result<Outcome> {
@@ -145,7 +149,7 @@ impl<'c> Batch<'c> {
 
     pub(in crate::eventual) fn save_text(
         &mut self,
-        request: Option<RequestId>,
+        request: Option<WriteRequest>,
         save: &TextSave,
         check_version: impl FnOnce(&Bytes) -> Result<(), Refusal>,
     ) -> Result<TextOutcome> {

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::ScopeId;
 use super::goal::Goals;
-use crate::command::{RequestId, Write};
+use crate::command::{RequestId, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::Basis;
 use crate::eventual::local_copy::{Batch, Subscription, check_retry, refused_after, subscriptions, to_store_again};
@@ -238,7 +238,7 @@ impl Device {
         let Some(Refused { record, key, value, .. }) = self.write_to_retry(id)? else { return Ok(()) };
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
         // Overlapping calls have computed the same changes, which must count once.
-        let request = RequestId(super::hash(b"retry", &id.to_be_bytes()));
+        let request = WriteRequest::new(RequestId(super::hash(b"retry", &id.to_be_bytes())));
         let outcome = self.records.try_write(Author::default(), Some(request), Basis::Nothing, write, Some(id)).await?;
         outcome.map_err(|refusal| refusal.into_error(self.records.catalog()))?;
         self.dismiss(id).await

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::{RECORD_BYTES_MAX, catalog, put};
-use crate::command::RequestId;
+use crate::command::{RequestId, WriteRequest};
 use crate::error::Result;
 use crate::eventual::committer::{Committer, Unsent};
 use crate::eventual::local_copy::LocalCopy;
@@ -44,7 +44,7 @@ async fn a_request_that_replaces_a_value_counts_once() -> Result<()> {
     let (before, after) = (put(1, "before"), put(1, "after"));
     records.write(Author::default(), None, Basis::Nothing, before.clone()).await?.expect("it is allowed");
     let replace = || {
-        let request = RequestId([7; 16]);
+        let request = WriteRequest::new(RequestId([7; 16]));
         records.write(Author::default(), Some(request), Basis::Stored(before.payload().clone()), after.clone())
     };
     let first = replace().await?;

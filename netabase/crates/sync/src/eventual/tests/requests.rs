@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{Node, Note, put, record, remove};
 use crate::clock;
-use crate::command::{Outcome, Refusal, RequestId, Write};
+use crate::command::{Applied, CallHashes, Fingerprint, Outcome, Refusal, RequestId, Write, WriteRequest};
 use crate::error::Result;
 use crate::eventual::Basis;
 use crate::eventual::layout;
@@ -17,8 +17,9 @@ use crate::storage::Rows as _;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Returns an id of the tab with this number.
-fn request(tab: u128, number: u64) -> RequestId {
-    RequestId(((tab << 64) + u128::from(number)).to_be_bytes())
+fn request(tab: u128, number: u64) -> WriteRequest {
+    let id = RequestId(((tab << 64) + u128::from(number)).to_be_bytes());
+    WriteRequest { is_numbered: true, ..WriteRequest::new(id) }
 }
 
 fn insert(id: u64, text: &str) -> Write {
@@ -27,7 +28,7 @@ fn insert(id: u64, text: &str) -> Write {
 }
 
 impl Node {
-    fn write_once(&mut self, request: RequestId, write: &Write) -> Result<Outcome> {
+    fn write_once(&mut self, request: WriteRequest, write: &Write) -> Result<Outcome> {
         let (outcome, _) =
             self.apply(|batch| batch.once(request, WriteKind::of(write), |batch| batch.write(&Basis::Nothing, write)))?;
         Ok(outcome)
@@ -148,20 +149,38 @@ fn requests_are_not_part_of_the_content() -> Result<()> {
 fn a_removal_under_the_id_of_a_put_is_refused() -> Result<()> {
     let mut node = Node::new(0);
     node.write_once(request(7, 1), &put(1, "text"))?.expect("it is valid");
-    assert_eq!(node.write_once(request(7, 1), &remove(1))?, Err(Refusal::OtherCall));
+    assert_eq!(node.write_once(request(7, 1), &remove(1))?, Err(Refusal::ReusedId { first: Applied::new(0, false) }));
     assert_eq!(node.notes().len(), 1);
     Ok(())
 }
 
-/// The fixture of a request, without its kind and with it.
+#[test]
+fn the_counted_ids_of_an_app_displace_nothing() -> Result<()> {
+    let mut node = Node::new(0);
+    for number in [0, 4_096] {
+        let request = WriteRequest::new(request(7, number).id);
+        node.write_once(request, &put(1, "text"))?.expect("it is valid");
+    }
+    assert_eq!(node.requests()?, 2);
+    Ok(())
+}
+
+/// The fixture of a request: without its kind, with it, and with the hashes of its call.
 #[test]
 fn the_rows_of_requests_stay_valid() {
-    let applied = crate::command::Applied::new(2, true);
+    let applied = Applied::new(2, true);
+    let row = |kind, hashes| Some(RequestRow { made_ms: 9, applied, kind, hashes });
+    let none = CallHashes::default();
     let old = [0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 2, 1];
-    assert_eq!(split_request_value(&old), Some(RequestRow { made_ms: 9, applied, kind: None }));
+    assert_eq!(split_request_value(&old), row(None, none));
 
     let kind = WriteKind::of(&remove(1));
-    let new = [&old[..], &record().0.to_be_bytes(), &[1]].concat();
-    assert_eq!(request_value(9, applied, kind), new);
-    assert_eq!(split_request_value(&new), Some(RequestRow { made_ms: 9, applied, kind: Some(kind) }));
+    let with_kind = [&old[..], &record().0.to_be_bytes(), &[1]].concat();
+    assert_eq!(request_value(9, applied, kind, none), with_kind);
+    assert_eq!(split_request_value(&with_kind), row(Some(kind), none));
+
+    let hashes = CallHashes { fingerprint: None, arguments: Some(Fingerprint::of(b"key")) };
+    let with_hashes = [&with_kind[..], &[0, 1], &blake3::derive_key("netabase fingerprint v1", b"key")[..16]].concat();
+    assert_eq!(request_value(9, applied, kind, hashes), with_hashes);
+    assert_eq!(split_request_value(&with_hashes), row(Some(kind), hashes));
 }
