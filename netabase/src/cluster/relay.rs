@@ -59,6 +59,7 @@ impl CommandKey {
                     | Action::Migrate(_)
                     | Action::Erasure(_)
                     | Action::RequireRules
+                    | Action::Requests(_)
                     | Action::Expire { .. },
                 ..
             }

@@ -11,7 +11,7 @@ use super::origin::Origin;
 use super::placeholder::Placeholder;
 use super::save::{Change, save};
 use super::{Answer, Netabase, Receipt};
-use crate::command::{RequestId, Write};
+use crate::command::{Write, WriteRequest};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
@@ -270,7 +270,7 @@ fn submit_encoded(
 pub(super) fn submit(
     origin: Origin,
     vtable: &'static RecordVtable,
-    request: Option<RequestId>,
+    request: Option<WriteRequest>,
     write: Write,
 ) -> Answer<Receipt> {
     // The box keeps the code of the future in this crate.
@@ -281,7 +281,7 @@ pub(super) fn submit(
 async fn run_write(
     origin: Origin,
     vtable: &'static RecordVtable,
-    request: Option<RequestId>,
+    request: Option<WriteRequest>,
     write: Write,
 ) -> Result<Receipt> {
     #[cfg(feature = "client")]

@@ -47,6 +47,10 @@ impl Caller {
         if self.access.is_unlimited() { Caller { records: self.records.stale(), ..self.clone() } } else { self.clone() }
     }
 
+    pub(crate) fn has_request_id(&self) -> bool {
+        self.records.request.is_some() || self.records.fingerprint.is_some()
+    }
+
     pub(crate) fn rules(&self) -> Option<&Arc<Rules>> {
         self.records.backend.as_member()?.program().client_rules.as_ref()
     }

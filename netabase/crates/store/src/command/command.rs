@@ -11,6 +11,7 @@ use super::numbers::NumbersCommand;
 use super::owner::UserTag;
 use super::prepare::PrepareCommand;
 use super::removal::RemovalCommand;
+use super::request::RequestsStep;
 use super::transaction::Transaction;
 use super::write::Write;
 use crate::schema::RecordId;
@@ -81,6 +82,7 @@ pub enum Action {
     Migrate(Arc<MigrationCommand>),
     /// Stores that the cluster has rules for clients. From protocol level 7 on.
     RequireRules,
+    Requests(Arc<RequestsStep>),
 }
 
 /// A step of `machine::erasure`. From protocol level 4 on.
