@@ -70,8 +70,14 @@ impl Site {
 
     fn set_handle(&mut self, handle: Handle) -> Result<JsonRecords> {
         let records = with_release!(&handle, db, db.json()?);
-        self.interfaces = vec![Interface::Typed(handle.clone()); 4];
-        self.interfaces.extend(vec![Interface::Json(records.clone()); 3]);
+        let stale = match &handle {
+            Handle::First(db) => Handle::First(db.stale()),
+            Handle::Next(db) => Handle::Next(db.stale()),
+        };
+        self.interfaces = vec![Interface::Typed(handle.clone()); 3];
+        self.interfaces.push(Interface::Typed(stale));
+        self.interfaces.extend(vec![Interface::Json(records.clone()); 2]);
+        self.interfaces.push(Interface::Json(records.stale()));
         self.interfaces.push(Interface::Linearizable(handle));
         Ok(records)
     }
