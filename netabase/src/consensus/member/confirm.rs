@@ -23,7 +23,7 @@ use libp2p::PeerId;
 use super::report::{Report, Reporter};
 use super::wire::{answer_with, ask_leader, decode_heartbeat, encode_heartbeat};
 use crate::consensus::context::EpochContext;
-use crate::consensus::id::{Ballot, Incarnation, Round};
+use crate::consensus::id::{Ballot, Incarnation};
 use crate::consensus::leadership::{Leadership, LeadershipRole};
 use crate::consensus::message::{ForwardAnswer, ForwardRequest, HeartbeatAnswer, HeartbeatRequest};
 use crate::consensus::reads::{IndexSource, IndexedReaders, PendingRead, ReadInbox, Reads};
