@@ -269,6 +269,7 @@ fn is_partial(file: &Path) -> bool {
 fn damage(path: &Path) -> std::io::Result<bool> {
     use std::os::unix::fs::FileExt;
     const ROW_AT: u64 = 500_000;
+    const HEADER_BYTES: u64 = 28;
 
     let file = fs::File::options().read(true).write(true).open(path)?;
     let mut bytes = [0; 8];
@@ -277,8 +278,8 @@ fn damage(path: &Path) -> std::io::Result<bool> {
         return Ok(false);
     }
     file.write_all_at(b"damaged", ROW_AT)?;
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(bytes == [0; 8])
+    file.read_exact_at(&mut bytes, file.metadata()?.len() - HEADER_BYTES)?;
+    Ok(&bytes != b"netaback")
 }
 
 #[cfg(unix)]
