@@ -57,8 +57,9 @@ use super::membership;
 use super::owner::UserTag;
 use super::transaction::{TRANSACTION_OVERHEAD_BYTES, Transaction};
 use super::wire::{
-    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL, REQUESTS, RULES,
-    SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag, write_tag,
+    CLOSE, CONVERT, ERASURE, EXPIRE, MIGRATE, NUMBER, NUMBERS, OPEN, OPEN_SECRET, PREPARE, PUT, REFORM, REMOVAL,
+    REQUESTS, RULES, SEAL, TRANSACT, UPGRADE, UPGRADE_AT, Undecodable, from_codec, take, to_codec, write_from_tag,
+    write_tag,
 };
 use crate::schema::RecordId;
 
