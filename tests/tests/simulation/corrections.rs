@@ -82,7 +82,7 @@ async fn rules_see_a_retired_eventual_field() -> Result<()> {
     cluster.node(0).put_records([0, 1].map(|id| Old { id, private: id == 1 })).await?;
     cluster.change_client_rules(
         ClientRules::<New, u64>::new(|_: &str| Some(1))
-            .allow_reads_by_key::<New>(|_, id| *id != 1)
+            .allow_reads_by_key::<New>(|_, key| key.0 != 1)
             .allow_writes(|_: &u64, before: Option<&New>, _: Option<&New>| before.is_none_or(|it| !it.private)),
     );
     let records = deploy::<New>(&mut cluster, 0).await?.json()?;

@@ -191,7 +191,7 @@ async fn read_under_faults(mut random: Random) -> Result<()> {
 
     let write = async |db: &Netabase<Login>| {
         while !is_over.get() {
-            if let Ok(Some(login)) = db.update_record::<Login>("stolen", |login| login.renewals += 1).await {
+            if let Ok(Some((_, login))) = db.update_record::<Login>("stolen", |login| login.renewals += 1).await {
                 acknowledged.0.borrow_mut().push((Instant::now(), login.renewals));
             }
             sleep(Duration::from_millis(700)).await;

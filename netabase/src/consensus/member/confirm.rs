@@ -252,3 +252,11 @@ impl ReadConfirmer {
         }
     }
 }
+
+/// Decodes a voter's answer: the incarnation of its directory, and the greatest ballot that it has used.
+fn promise(context: &EpochContext, peer: &PeerId, bytes: &[u8]) -> Option<(Incarnation, Ballot)> {
+    let envelope =
+        decode_heartbeat(context, bytes).filter(|envelope| !context.is_other_process(peer, envelope.start))?;
+    let HeartbeatAnswer::Confirm { promised } = envelope.body else { return None };
+    Some((envelope.incarnation, promised))
+}

@@ -133,7 +133,7 @@ macro_rules! records {
                 .allow_reads(|_, _: &Project| true)
                 .allow_reads(|user, issue: &Issue| owns(user, issue.owner) $(&& issue.$barred != Some(*user))?)
                 .allow_reads(|user, claim: &Claim| owns(user, claim.owner))
-                .allow_reads_by_key::<Task>(|user, id| id % 3 != *user)
+                .allow_reads_by_key::<Task>(|user, key| key.0 % 3 != *user)
                 .allow_scopes(|user, team: &u64, records: &AgreedRecords<App>| {
                     Ok(match records.get_record::<Member>((*user, *team))? {
                         Some(member) if member.may_write => ScopeAccess::Write,
