@@ -191,7 +191,7 @@ impl<S: Schema, U: Send + Sync + 'static> ClientRules<S, U> {
     /// }
     ///
     /// # fn log_in(token: &str) -> Option<u64> { token.parse().ok() }
-    /// let rules = ClientRules::<Page, u64>::new(log_in).allow_reads_by_key::<Page>(|user, PageKey(owner, _name)| owner == user);
+    /// let rules = ClientRules::<Page, u64>::new(log_in).allow_reads_by_key::<Page>(|user, key| key.owner == *user);
     /// ```
     #[must_use]
     pub fn allow_reads_by_key<R: RecordOf<S>>(

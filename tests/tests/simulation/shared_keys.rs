@@ -54,7 +54,7 @@ fn a_rule_that_reads_the_fields_of_an_eventual_record_stops_the_start() {
 #[test]
 fn users_stay_apart_at_a_node_that_lacks_the_record() {
     Simulation::seeds(1).run(async |_| {
-        let rules = own_writes().allow_reads_by_key::<Page>(|user, PageKey(owner, _)| owner == user);
+        let rules = own_writes().allow_reads_by_key::<Page>(|user, key| key.owner == *user);
         let mut cluster = Cluster::<Page>::start(3).client_rules(rules).await?;
         cluster.partition([&[0, 1], &[2]]);
         cluster.node(2).insert_record(plans("ada", "I resign.")).await?;

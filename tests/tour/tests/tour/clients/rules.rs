@@ -67,7 +67,7 @@ fn log_in(token: &str) -> Option<User> {
 fn own_records() -> ClientRules<Office, User> {
     ClientRules::new(log_in)
         .allow_reads(|user: &User, task: &Task| task.owner == user.0)
-        .allow_reads_by_key::<Draft>(|user, DraftKey(owner, _)| *owner == user.0)
+        .allow_reads_by_key::<Draft>(|user, key| key.owner == user.0)
         .allow_writes(|user: &User, before: Option<&Task>, after: Option<&Task>| {
             before.is_none_or(|task| !task.is_locked)
                 && before.into_iter().chain(after).all(|task| task.owner == user.0)
