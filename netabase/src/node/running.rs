@@ -253,7 +253,7 @@ impl Node {
 
     /// Resolves when later local reads include every write that any node acknowledged before the call.
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
-        if self.reads.freshness().is_alone() && self.thread.failure().is_none() {
+        if self.reads.freshness().is_alone() && self.is_open() {
             return Ok(());
         }
         match self.reads.wait().await {
