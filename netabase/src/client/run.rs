@@ -83,6 +83,8 @@ struct State {
     /// Those that the next run can fetch ahead.
     reads: RunReads,
     has_fetched_ahead: bool,
+    /// Whether the member has reported that its view lacks no acknowledged write.
+    is_current: bool,
     over: bool,
     released: bool,
     /// Whether the closure must run again.
@@ -115,6 +117,10 @@ impl Run {
             waiting_reads: WaitingReads::default(),
             sent_writes: tokio::sync::Mutex::default(),
         })
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        lock(&self.state).is_current
     }
 
     /// Whether the client has seen a round that the view of this run may lack.

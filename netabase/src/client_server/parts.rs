@@ -77,7 +77,7 @@ impl ClientServerParts {
     /// Waits until the records of this type are recent enough for a read.
     pub(super) async fn reach(&self, age: Age, access: &Access, vtable: &RecordVtable) -> Result<(), ServerError> {
         let is_recent_enough = match age {
-            Age::Linearizable => self.reads.freshness().is_alone(),
+            Age::Linearizable => false,
             _ if vtable.eventual => true,
             // The rules would give a user their old rights.
             Age::Stale if access.is_unlimited() => true,

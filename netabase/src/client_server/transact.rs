@@ -66,12 +66,13 @@ impl Transactions {
         if lease.new && !client.access.is_unlimited() && !self.parts.reads.freshness().is_fresh() {
             Box::pin(self.parts.confirm()).await?;
         }
+        let is_current = self.parts.reads.freshness().is_alone();
         let newest = if lease.new { Some(self.parts.reader_since(&client.access, client.seen).await?) } else { None };
         let mut leases = self.leases.borrow_mut();
         let make = || {
             self.lease_created.notify_waiters();
             let view = newest.expect("only a new lease is created");
-            Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view))))
+            Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view), is_current)))
         };
         let Lease::TransactionRun(run) = leases.find(Instant::now(), client.peer, client.access.user(), lease, make)?
         else {
@@ -117,7 +118,7 @@ impl Transactions {
         }
         let refusals = run.refusals.get(first..).unwrap_or_default().to_vec();
         let blocked_by_expired = run.blocked_by_expired;
-        Ok(StepResult { refusals, blocked_by_expired, result: step(run)? })
+        Ok(StepResult { refusals, blocked_by_expired, is_current: run.is_current, result: step(run)? })
     }
 
     /// Takes a step after which the client may commit without concluding.

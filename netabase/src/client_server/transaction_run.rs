@@ -14,13 +14,15 @@ pub(super) struct TransactionRun {
     pub(super) refusals: Vec<Option<Refusal>>,
     /// Whether any write was refused because of an expired record that is not removed yet.
     pub(super) blocked_by_expired: bool,
+    /// Whether its view has each write that was acknowledged before its first step.
+    pub(super) is_current: bool,
     /// How much its reads and writes take in an entry, approximately.
     pub(super) bytes: usize,
 }
 
 impl TransactionRun {
-    pub(super) fn new(open_transaction: GuardedTransaction) -> Self {
-        TransactionRun { open_transaction, refusals: Vec::new(), blocked_by_expired: false, bytes: 0 }
+    pub(super) fn new(open_transaction: GuardedTransaction, is_current: bool) -> Self {
+        TransactionRun { open_transaction, refusals: Vec::new(), blocked_by_expired: false, is_current, bytes: 0 }
     }
 
     /// Returns what the run has read so far, as an encoded transaction.

@@ -372,6 +372,8 @@ pub(crate) struct StepResult<T> {
     pub(crate) refusals: Vec<Option<Refusal>>,
     /// Whether any write so far was refused because of an expired record, which is removed soon.
     pub(crate) blocked_by_expired: bool,
+    /// Whether the view of the run has each write that was acknowledged before its first step.
+    pub(crate) is_current: bool,
     pub(crate) result: T,
 }
 
@@ -380,6 +382,7 @@ impl<T> StepResult<T> {
         StepResult {
             refusals: self.refusals,
             blocked_by_expired: self.blocked_by_expired,
+            is_current: self.is_current,
             result: convert(self.result),
         }
     }

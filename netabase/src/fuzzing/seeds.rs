@@ -363,6 +363,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
             good(StepResult {
                 refusals: vec![Some(refusal)],
                 blocked_by_expired: true,
+                is_current: false,
                 result: Noted { found: vec![Some(bytes())], notes: None },
             }),
         ),
@@ -371,6 +372,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
             good(StepResult {
                 refusals: vec![None],
                 blocked_by_expired: false,
+                is_current: true,
                 result: Noted { found: page(), notes: Some(bytes()) },
             }),
         ),

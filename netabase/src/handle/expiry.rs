@@ -63,9 +63,16 @@ async fn visible_ids(db: &Netabase<Login>) -> Result<Vec<u64>> {
     assert_eq!(by_token.len(), found.len());
     assert_eq!(db.count(Login::all()).await?, found.len() as u64);
     assert_eq!(db.count(Login::by_token(..)).await?, found.len() as u64);
-    let (_, seen) = db.transaction(async |tx| tx.query(Login::all()).await).await?;
-    assert_eq!(seen.len(), found.len());
+    assert_eq!(seen_by_closure(db).await?.len(), found.len());
     Ok(found)
+}
+
+/// Returns the records that a run of a transaction reads. Unlike its result, that needs no majority.
+async fn seen_by_closure(db: &Netabase<Login>) -> Result<Vec<Login>> {
+    let run = Run::begin(&db.origin, &Arc::default()).await?;
+    let seen = Tx::<Login>::of(Arc::clone(&run)).query(Login::all()).await;
+    run.snapshot.abandon();
+    seen
 }
 
 #[tokio::test]
@@ -194,8 +201,8 @@ fn clients_do_not_read_expired_records_without_a_leader() {
         cluster.crash_leaving(1, Unsynced::Kept).await;
         cluster.crash_leaving(2, Unsynced::Kept).await;
         skew_clock(DAY_S);
-        assert_eq!(visible_ids(&client).await.unwrap(), [1, 3]);
-        assert_eq!(visible_ids(&db).await.unwrap(), [1, 3]);
+        assert_eq!(visible_ids(&client.stale()).await.unwrap(), [1, 3]);
+        assert_eq!(visible_ids(&db.stale()).await.unwrap(), [1, 3]);
         drop(db);
         // A write waits if an expired record prevents it, but not if a visible one does. Neither write is sent.
         for (id, again) in [(0, true), (1, false)] {
@@ -232,12 +239,11 @@ fn records_after_thousands_of_expired_ones_are_found() {
         cluster.crash_leaving(1, Unsynced::Kept).await;
         cluster.crash_leaving(2, Unsynced::Kept).await;
         skew_clock(DAY_S);
-        for db in [&db, &client] {
+        for db in [db.stale(), client.stale()] {
             let ids = |logins: Vec<Login>| logins.into_iter().map(|login| login.id).collect::<Vec<_>>();
             assert_eq!(ids(db.query(Login::all().limit(1)).await.unwrap()), [11_000]);
             assert_eq!(ids(db.query(Login::by_token(..)).await.unwrap()), [11_000]);
-            let (_, seen) = db.transaction(async |tx| tx.query(Login::all()).await).await.unwrap();
-            assert_eq!(ids(seen), [11_000]);
+            assert_eq!(ids(seen_by_closure(&db).await.unwrap()), [11_000]);
             let mut logins = db.stream(Login::by_token(..).reverse());
             assert_eq!(logins.next().await.unwrap().unwrap().id, 11_000);
             assert!(logins.next().await.is_none());

@@ -253,9 +253,6 @@ impl Node {
 
     /// Resolves when later local reads include every write that any node acknowledged before the call.
     pub(crate) async fn confirm_reads(&self) -> Result<()> {
-        if self.reads.freshness().is_alone() && self.is_open() {
-            return Ok(());
-        }
         match self.reads.wait().await {
             Some(result) => result,
             None => Err(self.reason_of_end().await),

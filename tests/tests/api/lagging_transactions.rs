@@ -1,4 +1,4 @@
-//! A transaction that tries to write acts on current records, also on a member that lags and on its clients.
+//! A transaction acts on current records, also on a member that lags and on its clients.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -31,7 +31,7 @@ enum Blog {
 }
 
 test_in_simulation!(node and client: a_write_call_sees_every_acknowledged_write);
-test_in_simulation!(only_a_write_call_needs_a_majority, a_current_run_is_not_repeated);
+test_in_simulation!(each_transaction_needs_a_majority, a_current_run_is_not_repeated);
 
 const CALLS: &[&str] = &[
     "tx put",
@@ -111,12 +111,13 @@ async fn a_write_call_sees_every_acknowledged_write(kind: HandleKind) -> Result<
     cluster.shutdown().await
 }
 
-async fn only_a_write_call_needs_a_majority() -> Result<()> {
+async fn each_transaction_needs_a_majority() -> Result<()> {
     let mut cluster = Cluster::<Blog>::start(3).await?;
     let db = cluster.node(0);
     cluster.partition([&[0], &[1, 2]]);
 
-    assert_eq!(db.transaction(async |tx| tx.count(User::all()).await).await?.1, 0);
+    let read = db.transaction(async |tx| tx.count(User::all()).await).await;
+    assert!(matches!(read, Err(Error::NoQuorum)), "{read:?}");
     let refused = db.transaction(async |tx| tx.put_record(Post { id: 1, author: 1 })).await;
     assert!(matches!(refused, Err(Error::NoQuorum)), "{refused:?}");
 

@@ -46,14 +46,14 @@ async fn a_start_returns_after_the_node_has_caught_up() -> netabase::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_majority_serves_reads_and_reports_no_lag() -> netabase::Result<()> {
+async fn a_node_without_a_majority_serves_stale_reads_and_reports_no_lag() -> netabase::Result<()> {
     let machines = Machine::several(3);
     let line = addresses_of(&machines);
     let nodes = start_all(&machines, &line).await?;
     nodes[0].put_record(Note::of(1)).await?;
     shut_down(nodes).await?;
     let alone = machines[0].start().founders(line.clone()).await?;
-    assert_eq!(alone.get_record::<Note>(1).await?, Some(Note::of(1)));
+    assert_eq!(alone.stale().get_record::<Note>(1).await?, Some(Note::of(1)));
     assert_eq!(alone.status().await?.lag, None);
     let current = tokio::spawn(alone.caught_up());
     let second = machines[1].start().founders(line.clone()).without_waiting().await?;

@@ -198,7 +198,9 @@ fn a_skipped_record_without_its_reference_stops_the_erasure() -> Result<()> {
 fn skipped_duplicates_stop_the_erasure() -> Result<()> {
     let directory = old_store()?;
     let steps = Migrations::<New>::new().for_each("remove one duplicate", |tx, _: Task| {
-        tx.put_record(User { id: 3 })?;
+        if tx.get_record::<User>(0)?.is_none() {
+            tx.insert_record(User { id: 0 })?;
+        }
         tx.remove_record::<Task>(1)
     });
     assert_stops(open(&directory, steps.clone()), "the keys 2 and 3 have the same value");

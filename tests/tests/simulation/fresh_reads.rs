@@ -1,6 +1,7 @@
 //! A plain read is never more than a few seconds old, and a transaction is never older than its call.
 
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -34,6 +35,7 @@ test_in_simulation!(
     watches_and_live_queries_report_an_outage_and_continue,
     a_fresh_node_reads_without_a_message,
     the_only_voter_reads_without_its_learner,
+    a_transaction_at_the_only_node_runs_once,
 );
 
 async fn cluster_with_login() -> Result<Cluster<Login>> {
@@ -164,6 +166,22 @@ async fn the_only_voter_reads_without_its_learner() -> Result<()> {
 
     assert_eq!(cluster.node(0).count(Login::all()).await?, 1);
     assert!(matches!(cluster.node(learner).count(Login::all()).await, Err(Error::NoQuorum)));
+    Ok(())
+}
+
+async fn a_transaction_at_the_only_node_runs_once() -> Result<()> {
+    let cluster = Cluster::<Login>::start(1).await?;
+    let node = cluster.node(0);
+    for db in [cluster.node(0), cluster.client().await?] {
+        let runs = AtomicU32::new(0);
+        let read = db.transaction(async |tx| {
+            runs.fetch_add(1, Ordering::Relaxed);
+            let count = tx.count(Login::all()).await?;
+            node.put_record(login(count)).await
+        });
+        read.await?;
+        assert_eq!(runs.into_inner(), 1);
+    }
     Ok(())
 }
 

@@ -117,7 +117,8 @@ impl Run {
             {
                 Err(self.run_again())
             }
-            Ok(StepResult { refusals, result, .. }) if refusals.len() == writes.len() => {
+            Ok(StepResult { refusals, is_current, result, .. }) if refusals.len() == writes.len() => {
+                lock(&self.state).is_current = is_current;
                 sent_writes.sent += writes.len();
                 sent_writes.has_lease = true;
                 if writes.iter().map(|kept| &kept.predicted).eq(&refusals) {

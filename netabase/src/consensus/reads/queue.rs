@@ -93,6 +93,10 @@ impl ReadQueue {
     /// member has ended.
     pub(crate) async fn wait(&self) -> Option<Result<()>> {
         let _timer = self.timings().confirmations.start();
+        if self.freshness().is_alone() {
+            return self.shared.readers().as_ref().map(|_| Ok(()));
+        }
+
         let (answer, answered) = oneshot::channel();
         let asked_at = time::now();
         let reader = PendingRead::Local { answer, asked_at, until: asked_at + self.shared.timeout };

@@ -127,7 +127,7 @@ async fn d13_a_full_disk_stops_a_node_until_there_is_room() {
         Err(Error::Storage { reason, .. }) => assert!(reason.contains("free some space"), "{reason}"),
         other => panic!("not the reason why the write is refused: {other:?}"),
     }
-    assert_eq!(harness.handle().get_record::<Item>(1).await.unwrap(), None, "local reads still work");
+    assert_eq!(harness.handle().stale().get_record::<Item>(1).await.unwrap(), None, "stale reads still work");
     disk.limit_bytes(None);
     harness.until(|node| !node.local_status().full).await;
     assert!(harness.node().local_status().votes);

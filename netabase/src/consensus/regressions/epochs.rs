@@ -58,7 +58,7 @@ fn entries_chosen_after_a_seal_are_void() {
         commit_all(&peers[0], &[open_session_entry(1), seal.clone(), void]).await;
         wait_for_epoch(&harness, &peers, 1).await;
         assert_eq!(harness.applied(), 2);
-        assert_eq!(harness.handle().get_record::<Item>(3_u64).await.unwrap(), None);
+        assert_eq!(harness.handle().stale().get_record::<Item>(3_u64).await.unwrap(), None);
         let served = peers[1].sync(1).await;
         assert_eq!((served.rows.len(), served.through), (2, 2), "a void row was served");
 
@@ -71,8 +71,8 @@ fn entries_chosen_after_a_seal_are_void() {
         assert_eq!(peers[0].propose(3, 1, &other).await, Ok(PaxosAnswer::Accepted));
         peers[0].commit(3, 1, &other).await.unwrap();
         until(|| harness.applied() == 3).await;
-        assert_eq!(harness.handle().get_record::<Item>(4_u64).await.unwrap(), Some(item(4)));
-        assert_eq!(harness.handle().get_record::<Item>(3_u64).await.unwrap(), None);
+        assert_eq!(harness.handle().stale().get_record::<Item>(4_u64).await.unwrap(), Some(item(4)));
+        assert_eq!(harness.handle().stale().get_record::<Item>(3_u64).await.unwrap(), None);
     });
 }
 

@@ -66,7 +66,7 @@ fn d8_a_node_keeps_its_votes_when_it_installs_a_snapshot() {
         peers[0].heartbeat(4, SNAPSHOT).await;
         until(|| harness.applied() == SNAPSHOT).await;
         until(|| harness.durable(Mirror::chosen) == SNAPSHOT).await;
-        assert_eq!(harness.handle().get_record::<Item>(3_u64).await.unwrap().unwrap().name.len(), 100);
+        assert_eq!(harness.handle().stale().get_record::<Item>(3_u64).await.unwrap().unwrap().name.len(), 100);
         let kept = PaxosAnswer::Promise(vec![accepted(7, 4, &entry(99))]);
         for (promised, ballot) in [(4, 5), (5, 8)] {
             assert_eq!(vote(&peers[1], 2).await, PaxosAnswer::Supplanted { ballot: promised });
@@ -135,7 +135,7 @@ fn a_corrupt_or_foreign_snapshot_is_discarded() {
         offer_snapshot(&peers[1..], &good);
         peers[0].heartbeat(4, SNAPSHOT).await;
         until(|| harness.applied() == SNAPSHOT).await;
-        assert_eq!(harness.handle().count(Item::all()).await.unwrap(), 4);
+        assert_eq!(harness.handle().stale().count(Item::all()).await.unwrap(), 4);
     });
 }
 

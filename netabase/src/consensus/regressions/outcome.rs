@@ -71,11 +71,11 @@ fn d11_an_unreadable_entry_does_not_stop_the_node() {
         }
         until(|| harness.applied() == 6).await;
         assert_eq!(
-            harness.handle().get_record::<Item>(4_u64).await.unwrap(),
+            harness.handle().stale().get_record::<Item>(4_u64).await.unwrap(),
             None,
             "a command of an unknown session was applied"
         );
-        assert_eq!(harness.handle().get_record::<Item>(5_u64).await.unwrap(), Some(item(5)));
+        assert_eq!(harness.handle().stale().get_record::<Item>(5_u64).await.unwrap(), Some(item(5)));
         let status = harness.handle().status().await.unwrap();
         assert_eq!((status.paxos_restarts, status.applied_round), (0, 6));
         assert!(matches!(leader.prepare(7, 4).await, Ok(PaxosAnswer::Promise(_))), "the node still votes");

@@ -76,7 +76,13 @@ fn a_leader_that_promised_a_greater_ballot_does_not_serve_reads() {
 fn a_confirm_from_before_the_read_does_not_count() {
     simulated(async || {
         let (harness, peers, _) = start_leader().await;
-        peers.iter().for_each(|scripted_peer| scripted_peer.script().holds_confirms = true);
+        // The leader has first confirmed its freshness, and does that again only after a second.
+        until(|| harness.node().reads().freshness().is_fresh()).await;
+        until(|| peers.iter().all(|scripted_peer| scripted_peer.script().confirms_received > 0)).await;
+        for scripted_peer in &peers {
+            scripted_peer.script().confirms_received = 0;
+            scripted_peer.script().holds_confirms = true;
+        }
         let first = read(&harness, 1);
         until(|| peers.iter().all(|scripted_peer| scripted_peer.script().confirms_received == 1)).await;
         let others = [read(&harness, 1), read(&harness, 2)];

@@ -355,13 +355,13 @@ impl<'c> TransactionCall<'c> {
 
     /// On a node that lags, the closure may have read old records.
     async fn end_without_writes(&mut self, run: &Run, result: Result<()>) -> Result<RunEnd> {
-        // After `NoQuorum`, a second wait is of no use.
-        if matches!(result, Err(Error::NoQuorum)) {
-            return Err(Error::NoQuorum);
+        // These errors say nothing about the records, and a second wait is of no use.
+        if let Err(error @ (Error::NoQuorum | Error::Overloaded { .. })) = result {
+            return Err(error);
         }
         self.open_turn.end();
 
-        if !self.options.is_confirmed {
+        if !self.options.is_confirmed && !run.snapshot.is_current() {
             self.contender.leave_queue();
             self.origin.confirm_reads().await?;
             // Every later run has the writes that were acknowledged before the call, so this repeats only once.

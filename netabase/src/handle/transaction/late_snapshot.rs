@@ -211,6 +211,10 @@ impl Snapshot for LateSnapshot {
         self.snapshot()?.sequel()
     }
 
+    fn is_current(&self) -> bool {
+        self.snapshot().is_some_and(|snapshot| snapshot.is_current())
+    }
+
     fn may_be_stale(&self) -> Result<bool> {
         self.snapshot().map_or(Ok(true), |snapshot| snapshot.may_be_stale())
     }

@@ -42,6 +42,11 @@ pub(crate) trait Snapshot: Reads {
         None
     }
 
+    /// Whether it has each write that was acknowledged before it was taken, as on the only node of a cluster.
+    fn is_current(&self) -> bool {
+        false
+    }
+
     /// Whether a new snapshot could have rounds that this one lacks.
     fn may_be_stale(&self) -> Result<bool>;
 

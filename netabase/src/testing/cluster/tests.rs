@@ -97,7 +97,7 @@ async fn cuts_in_one_direction_do_not_depose_the_leader() {
         .await
         .expect("the node campaigns");
     put(&cluster.node(leader), 2).await;
-    assert_eq!(cluster.node(node).get_record::<Item>(2).await.unwrap(), None, "the node receives no messages");
+    assert_eq!(cluster.node(node).stale().get_record::<Item>(2).await.unwrap(), None, "the node receives no messages");
     assert_eq!(cluster.leader().await.unwrap(), leader, "a node that receives nothing does not depose the leader");
     cluster.heal();
     cluster.converged().await.unwrap();

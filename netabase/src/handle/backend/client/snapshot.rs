@@ -51,6 +51,10 @@ impl Snapshot for RemoteSnapshot {
         Box::pin(self.0.end(returned_ok, named))
     }
 
+    fn is_current(&self) -> bool {
+        self.0.is_current()
+    }
+
     fn may_be_stale(&self) -> Result<bool> {
         Ok(self.0.may_be_stale())
     }

@@ -21,7 +21,6 @@ pub(super) struct LocalSnapshot {
     node: Arc<Node>,
     /// The last round in the view.
     round: u64,
-    /// Whether the view has each write that was acknowledged before it was taken.
     is_current: bool,
     state: Mutex<State>,
 }
@@ -108,8 +107,12 @@ impl Snapshot for LocalSnapshot {
         Some(Sequel { existed, begin: Arc::new(begin) })
     }
 
+    fn is_current(&self) -> bool {
+        self.is_current
+    }
+
     fn may_be_stale(&self) -> Result<bool> {
-        Ok(!self.is_current && self.node.view()?.applied() > self.round)
+        Ok(self.node.view()?.applied() > self.round)
     }
 
     #[cfg(feature = "http")]
