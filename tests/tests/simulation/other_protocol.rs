@@ -40,7 +40,7 @@ async fn a_node_takes_no_part() -> Result<()> {
     assert!(cluster.node(2).put_record(note(2)).await.is_err());
     sleep(SYNC).await;
     assert_eq!(cluster.node(0).query(Note::all()).await?, [note(1)]);
-    assert_eq!(cluster.node(2).query(Note::all()).await?, []);
+    assert_eq!(cluster.node(2).stale().query(Note::all()).await?, []);
     assert_eq!(refused_nodes(&cluster, 0).await?, [2]);
     assert_eq!(refused_nodes(&cluster, 2).await?, [0, 1]);
 

@@ -23,6 +23,7 @@ pub(super) struct Renewal {
     applied: Round,
     /// When this node was last fresh, has applied a round, or has reported an outage.
     worked_at: Instant,
+    has_outage: bool,
 }
 
 impl Renewal {
@@ -34,6 +35,7 @@ impl Renewal {
             election_timeout: Duration::ZERO,
             applied: 0,
             worked_at: now,
+            has_outage: false,
         }
     }
 
@@ -82,9 +84,12 @@ impl Renewal {
     }
 
     /// Notes that this node has applied a read index for which somebody asked at this time.
-    pub(super) fn on_confirmed(&self, asked_at: Instant) {
+    pub(super) fn on_confirmed(&mut self, asked_at: Instant) {
         if !self.freshness.is_alone() {
             self.freshness.renew(asked_at, self.election_timeout);
+        }
+        if self.has_outage && self.freshness.is_fresh() {
+            self.end_outage();
         }
     }
 
@@ -93,10 +98,17 @@ impl Renewal {
         let has_advanced = std::mem::replace(&mut self.applied, applied) != applied;
         if has_advanced || self.freshness.is_fresh() {
             self.worked_at = now;
-            self.freshness.end_outage();
+            self.end_outage();
         } else if now >= self.worked_at + timeout {
             self.worked_at = now;
-            self.freshness.report_outage();
+            self.has_outage = true;
+            self.freshness.set_outage(true);
+        }
+    }
+
+    fn end_outage(&mut self) {
+        if std::mem::take(&mut self.has_outage) {
+            self.freshness.set_outage(false);
         }
     }
 }

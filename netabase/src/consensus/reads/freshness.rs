@@ -69,12 +69,8 @@ impl Freshness {
         }
     }
 
-    pub(in crate::consensus) fn report_outage(&self) {
-        self.outages.send_replace(true);
-    }
-
-    /// Withdraws the last report from the watches that have not read it.
-    pub(in crate::consensus) fn end_outage(&self) {
-        self.outages.send_if_modified(std::mem::take);
+    /// `false` withdraws the last report from the watches that have not read it.
+    pub(in crate::consensus) fn set_outage(&self, is_out: bool) {
+        self.outages.send_replace(is_out);
     }
 }

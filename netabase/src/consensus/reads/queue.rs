@@ -94,7 +94,7 @@ impl ReadQueue {
     pub(crate) async fn wait(&self) -> Option<Result<()>> {
         let _timer = self.timings().confirmations.start();
         if self.freshness().is_alone() {
-            return self.shared.readers().as_ref().map(|_| Ok(()));
+            return lock(&self.shared.readers).as_ref().map(|_| Ok(()));
         }
 
         let (answer, answered) = oneshot::channel();

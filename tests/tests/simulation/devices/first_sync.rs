@@ -82,7 +82,7 @@ fn a_node_without_a_source_serves_only_agreed_records_also_after_a_restart() {
         cluster.restart(1).await?;
         sleep(MINUTE).await;
 
-        assert_eq!(client.count(Grant::all()).await?, 0);
+        assert_eq!(client.stale().count(Grant::all()).await?, 0);
         let read = client.count(Note::all()).await.map(drop);
         let backup = cluster.node(1).backup_to(Vec::new()).await.map(drop);
         for refused in [read, backup, copy.synced().await] {
