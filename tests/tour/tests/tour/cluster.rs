@@ -69,7 +69,8 @@ async fn a_minority_reports_no_quorum() -> netabase::Result<()> {
     cluster.node(others[0]).put_record(Note::of(2)).await?;
     let alone = cluster.node(leader).put_record(Note::of(3)).await;
     assert!(matches!(alone, Err(Error::NoQuorum | Error::Timeout)), "{alone:?}");
-    assert_eq!(cluster.node(leader).get_record::<Note>(1).await?, Some(Note::of(1)), "local reads still work");
+    assert!(matches!(cluster.node(leader).get_record::<Note>(1).await, Err(Error::NoQuorum)));
+    assert_eq!(cluster.node(leader).stale().get_record::<Note>(1).await?, Some(Note::of(1)), "stale reads still work");
     cluster.heal();
     // The node returns `NoQuorum` until it is connected to the others again.
     write_until_accepted(&cluster.node(leader), 4).await?;
