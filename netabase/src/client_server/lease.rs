@@ -186,7 +186,7 @@ mod tests {
             Err(ServerError::NoLease)
         );
         // Uses do not extend a transaction.
-        let run = || Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view()))));
+        let run = || Lease::TransactionRun(Box::new(TransactionRun::new(GuardedTransaction::new(view()), false)));
         leases.find(start, client, None, new(2), run).expect("there is room");
         let known = LeaseRef { id: 2, new: false };
         assert!(leases.find(start + TRANSACTION_LIFETIME / 2, client, None, known, run).is_ok());

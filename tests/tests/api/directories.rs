@@ -42,8 +42,9 @@ mod values;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
-use netabase::{Change, Error, Netabase, Record, Result, Start, StoreKind};
+use netabase::{Change, Error, Netabase, Receipt, Record, Result, Start, StoreKind};
 use netabase_tests::{DEADLINE, wait_until};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -124,10 +125,10 @@ async fn write(db: &Netabase<Bank>, id: u64) -> Result<()> {
     // Each of these may meet the end of an epoch, and then has no effect.
     let twice = || db.insert_record(Account { id: 99, ..account(1) });
     wait_until(|| async { matches!(twice().await, Err(Error::UniqueViolation { .. })) }).await;
-    let again = || db.request_id(REQUEST).put_record(Account { balance: 0, ..account(ONCE) });
-    // No release so far has stored the values of a call, so any value passes for a retry.
-    wait_until(|| async { again().await.is_ok() }).await;
-    assert_eq!(db.get_record::<Account>(ONCE).await?, Some(account(ONCE)), "a request was executed twice");
+    let again = || db.request_id(REQUEST).put_record(account(ONCE));
+    let repeated = OnceLock::new();
+    wait_until(|| async { again().await.is_ok_and(|receipt| repeated.set(receipt).is_ok()) }).await;
+    assert!(repeated.get().is_some_and(Receipt::is_repetition), "a request was executed twice");
     Ok(())
 }
 
