@@ -63,6 +63,8 @@ struct Importer<'i> {
     waiting: Waiting,
     /// The key field of the record type, if it is generated.
     generated: Option<String>,
+    /// The record types of which a row has had the placeholder of a generated key.
+    with_placeholder: HashSet<String>,
     /// The record types and keys that a dry run would have stored.
     dry_keys: HashSet<(String, String)>,
 }
@@ -95,8 +97,15 @@ impl Session<'_> {
         if import.generate_keys && generated.is_none() {
             return Err(Failure::Usage("the key of this record type is not generated: omit `--generate-keys`".into()));
         }
-        let mut importer =
-            Importer { records, import, report, waiting: Waiting::default(), generated, dry_keys: HashSet::new() };
+        let mut importer = Importer {
+            records,
+            import,
+            report,
+            waiting: Waiting::default(),
+            generated,
+            with_placeholder: HashSet::new(),
+            dry_keys: HashSet::new(),
+        };
         let result = importer.run(&mut source).await;
         source.take_notices().iter().for_each(|notice| importer.report.notice(notice));
         importer.report.finish(result)
@@ -211,6 +220,11 @@ impl Importer<'_> {
         let (mut checked, mut accepted) = (checked.into_iter().zip(records), (Vec::new(), Vec::new()));
         for (place, text, parsed) in places {
             let reason = match parsed.map(|()| checked.next().expect("each record has a result")) {
+                Ok((Ok(checked), _)) if pass == Pass::First && self.repeats_placeholder(record_type, &checked) => {
+                    "an earlier row also has the placeholder of the generated key, and this one would replace it: leave out these \
+                     keys, and add `--generate-keys`"
+                        .to_owned()
+                }
                 Ok((Ok(checked), record)) => {
                     if pass == Pass::First || self.waiting.place(record_type, checked.key()) == Some(place) {
                         accepted.0.push((place, text, record));
@@ -227,6 +241,10 @@ impl Importer<'_> {
             }
         }
         Ok(accepted)
+    }
+
+    fn repeats_placeholder(&mut self, record_type: &str, checked: &CheckedRecord) -> bool {
+        checked.has_placeholder() && !self.with_placeholder.insert(record_type.to_owned())
     }
 
     /// Gives a record a new key, or says why not. With `#[serde(default)]`, all rows without one would otherwise get the same key.

@@ -36,7 +36,9 @@ fn message_of(error: &Error) -> String {
 
     match error {
         Error::Batch { source, .. } => error.to_string().replace(&source.to_string(), &message_of(source)),
-        Error::NoQuorum => format!("{error}. Check the connection of the page, and its `connect-src`"),
+        Error::NoQuorum => "no quorum has confirmed the operation, so it did not happen: retry. Check the connection of the page, its \
+                            `connect-src`, and that its invite was not revoked. For the nodes, run `netabase doctor`"
+            .to_owned(),
         Error::ConnectionLost => format!(
             "the node stopped or the connection to the cluster ended before the outcome was known, so a write may have \
              happened: {READ_FIRST}"

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::network::ClusterId;
+use crate::schema::{IndexId, Plan};
 use crate::schema::{Key, LogEntry, Record, RecordOf, Schema};
 use crate::storage::ChangePosition;
 
@@ -92,9 +93,9 @@ impl<R: Record> Change<R> {
         }
     }
 
-    pub(super) fn of(event: &Event, cluster: ClusterId) -> Result<Self> {
+    pub(super) fn of(event: &Event, cursor: Cursor) -> Result<Self> {
         let round = (!R::__VTABLE.eventual).then_some(event.round);
-        let (cursor, change) = (Cursor::of(cluster, event), &event.change);
+        let change = &event.change;
         let previous = change.before.as_ref().map(|(_, value)| R::__decode(value)).transpose()?;
         match &change.after {
             Some(value) => Ok(Change::Put { round, record: R::__decode(value)?, previous, cursor }),
@@ -139,11 +140,27 @@ pub struct Cursor {
 /// The marks of current records. No round has that many changes.
 const MARKS: Range<u32> = 1 << 31..u32::MAX;
 
-/// Returns a hash of a key. Programs copy cursors and store them in their records, so the key itself cannot be in one.
+/// The order of the current records of a watch. In another one, other records follow a cursor.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CurrentOrder {
+    index: Option<IndexId>,
+    is_reversed: bool,
+}
+
+impl CurrentOrder {
+    pub(super) fn of(plan: &Plan) -> Self {
+        CurrentOrder { index: plan.order.or(plan.index), is_reversed: plan.reverse }
+    }
+}
+
+/// Returns a hash of a key in an order. Programs copy cursors and store them in their records, so the key itself cannot be in one.
 ///
 /// Among a million records, one in 2,000 cursors also fits an earlier record. A watch then repeats the records between the two.
-fn mark_of(key: &[u8]) -> u32 {
-    let [a, b, c, d, ..] = *blake3::hash(key).as_bytes();
+fn mark_of(order: CurrentOrder, key: &[u8]) -> u32 {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&[u8::from(order.is_reversed), u8::from(order.index.is_some())]);
+    hasher.update(&order.index.map_or(0, |index| index.0).to_be_bytes());
+    let [a, b, c, d, ..] = *hasher.update(key).finalize().as_bytes();
     MARKS.start + u32::from_be_bytes([a, b, c, d]) % (MARKS.end - MARKS.start)
 }
 
@@ -153,10 +170,12 @@ impl Cursor {
     }
 
     /// Returns the cursor after this event.
-    pub(super) fn of(cluster: ClusterId, event: &Event) -> Self {
+    pub(super) fn of(cluster: ClusterId, order: CurrentOrder, event: &Event) -> Self {
         match event.change_position() {
             Some(place) => Cursor::new(cluster, place),
-            None => Cursor { cluster: cluster.0, round: event.place.round, position: mark_of(&event.change.key) },
+            None => {
+                Cursor { cluster: cluster.0, round: event.place.round, position: mark_of(order, &event.change.key) }
+            }
         }
     }
 
@@ -166,8 +185,8 @@ impl Cursor {
     }
 
     /// Returns whether this is the cursor of the current record with this key.
-    pub(super) fn is_of_record(self, key: &[u8]) -> bool {
-        self.position == mark_of(key)
+    pub(super) fn is_of_record(self, order: CurrentOrder, key: &[u8]) -> bool {
+        self.position == mark_of(order, key)
     }
 
     /// Returns the start of a watch that continues here. Among the current records, it must skip those that were read.

@@ -287,8 +287,7 @@ impl<R: Record> Stream for Changes<R> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let next = self.source.poll_next(cx);
-        let log = self.source.log();
-        next.map(|item| item.map(|event| event.and_then(|event| Change::of(&event, log))))
+        next.map(|item| item.map(|event| event.and_then(|event| Change::of(&event, self.source.cursor_of(&event)))))
     }
 }
 

@@ -139,8 +139,11 @@ async fn a_cursor_among_other_records_is_refused(handle_kind: HandleKind) -> net
     db.put_records((0..3).map(Note::of)).await?;
     let cursor = next_change(&mut db.watch(Note::all()).with_current().await?).await?.cursor();
 
-    let refused = db.watch(Note::range(1..)).after(cursor).await;
-    assert!(matches!(refused, Err(Error::InvalidCall { call: "after", .. })), "{refused:?}");
+    // The second query has the record of the cursor, but other ones may follow it there.
+    for other in [Note::range(1..), Note::by_writer(..)] {
+        let refused = db.watch(other).after(cursor).await;
+        assert!(matches!(refused, Err(Error::InvalidCall { call: "after", .. })), "{refused:?}");
+    }
     cluster.shutdown().await
 }
 

@@ -252,7 +252,7 @@ async fn read_under_faults(mut random: Random) -> Result<()> {
         is_over.set(true);
     };
 
-    let writers = join_all(handles[..2].iter().map(|db| write(db)));
+    let writers = join_all(handles[..2].iter().map(write));
     let readers = join_all(handles.iter().flat_map(|db| [read(db, false), read(db, true)]));
     futures::join!(writers, readers, faults);
     assert!(acknowledged.older_than(AGE_MAX, Instant::now()) > 0);

@@ -68,7 +68,7 @@ pub enum Error {
     #[error(
         "no quorum has confirmed the operation, so it did not happen: retry. If that lasts, `netabase doctor` or \
          `status().stalls` of a node names the cause; on a client, also check that it can reach a node, and that its invite \
-         was not revoked"
+         was not revoked. A handle from `stale()` reads without a quorum"
     )]
     NoQuorum,
 
@@ -94,7 +94,10 @@ pub enum Error {
     },
 
     /// `insert_record` or `restore_record` found a record with this key. Nothing was written.
-    #[error("the `{record}` with this key already exists: use another key to keep both, or `put_record` to change it")]
+    #[error(
+        "the `{record}` with this key already exists: use another key to keep both, or `put_record` to change it. If its key is \
+         generated, `create_record` stores a new one"
+    )]
     AlreadyExists {
         /// The stored name of the record type.
         record: String,

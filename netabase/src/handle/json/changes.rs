@@ -185,7 +185,7 @@ impl JsonChanges {
             .map_err(|error| Error::Codec { record: self.descriptor.name.clone(), reason: error.to_string() })?;
         let previous = change.before.as_ref().map(|(_, value)| self.to_json(value));
         let record = change.after.as_deref().map(|value| self.to_json(value));
-        Ok(JsonChange { key, record, previous, has_left: event.has_left, cursor: Cursor::of(self.source.log(), event) })
+        Ok(JsonChange { key, record, previous, has_left: event.has_left, cursor: self.source.cursor_of(event) })
     }
 }
 

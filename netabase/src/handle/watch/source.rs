@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
 use crate::handle::Answer;
-use crate::handle::change::Cursor;
+use crate::handle::change::{CurrentOrder, Cursor};
 use crate::network::ClusterId;
 use crate::schema::Plan;
 use crate::storage::ChangePosition;
@@ -41,7 +41,8 @@ impl StartWatch {
     /// Starts the watch. The start follows from `cursor`, if there is one.
     pub(in crate::handle) fn start(self, plan: Plan, start: Start, cursor: Option<Cursor>) -> Answer<Source> {
         let last_read = cursor.filter(|_| matches!(start, Start::Rest { last: None, .. }));
-        let source = (self.0)(plan, start, cursor.map(Cursor::log));
+        let order = CurrentOrder::of(&plan);
+        let source = (self.0)(plan, start, cursor.map(Cursor::log)).map(move |source| Source { order, ..source });
         match last_read {
             Some(cursor) => Answer::pending(async move { source.await?.skip_through(cursor).await }),
             None => source,
@@ -66,11 +67,12 @@ pub(in crate::handle) struct Source {
     feed: Box<dyn Feed>,
     /// The change that `next_current` has found after the current records.
     first_change: Option<Event>,
+    order: CurrentOrder,
 }
 
 impl Source {
     pub(in crate::handle) fn of(feed: impl Feed + 'static) -> Self {
-        Source { feed: Box::new(feed), first_change: None }
+        Source { feed: Box::new(feed), first_change: None, order: CurrentOrder::default() }
     }
 
     pub(in crate::handle) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
@@ -90,7 +92,7 @@ impl Source {
         loop {
             tokio::task::coop::consume_budget().await;
             match self.next_current_event().await {
-                Ok(Some(event)) if cursor.is_of_record(&event.change.key) => return Ok(self),
+                Ok(Some(event)) if cursor.is_of_record(self.order, &event.change.key) => return Ok(self),
                 Ok(Some(_)) => {}
                 Ok(None) => {
                     let reason = "the record of this cursor has expired or is hidden by now, or the query is another one: start \
@@ -128,11 +130,11 @@ impl Source {
             Some(event) => event.place,
             None => self.feed.first_unread()?,
         };
-        Some(Cursor::new(self.log(), first_unread.previous()))
+        Some(Cursor::new(self.feed.log(), first_unread.previous()))
     }
 
-    /// Returns the log that numbers the last returned event.
-    pub(in crate::handle) fn log(&self) -> ClusterId {
-        self.feed.log()
+    /// Returns the cursor after the last returned event.
+    pub(in crate::handle) fn cursor_of(&self, event: &Event) -> Cursor {
+        Cursor::of(self.feed.log(), self.order, event)
     }
 }

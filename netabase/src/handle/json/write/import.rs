@@ -7,13 +7,14 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::check::Checked;
+use super::placeholder::has_generated_key;
 use crate::command::{Action, Transaction, Write};
 use crate::error::{Error, Result};
 use crate::handle::Receipt;
 use crate::handle::bulk::write_all;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
 use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
-use crate::schema::{Question, ValueType};
+use crate::schema::{Question, ValueType, is_placeholder};
 use crate::sync::lock;
 
 /// A record that its Rust type accepts. Returned by [`JsonRecords::check_records`].
@@ -22,6 +23,7 @@ pub struct CheckedRecord {
     record_type: &'static str,
     key: Vec<u8>,
     json_key: Value,
+    has_placeholder: bool,
     value: Bytes,
     /// Only merged fields are encoded again, when their current values are known. Without any, this is `null`.
     record: Value,
@@ -32,6 +34,13 @@ impl CheckedRecord {
     #[must_use]
     pub fn key(&self) -> &Value {
         &self.json_key
+    }
+
+    /// Returns whether its key is the placeholder of a generated one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_placeholder(&self) -> bool {
+        self.has_placeholder
     }
 
     /// Returns the bytes for `JsonRecords::put_encoded`.
@@ -88,13 +97,15 @@ impl JsonRecords {
     pub async fn check_records(&self, record_type: &str, records: &[Value]) -> Result<Vec<Result<CheckedRecord>>> {
         let record_type = self.record_type(record_type)?;
         let is_merged = record_type.newest()?.has_merged_fields();
+        let is_generated = has_generated_key(record_type)?;
         let mut checked = self.check_all(record_type, records, None).await?;
         self.run_check(record_type, &mut checked).await?;
 
         let checked = checked.into_iter().zip(records).map(|(checked, record)| {
             let ((key, value), record) = (checked?, if is_merged { record.clone() } else { Value::Null });
             let json_key = record_type.key_to_json(&key)?;
-            Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, value, record })
+            let has_placeholder = is_generated && is_placeholder(&key);
+            Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, has_placeholder, value, record })
         });
         Ok(checked.collect())
     }

@@ -47,6 +47,6 @@ pub(super) fn only_placeholder(record_type: RecordType<'_>, records: &[Result<Ch
 }
 
 /// The vtable of a tool does not say that.
-fn has_generated_key(record_type: RecordType<'_>) -> Result<bool> {
+pub(super) fn has_generated_key(record_type: RecordType<'_>) -> Result<bool> {
     Ok(record_type.newest()?.for_tools.generated.is_some())
 }
