@@ -234,13 +234,17 @@ impl MemberSelector {
 
     /// Returns the first member that accepts this client.
     async fn find(&mut self) -> Option<(PeerId, Welcome)> {
-        let mut has_timed_out = false;
+        let (mut has_timed_out, mut is_login_refused) = (false, false);
         for peer in self.members.clone() {
             if !self.shared.network().is_connected(peer) {
                 continue;
             }
             let began = Instant::now();
-            match self.greet(peer).await {
+            let answer = self.greet(peer).await;
+            is_login_refused |= refuses_login(&answer);
+            match answer {
+                // This member may be cut off, and not know that the login has ended.
+                Ok(Welcome { leader: None, .. }) if is_login_refused => {}
                 Ok(welcome) => {
                     let Some(vtable) = with_other_consistency(self.shared.catalog(), &welcome.consistencies()) else {
                         return Some((peer, welcome));
@@ -383,14 +387,14 @@ impl MemberSelector {
         }
     }
 
-    /// Looks for another member that has a leader, and makes it the next one to be tried. Returns whether there is one.
+    /// Looks for another member that has a leader or refuses the login, and makes it the next one to be tried. Returns whether there is one.
     async fn prefer_member_with_leader(&mut self, current: PeerId) -> bool {
         for (index, peer) in self.members.iter().enumerate() {
             if *peer == current || !self.shared.network().is_connected(*peer) {
                 continue;
             }
-            let welcome = self.shared.greet_peer(*peer, self.hello_timeout).await;
-            if welcome.is_ok_and(|welcome| welcome.leader.is_some()) {
+            let answer = self.shared.greet_peer(*peer, self.hello_timeout).await;
+            if refuses_login(&answer) || answer.is_ok_and(|welcome| welcome.leader.is_some()) {
                 self.members[..=index].rotate_right(1);
                 return true;
             }
@@ -464,4 +468,9 @@ async fn wait_for_event(events: &mut mpsc::Receiver<NetworkEvent>, is_awaited: i
         }
     }
     false
+}
+
+fn refuses_login(answer: &Result<Welcome, RequestFailure>) -> bool {
+    matches!(answer, Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason }))
+        if reason.cause() == Some(&Cause::LoginRefused))
 }

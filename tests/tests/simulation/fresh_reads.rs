@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Random, Simulation, note};
-use netabase::{ClientRules, Error, Result};
+use netabase::{Cause, ClientRules, Error, Result};
 use netabase_tests::test_in_simulation;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -32,6 +32,7 @@ test_in_simulation!(
     a_node_that_is_cut_off_answers_only_stale_reads,
     a_client_without_a_majority_answers_only_stale_reads,
     a_user_gets_no_stale_read,
+    an_ended_login_is_refused_while_a_node_is_cut_off,
     watches_and_live_queries_report_an_outage_and_continue,
     a_fresh_node_reads_without_a_message,
     the_only_voter_reads_without_its_learner,
@@ -99,11 +100,16 @@ async fn a_client_without_a_majority_answers_only_stale_reads() -> Result<()> {
     Ok(())
 }
 
-async fn a_user_gets_no_stale_read() -> Result<()> {
+async fn cluster_with_user() -> Result<Cluster<Login>> {
     let rules = ClientRules::new_with(|token, records| records.get_record::<Login>(token))
         .allow_reads::<Login>(|user, record| user.token == record.token);
-    let mut cluster = Cluster::<Login>::start(3).client_rules(rules).await?;
+    let cluster = Cluster::<Login>::start(3).client_rules(rules).await?;
     cluster.node(0).put_record(login(0)).await?;
+    Ok(cluster)
+}
+
+async fn a_user_gets_no_stale_read() -> Result<()> {
+    let mut cluster = cluster_with_user().await?;
     let user = cluster.client_with_token("stolen").await?.stale();
     cluster.converged().await?;
     assert_eq!(user.count(Login::all()).await?, 1);
@@ -112,6 +118,24 @@ async fn a_user_gets_no_stale_read() -> Result<()> {
     cluster.crash(1).await;
     sleep(AGE_MAX).await;
     assert!(matches!(user.count(Login::all()).await, Err(Error::NoQuorum)));
+    Ok(())
+}
+
+/// Regression: the client stayed with the node that was cut off, and got `NoQuorum`.
+async fn an_ended_login_is_refused_while_a_node_is_cut_off() -> Result<()> {
+    let mut cluster = cluster_with_user().await?;
+    let users = try_join_all((0..6).map(|_| cluster.client_with_token("stolen"))).await?;
+    cluster.converged().await?;
+    cluster.partition([&[0, 1], &[CUT_OFF]]);
+    sleep(MINUTE).await;
+    cluster.node(0).remove_record::<Login>("stolen").await?;
+    sleep(MINUTE).await;
+
+    for user in users {
+        let read = user.count(Login::all()).await;
+        let cause = if let Err(Error::NotAuthorized { reason }) = &read { reason.cause() } else { None };
+        assert_eq!(cause, Some(&Cause::LoginRefused), "{read:?}");
+    }
     Ok(())
 }
 
