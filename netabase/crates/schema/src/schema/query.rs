@@ -34,7 +34,7 @@ use crate::error::{Error, Result};
 /// A query that you pass to `and`, `and_not`, `or`, `matching` or `referred_by` is only a condition. A limit, an offset, a start
 /// or an order in it is refused. For "all but the newest five", read these five first, and pass their keys to `any_of`.
 ///
-/// The modifiers of the outer query apply to its whole result, wherever they stand: `a.limit(5).and(b)` is `a.and(b).limit(5)`.
+/// A limit or an offset applies to the whole result, so it must stand last: `a.and(b).limit(5)`. `a.limit(5).and(b)` is refused.
 /// A later `limit`, `offset`, `order_by` or start replaces an earlier one.
 #[must_use = "a query reads nothing until you pass it to `db.query(..)`"]
 pub struct Query<R: Record> {
@@ -137,13 +137,24 @@ impl<R: Record> Query<R> {
     /// The records come in the order of their keys, and each one once. `a.and(b).or(c)` means `(a and b) or c`. The query scans
     /// unless each side has an index. `other` is only a condition, as in [`and`](Self::and).
     pub fn or(self, other: Query<R>) -> Self {
-        Query { scanned: None, is_union: true, ..self.joined(other, Search::or) }
+        let union = Query { scanned: None, is_union: true, ..self.joined(other, Search::or) };
+        if union.start.is_some() {
+            return union.refused("a start before `or` would also cut the other query: move it behind `or`");
+        }
+        union
     }
 
     fn joined(mut self, mut other: Query<R>, join: fn(Search, Search) -> Search) -> Self {
         self.included.append(&mut other.included);
         let modifiers = other.modifiers();
-        Query { search: join(self.search, other.search.for_condition(modifiers)), ..self }
+        let joined = Query { search: join(self.search, other.search.for_condition(modifiers)), ..self };
+        if joined.limit.is_some() || joined.offset > 0 {
+            return joined.refused(
+                "a limit or an offset before `and`, `and_not` or `or` cannot cut that side alone: move it to the end for the \
+                 whole result, or run that side first and pass its keys to `any_of`",
+            );
+        }
+        joined
     }
 
     fn modifiers(&self) -> Modifiers {

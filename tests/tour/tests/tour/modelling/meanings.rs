@@ -40,6 +40,9 @@ async fn a_part_without_an_effect_is_refused(kind: HandleKind) -> Result<()> {
 
     let newest = Issue::all().reverse().limit(3);
     assert_refused(db.count(Issue::all().and_not(newest.clone())).await, "`any_of`");
+    assert_refused(db.remove_records(newest.clone().or(Issue::by_project(1))).await, "to the end");
+    assert_refused(db.query(Issue::all().offset(3).and(Issue::by_project(1))).await, "to the end");
+    assert_refused(db.query(Issue::by_project(2).after(4).or(Issue::by_project(1))).await, "behind `or`");
     let keys = ids(&db.query(newest.clone()).await?);
     assert_eq!(db.count(Issue::all().and_not(Issue::range(any_of(keys)))).await?, 7);
     assert_eq!(ids(&db.query(newest.reverse()).await?), [1, 2, 3]);
