@@ -34,7 +34,7 @@ async fn charge(db: &Netabase<Customer>, order: u64) {
 
 /// The application without the bug: all attempts have one request id.
 async fn charge_once(db: &Netabase<Customer>, order: u64) {
-    let request = db.request_id(u128::from(order).to_be_bytes());
+    let request = db.request_id(u128::from(order).to_be_bytes()).fingerprint("charge customer 1");
     while request.update_record::<Customer>(1, |customer| customer.payments += 1).await.is_err() {
         sleep(Duration::from_millis(100)).await;
     }

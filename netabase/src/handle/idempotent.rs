@@ -38,8 +38,8 @@ impl<S: Schema> Netabase<S> {
     /// your program, give it a [`fingerprint`](Idempotent::fingerprint). [`Receipt::is_repetition`] says whether an earlier call has
     /// made the write.
     ///
-    /// Closures cannot be compared. So only a fingerprint tells two transactions apart, or two updates of one record. A
-    /// [transaction](Idempotent::transaction) also stores the value of its closure, up to 4 KiB.
+    /// Closures cannot be compared, so a [transaction](Idempotent::transaction) and an [update](Idempotent::update_record) need a
+    /// fingerprint of their input. A transaction also stores the value of its closure, up to 4 KiB.
     ///
     /// The cluster keeps each outcome on disk for at least 24 hours, whatever the load. After that, a repetition counts as a new
     /// write. To detect later repetitions, let your transaction insert a record whose key is the id. The outcomes may take 4 GiB,
@@ -58,9 +58,9 @@ impl<S: Schema> Netabase<S> {
     /// # let directory = tempfile::tempdir().expect("a temporary directory");
     /// # let db = Netabase::<Account>::start().data_dir(directory.path()).await?;
     /// db.put_record(Account { id: 7, balance: 10 }).await?;
-    /// let order = *b"order 2026-11-24";
+    /// let deposit = db.request_id(*b"order 2026-11-24").fingerprint("5 to account 7");
     /// for _ in 0..3 {
-    ///     db.request_id(order).update_record::<Account>(7, |account| account.balance += 5).await?;
+    ///     deposit.update_record::<Account>(7, |account| account.balance += 5).await?;
     /// }
     /// assert_eq!(db.get_record::<Account>(7).await?.map(|account| account.balance), Some(15));
     /// # db.shutdown().await
@@ -152,7 +152,8 @@ impl<S: Schema> Idempotent<S> {
     /// not run the closure.
     ///
     /// # Errors
-    /// As for [`Netabase::update_record`]. If the update may have happened, repeat the call under the same id.
+    /// [`Error::InvalidCall`] without a [`fingerprint`](Self::fingerprint). Otherwise as for [`Netabase::update_record`]. If the update
+    /// may have happened, repeat the call under the same id.
     pub fn update_record<R: RecordOf<S> + Agreed>(
         &self,
         key: impl IntoKey<R::Key>,
@@ -160,13 +161,13 @@ impl<S: Schema> Idempotent<S> {
     ) -> Answer<Option<Receipt>> {
         let origin = self.origin.clone();
         let key = key.into_key();
-        let request = self.request_with(&key.to_bytes());
+        let request = self.request_for_closure("update_record");
         Answer::pending(async move {
             let (key, change) = (&key, &change);
             let run =
                 |run| async move { Ok(Tx::<S>::of(run).update_record::<R>(key.clone(), change).await?.is_some()) };
             let updated = (RecordId::of_member::<S, R>(), key.to_bytes().into());
-            transact_once(&origin, request, CallKind::Update(updated.0), Some(&updated), run)
+            transact_once(&origin, request?, CallKind::Update(updated.0), Some(&updated), run)
                 .await
                 .map(|(receipt, found)| found.then_some(receipt))
         })
@@ -188,7 +189,7 @@ impl<S: Schema> Idempotent<S> {
     /// # let db = Netabase::<Product>::start().data_dir(directory.path()).await?;
     /// db.put_record(Product { id: 1, left: 1 }).await?;
     /// let buy = async || {
-    ///     let purchase = db.request_id(*b"purchase 0000042");
+    ///     let purchase = db.request_id(*b"purchase 0000042").fingerprint("one of product 1");
     ///     let buy_one = async |tx: Tx<Product>| {
     ///         let mut product = tx.get_record::<Product>(1).await?.ok_or_else(|| Error::abort("no such product"))?;
     ///         product.left = product.left.checked_sub(1).ok_or_else(|| Error::abort("sold out"))?;
@@ -210,6 +211,7 @@ impl<S: Schema> Idempotent<S> {
     ///
     /// # Errors
     /// Nothing was written by this call:
+    /// - [`Error::InvalidCall`] without a [`fingerprint`](Self::fingerprint).
     /// - [`Error::TransactionTooLarge`] if the closure returns more than 4 KiB.
     /// - [`Error::Codec`] if the first call returned a value of another type.
     ///
@@ -221,7 +223,7 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        let request = Request::new(self.request);
+        let request = self.request_for_closure("transaction")?;
         transact_once(&self.origin, request, CallKind::Transaction, None, move |untyped| run(Tx::of(untyped))).await
     }
 
@@ -246,6 +248,18 @@ impl<S: Schema> Idempotent<S> {
     /// Returns the request of a call with this key or record.
     fn request_with(&self, arguments: &[u8]) -> Request {
         Request::new(self.request.with_arguments(Fingerprint::of(arguments)))
+    }
+
+    /// Returns the request of a call that only its fingerprint can tell from another one.
+    fn request_for_closure(&self, call: &'static str) -> Result<Request> {
+        const REASON: &str = "a closure cannot be compared with an earlier one under the same request id, so describe its input: \
+            `db.request_id(id).fingerprint(format!(\"{amount} to {account}\"))`";
+
+        self.origin.in_cluster("request_id")?;
+        if self.request.hashes.fingerprint.is_none() {
+            return Err(Error::InvalidCall { call, reason: REASON.to_owned() });
+        }
+        Ok(Request::new(self.request))
     }
 
     fn store<R: RecordOf<S>>(&self, record: &R, write: fn(RecordId, Bytes) -> Write) -> Answer<Receipt> {

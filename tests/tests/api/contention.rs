@@ -96,7 +96,7 @@ async fn an_update_with_a_request_id_gets_its_turn() -> Result<()> {
         for id in 0..20 {
             let runs = Arc::clone(&runs);
             let change = move |sequence: &mut Sequence| sequence.next += runs.fetch_add(1, Ordering::Relaxed);
-            db.request_id([id; 16]).update_record::<Sequence>("ids", change).await?;
+            db.request_id([id; 16]).fingerprint("next id").update_record::<Sequence>("ids", change).await?;
         }
         Ok::<_, Error>(())
     };

@@ -110,7 +110,7 @@ async fn write(db: &Netabase<App>, kind: u64, cell: Cell, op: &Arc<Mutex<Option<
             if kind == 6 {
                 db.update_record::<Cell>(id, change).await?;
             } else {
-                once.update_record::<Cell>(id, change).await?;
+                once.fingerprint(id.to_be_bytes()).update_record::<Cell>(id, change).await?;
             }
             return Ok(Outcome::Committed);
         }

@@ -67,8 +67,8 @@ async fn a_forgotten_record_is_in_no_file() -> netabase::Result<()> {
 
     a.put_record(Memo { id: 0, text: MARKER.into() }).await?;
     a.put_record(Doc { id: 0, title: MARKER.into(), body: String::new() }).await?;
-    a.request_id([1; 16]).update_record::<Doc>(0, |doc| doc.body = MARKER.into()).await?;
-    b.request_id([2; 16]).transaction(async |_| Ok(MARKER.to_owned())).await?;
+    a.request_id([1; 16]).fingerprint("update").update_record::<Doc>(0, |doc| doc.body = MARKER.into()).await?;
+    b.request_id([2; 16]).fingerprint("read").transaction(async |_| Ok(MARKER.to_owned())).await?;
     let tags = Set::from_iter([MARKER.to_owned()]);
     a.put_record(Page { id: 0, title: MARKER.into(), tags, body: MARKER.repeat(100).as_str().into() }).await?;
     a.put_records(docs()).await?;

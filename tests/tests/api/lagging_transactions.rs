@@ -50,7 +50,7 @@ const CALLS: &[&str] = &[
 /// Makes a call that succeeds only if it sees the user with this id.
 async fn sees_user(db: &Netabase<Blog>, call: &str, id: u64) -> Result<bool> {
     let post = || Post { id, author: id };
-    let named = db.request_id(u128::from(id).to_be_bytes());
+    let named = db.request_id(u128::from(id).to_be_bytes()).fingerprint("sees user");
     let update = |tx: Tx<Blog>| async move { tx.update_record::<User>(id, |_| {}).await };
     Ok(match call {
         "tx put" => db.transaction(async |tx| tx.put_record(post())).await.is_ok(),

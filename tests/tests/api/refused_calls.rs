@@ -93,7 +93,7 @@ impl Cause {
             self.check("put_record", db.put_record(Note::of(1))),
             self.check("put_records", db.put_records([Note::of(1)])),
             self.check("update_record", db.update_record::<Note>(1, |_| ())),
-            self.check("a write with a request id", db.request_id([1; 16]).put_record(Note::of(1))),
+            self.check("a write with a request id", db.request_id([1; 16]).fingerprint("slow").put_record(Note::of(1))),
             self.check("a write in JSON", json),
             self.check("an eventually consistent write", db.put_record(Draft { id: 1 })),
             self.check("transaction", db.transaction(async |tx| tx.update_record::<Note>(1, |_| ()).await)),
@@ -223,7 +223,7 @@ async fn every_call_in_a_slow_transaction_names_the_time_limit(handle_kind: Hand
         }
     };
     let check = |call| Cause::TimeLimit.check(call, db.transaction(move |tx| slow(tx, call)));
-    let once = db.request_id([1; 16]);
+    let once = db.request_id([1; 16]).fingerprint("slow");
     tokio::join!(
         check("get_record"),
         check("query"),

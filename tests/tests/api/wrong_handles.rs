@@ -127,7 +127,8 @@ async fn check_typed_calls(kind: Kind, db: &Netabase<Card>, samples: &Samples<'_
         DEVICE: retry_refused_write(1).await;
         DEVICE: dismiss_refused_write(1).await;
     }
-    kind.check("request_id", CLUSTER, db.request_id([7; 16]).transaction(|_| async { Ok(()) })).await;
+    kind.check("request_id", CLUSTER, db.request_id([7; 16]).fingerprint("nothing").transaction(|_| async { Ok(()) }))
+        .await;
     kind.check("start_providing", NODE, db.start_providing::<Card>((1, 1))).await;
     kind.check("stop_providing", NODE, db.stop_providing::<Card>((1, 1))).await;
     kind.check("scopes", DEVICE, db.scopes::<u64>()).await;

@@ -143,7 +143,7 @@ impl History {
 
         let id = u128::from(self.numbers.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
         let result = if work.has_request_id {
-            db.request_id(id).transaction(closure).await
+            db.request_id(id).fingerprint("contended").transaction(closure).await
         } else {
             db.transaction(closure).await
         };

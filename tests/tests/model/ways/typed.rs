@@ -232,7 +232,12 @@ pub(super) async fn linearizable(place: Place, handle: &Handle, call: &Call) -> 
 pub(super) async fn with_request_id(place: Place, handle: &Handle, id: [u8; 16], call: &Call) -> Result<Outcome> {
     with_release!(handle, db, {
         let db = db.request_id(id);
-        let db = if super::has_fingerprint(id) { covered!(place, db.fingerprint(call.to_string())) } else { db };
+        let needs_fingerprint = matches!(call.op, Op::Transaction(_) | Op::Update(..));
+        let db = if needs_fingerprint || super::has_fingerprint(id) {
+            covered!(place, db.fingerprint(call.to_string()))
+        } else {
+            db
+        };
         Ok(match &call.op {
             Op::Transaction(transaction) => {
                 let closure = Closure::new(place, transaction);

@@ -160,14 +160,16 @@ fn a_repeated_request_returns_no_record_of_another_version() {
         let (cluster, new) = one_upgraded::<Converted>(1).await?;
         let old = cluster.node(1);
         for _ in 0..2 {
-            let (_, found) = old.request_id([1; 16]).transaction(async |tx| tx.query(Old::all()).await).await?;
+            let (_, found) =
+                old.request_id([1; 16]).fingerprint("query").transaction(async |tx| tx.query(Old::all()).await).await?;
             assert_eq!(found, [event(0)]);
         }
-        let repeated = new.request_id([1; 16]).transaction(async |tx| tx.query(Converted::all()).await).await;
+        let repeated =
+            new.request_id([1; 16]).fingerprint("query").transaction(async |tx| tx.query(Converted::all()).await).await;
         assert!(repeated.is_err_and(|error| error.to_string().contains("has succeeded")));
 
-        old.request_id([2; 16]).transaction(async |tx| tx.count(Old::all()).await).await?;
-        assert_eq!(new.request_id([2; 16]).transaction(async |_| Ok(7_u64)).await?.1, 1);
+        old.request_id([2; 16]).fingerprint("count").transaction(async |tx| tx.count(Old::all()).await).await?;
+        assert_eq!(new.request_id([2; 16]).fingerprint("count").transaction(async |_| Ok(7_u64)).await?.1, 1);
         cluster.shutdown().await
     });
 }

@@ -57,6 +57,7 @@ test_in_simulation!(node and client:
     a_write_with_fresh_values_gets_its_refusal,
     a_closure_handles_the_refusal_of_its_commit,
     another_call_under_a_known_id_is_refused,
+    a_closure_needs_a_fingerprint,
     a_fingerprint_replaces_the_comparison_of_values,
     the_order_in_a_hash_map_does_not_count,
     calls_in_json_are_compared,
@@ -98,7 +99,8 @@ async fn a_closure_handles_the_refusal_of_its_commit(handle_kind: HandleKind) ->
         Err(Error::AlreadyExists { .. }) => tx.update_record::<Wallet>(7, |wallet| wallet.cents += 100).await.map(drop),
         other => other,
     };
-    try_join_all((0..5).map(async |id| db.request_id([id; 16]).transaction(deposit).await)).await?;
+    try_join_all((0..5).map(async |id| db.request_id([id; 16]).fingerprint("deposit").transaction(deposit).await))
+        .await?;
     assert_eq!(db.get_record::<Wallet>(7).await?, Some(Wallet { user: 7, cents: 500 }));
     cluster.shutdown().await
 }
@@ -119,19 +121,41 @@ async fn another_call_under_a_known_id_is_refused(handle_kind: HandleKind) -> Re
         first_receipt(named.put_record(User { id: 1, email: "one".into(), changed: 0 }).await),
         first_receipt(named.insert_record(wallet(1, 1)).await),
         first_receipt(named.remove_record::<Wallet>(1).await),
-        first_receipt(named.update_record::<Wallet>(1, |wallet| wallet.cents = 5).await),
-        first_receipt(named.transaction(async |tx| tx.remove_record::<Wallet>(1)).await),
+        first_receipt(named.fingerprint("5").update_record::<Wallet>(1, |wallet| wallet.cents = 5).await),
+        first_receipt(named.fingerprint("remove").transaction(async |tx| tx.remove_record::<Wallet>(1)).await),
     ];
     assert_eq!(receipts, [Some(first); 7]);
 
     let removal = db.request_id([8; 16]);
     let removed = removal.remove_record::<Wallet>(9).await?;
     assert_eq!(first_receipt(removal.remove_record::<Wallet>(1).await), Some(removed));
-    let update = db.request_id([9; 16]);
-    update.update_record::<Wallet>(9, |wallet| wallet.cents = 5).await?;
-    assert!(first_receipt(update.update_record::<Wallet>(1, |wallet| wallet.cents = 5).await).is_some());
 
     assert_eq!(db.query(Wallet::all()).await?, [wallet(1, 1)]);
+    cluster.shutdown().await
+}
+
+/// Regression: a second payment in a closure returned `Ok` under a known id, and was not made.
+async fn a_closure_needs_a_fingerprint(handle_kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<App>::start(1).await?;
+    let db = handle_kind.of(&cluster).await?;
+    db.put_record(Wallet { user: 1, cents: 0 }).await?;
+    let named = db.request_id([7; 16]);
+    let refused = [
+        named.update_record::<Wallet>(1, |wallet| wallet.cents += 1).await.map(drop),
+        named.transaction(async |tx| tx.remove_record::<Wallet>(1)).await.map(drop),
+        named.try_transaction(async |tx| tx.remove_record::<Wallet>(1)).await.map(drop),
+    ];
+    for result in refused {
+        assert!(
+            matches!(&result, Err(Error::InvalidCall { reason, .. }) if reason.contains("fingerprint")),
+            "{result:?}"
+        );
+    }
+
+    let pay = |cents: u64| named.fingerprint(cents.to_string()).update_record::<Wallet>(1, move |it| it.cents += cents);
+    let first = pay(5).await?;
+    assert_eq!(first_receipt(pay(9).await), first);
+    assert_eq!(db.query(Wallet::all()).await?, [Wallet { user: 1, cents: 5 }]);
     cluster.shutdown().await
 }
 
@@ -261,7 +285,9 @@ async fn calls_with_ids_share_a_round_and_count_once(handle_kind: HandleKind) ->
     let mut cluster = Cluster::<App>::start(1).await?;
     let db = handle_kind.of(&cluster).await?;
     db.put_record(Wallet { user: 1, cents: 0 }).await?;
-    let pay = |db: &Netabase<App>, id| db.request_id([id; 16]).update_record::<Wallet>(1, |wallet| wallet.cents += 1);
+    let pay = |db: &Netabase<App>, id| {
+        db.request_id([id; 16]).fingerprint("1").update_record::<Wallet>(1, |wallet| wallet.cents += 1)
+    };
 
     let receipts = try_join_all((0..40).map(|id| pay(&db, id))).await?;
     assert!(BTreeSet::from_iter(receipts.iter().flatten().map(|receipt| receipt.round())).len() < 10, "{receipts:?}");

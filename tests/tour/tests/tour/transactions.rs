@@ -425,7 +425,7 @@ async fn a_request_id_is_applied_once_on_all_nodes_and_after_a_restart() -> neta
     let id = *b"the first deposit";
     let id: [u8; 16] = id[..16].try_into().expect("16 bytes");
     let deposit = |db: Netabase<Bank>| async move {
-        db.request_id(id).update_record::<Account>(1, |account| account.balance += 5).await
+        db.request_id(id).fingerprint("5").update_record::<Account>(1, |account| account.balance += 5).await
     };
     let first = deposit(cluster.node(0)).await?.expect("the account exists");
     for node in 0..3 {
@@ -446,6 +446,7 @@ async fn a_request_id_is_applied_once_on_all_nodes_and_after_a_restart() -> neta
     let once = Arc::new(AtomicU32::new(0));
     let open = |db: Netabase<Bank>, runs: Arc<AtomicU32>| async move {
         db.request_id(named)
+            .fingerprint("open")
             .transaction(async |tx: Tx<Bank>| {
                 runs.fetch_add(1, Ordering::Relaxed);
                 if tx.get_record::<Account>(50).await?.is_none() {
@@ -469,6 +470,7 @@ async fn a_repeated_purchase_returns_the_first_outcome() -> netabase::Result<()>
     cluster.node(0).put_record(account(1, 1)).await?;
     let buy = |db: Netabase<Bank>, order: u8| async move {
         db.request_id([order; 16])
+            .fingerprint("buy")
             .transaction(async |tx: Tx<Bank>| {
                 let mut stock = tx.get_record::<Account>(1).await?.ok_or_else(|| Error::abort("no such product"))?;
                 if stock.balance == 0 {
@@ -497,9 +499,14 @@ async fn a_repeated_purchase_returns_the_first_outcome() -> netabase::Result<()>
     assert!(bought.iter().all(|(receipt, order)| *receipt == bought[0].0 && order == "order 3"), "{bought:?}");
     assert_eq!(cluster.node(1).linearizable().get_record::<Account>(1).await?.map(|stock| stock.balance), Some(0));
 
-    let large = cluster.node(0).request_id([4; 16]).transaction(async |_: Tx<Bank>| Ok("x".repeat(5_000))).await;
+    let large = cluster
+        .node(0)
+        .request_id([4; 16])
+        .fingerprint("large")
+        .transaction(async |_: Tx<Bank>| Ok("x".repeat(5_000)))
+        .await;
     assert!(matches!(&large, Err(Error::TransactionTooLarge { reason }) if reason.contains("5003 bytes")), "{large:?}");
-    let other = cluster.node(0).request_id([3; 16]).transaction(async |_: Tx<Bank>| Ok(7_u64)).await;
+    let other = cluster.node(0).request_id([3; 16]).fingerprint("buy").transaction(async |_: Tx<Bank>| Ok(7_u64)).await;
     assert!(matches!(&other, Err(Error::Codec { .. })), "{other:?}");
     cluster.shutdown().await
 }

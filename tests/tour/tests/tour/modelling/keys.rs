@@ -134,7 +134,7 @@ enum OwnError {
 async fn a_transaction_refers_to_a_new_record_and_returns_its_own_error(kind: HandleKind) -> Result<()> {
     let (cluster, db) = tracker(kind).await?;
     let create = async |id: u8, is_undone: bool| {
-        let once = db.request_id([id; 16]);
+        let once = db.request_id([id; 16]).fingerprint("create");
         let created = once.try_transaction(async |tx| {
             let project = tx.create_record(Project { id: 0 }).await?.id;
             let created = tx.create_record(issue(0, project)).await?;
