@@ -77,8 +77,8 @@ impl ReadConfirmer {
     ) {
         self.inbox.take(self.reads.free_slots()).into_iter().for_each(|reader| self.reads.join(reader));
         let leads = matches!(leadership.role(), LeadershipRole::Leader { .. });
-        if self.renewal.take_due(now, context, leads, leadership.timing().election_timeout) {
-            self.reads.join(PendingRead::Renewal { asked_at: now });
+        if let Some(asked_at) = self.renewal.take_due(context, leads, leadership.timing().election_timeout) {
+            self.reads.join(PendingRead::Renewal { asked_at });
         }
 
         let answer_timeout = leadership.timing().answer_timeout();

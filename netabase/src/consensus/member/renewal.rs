@@ -8,14 +8,14 @@ use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
 use crate::consensus::reads::Freshness;
 use crate::machine::Roster;
-use crate::tasks::time::Instant;
+use crate::tasks::time::{self, Instant};
 
 /// How often a node asks for a read index without a reader.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Renewal {
     freshness: Arc<Freshness>,
-    /// `None` while the last request has no answer.
+    /// By the clock of the freshness. `None` while the last request has no answer.
     due: Option<Instant>,
     /// The roster with which this node has last led as the only voter.
     led_alone_with: Option<Arc<Roster>>,
@@ -30,7 +30,7 @@ impl Renewal {
     pub(super) fn new(now: Instant, freshness: Arc<Freshness>) -> Self {
         Renewal {
             freshness,
-            due: Some(now),
+            due: Some(time::now_counting_suspends()),
             led_alone_with: None,
             election_timeout: Duration::ZERO,
             applied: 0,
@@ -43,27 +43,27 @@ impl Renewal {
         self.due.is_none()
     }
 
-    /// Returns whether to ask for a read index now. [`on_answer`](Self::on_answer) must follow.
+    /// Returns the time if this node must ask for a read index now. [`on_answer`](Self::on_answer) must follow.
     pub(super) fn take_due(
         &mut self,
-        now: Instant,
         context: &EpochContext,
         leads: bool,
         election_timeout: Duration,
-    ) -> bool {
+    ) -> Option<Instant> {
+        let now = time::now_counting_suspends();
         self.election_timeout = election_timeout;
         let is_only_voter = context.config.voters.len() == 1 && !context.may_be_sealed();
         // The only voter decides each write, so it also stays fresh while its disk keeps it from leading.
         if is_only_voter && (leads || self.led_alone_with.is_some()) {
             self.follow_roster(now, context);
-            return false;
+            return None;
         }
 
         self.led_alone_with = None;
         if self.freshness.is_alone() {
             self.freshness.renew(now, election_timeout);
         }
-        self.due.take_if(|due| *due <= now).is_some()
+        self.due.take_if(|due| *due <= now).map(|_| now)
     }
 
     fn follow_roster(&mut self, now: Instant, context: &EpochContext) {

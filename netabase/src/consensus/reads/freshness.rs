@@ -5,7 +5,7 @@
 //! ├────────────────────────── bound ───────────────┤ later reads must wait for the next one
 //! ```
 //! Invariant: while the node is fresh, it has each write that was acknowledged more than the bound ago. Only durations on this
-//! machine count, so the clocks of the nodes may differ.
+//! machine count, so the clocks of the nodes may differ. All times are those of `time::now_counting_suspends`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -33,14 +33,18 @@ pub(crate) struct Freshness {
 
 impl Freshness {
     pub(super) fn new() -> Self {
-        Freshness { began: time::now(), until_ms: AtomicU64::new(0), outages: watch::Sender::new(false) }
+        Freshness {
+            began: time::now_counting_suspends(),
+            until_ms: AtomicU64::new(0),
+            outages: watch::Sender::new(false),
+        }
     }
 
     /// Returns whether a plain read may use the records of this node now.
     pub(crate) fn is_fresh(&self) -> bool {
         match self.until_ms.load(Ordering::Acquire) {
             ALONE => true,
-            until_ms => time::now() < self.began + Duration::from_millis(until_ms),
+            until_ms => time::now_counting_suspends() < self.began + Duration::from_millis(until_ms),
         }
     }
 

@@ -98,8 +98,8 @@ impl ReadQueue {
         }
 
         let (answer, answered) = oneshot::channel();
-        let asked_at = time::now();
-        let reader = PendingRead::Local { answer, asked_at, until: asked_at + self.shared.timeout };
+        let asked_at = time::now_counting_suspends();
+        let reader = PendingRead::Local { answer, asked_at, until: time::now() + self.shared.timeout };
         let first = {
             let mut queue = lock(&self.shared.readers);
             let readers = queue.as_mut()?;

@@ -14,6 +14,30 @@ pub fn now() -> Instant {
     if is_time_simulated() { Instant::now() } else { std::time::Instant::now().into() }
 }
 
+/// Returns the time on a clock that also advances while the machine is suspended. Never compare it with [`now`].
+pub fn now_counting_suspends() -> Instant {
+    #[cfg(all(feature = "native", any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
+    if !is_time_simulated() {
+        static ORIGIN: std::sync::LazyLock<(Instant, Duration)> = std::sync::LazyLock::new(|| (now(), since_boot()));
+        let (instant, since_boot_then) = *ORIGIN;
+        return instant + since_boot().saturating_sub(since_boot_then);
+    }
+    // On Windows, this clock counts suspends.
+    now()
+}
+
+#[cfg(all(feature = "native", any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
+fn since_boot() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+
+    #[cfg(target_vendor = "apple")]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    #[cfg(not(target_vendor = "apple"))]
+    const CLOCK: ClockId = ClockId::Boottime;
+
+    Duration::try_from(clock_gettime(CLOCK)).unwrap_or_default()
+}
+
 pub fn sleep(duration: Duration) -> Sleep {
     let _runtime = enter_if_needed();
     tokio::time::sleep(duration)
@@ -37,4 +61,18 @@ pub fn timeout_at<F: IntoFuture>(deadline: Instant, future: F) -> Timeout<F::Int
 pub fn interval(period: Duration) -> Interval {
     let _runtime = enter_if_needed();
     tokio::time::interval(period)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_clock_that_counts_suspends_advances() {
+        const PAUSE: Duration = Duration::from_millis(20);
+
+        let before = now_counting_suspends();
+        sleep(PAUSE).await;
+        assert!(now_counting_suspends() >= before + PAUSE);
+    }
 }
