@@ -28,13 +28,20 @@ pub async fn wait_until<F: Future<Output = bool>>(condition: impl Fn() -> F) {
     }
 }
 
-/// Returns the next change of a watch.
+/// Returns the next change of a watch. Waits through an outage, which a restart on a busy machine can be.
 ///
 /// # Errors
-/// The error of the watch, [`Error::ShutDown`] if it has ended, or [`Error::Timeout`] after the deadline.
+/// Another error of the watch, [`Error::ShutDown`] if it has ended, or [`Error::Timeout`] after the deadline.
 pub async fn next_change<R: Record>(changes: &mut Changes<R>) -> Result<Change<R>> {
-    let change = timeout(DEADLINE, changes.next()).await;
-    change.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)?
+    let after_outages = async {
+        loop {
+            match changes.next().await.ok_or(Error::ShutDown)? {
+                Err(Error::NoQuorum) => {}
+                change => return change,
+            }
+        }
+    };
+    timeout(DEADLINE, after_outages).await.map_err(|_| Error::Timeout)?
 }
 
 /// Writes the note with this id. Retries for ten seconds while there is no quorum.

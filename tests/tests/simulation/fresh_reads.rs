@@ -8,6 +8,7 @@ use futures::future::{join_all, try_join_all};
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Random, Simulation, note};
 use netabase::{Cause, ClientRules, Error, Result};
+use netabase_tests::boards::{Banner, Boards};
 use netabase_tests::test_in_simulation;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
@@ -34,6 +35,7 @@ test_in_simulation!(
     a_user_gets_no_stale_read,
     an_ended_login_is_refused_while_a_node_is_cut_off,
     watches_and_live_queries_report_an_outage_and_continue,
+    a_client_without_a_node_reports_that_to_a_watch_on_eventual_records,
     a_fresh_node_reads_without_a_message,
     the_only_voter_reads_without_its_learner,
     a_transaction_at_the_only_node_runs_once,
@@ -164,6 +166,16 @@ async fn watches_and_live_queries_report_an_outage_and_continue() -> Result<()> 
             assert!(matches!(change, Some(Change::Put { record, .. }) if record == login(1)));
         }
     }
+    Ok(())
+}
+
+/// Regression: such a watch stayed silent.
+async fn a_client_without_a_node_reports_that_to_a_watch_on_eventual_records() -> Result<()> {
+    let mut cluster = Cluster::<Boards>::start(1).await?;
+    let client = cluster.client().await?;
+    let mut changes = client.watch(Banner::all()).await?;
+    cluster.crash(0).await;
+    assert!(matches!(timeout(MINUTE, changes.next()).await, Ok(Some(Err(Error::NoQuorum)))));
     Ok(())
 }
 

@@ -52,9 +52,9 @@ impl RecordSource for RemoteRecords {
         Answer::pending(async move { reader.load(&load).await })
     }
 
-    fn watch(&self, vtable: &'static RecordVtable) -> StartWatch {
+    fn watch(&self, _: &'static RecordVtable) -> StartWatch {
         let shared = Arc::clone(&self.0.shared);
-        let is_stale = vtable.eventual || self.0.age == Age::Stale;
+        let is_stale = self.0.age == Age::Stale;
         StartWatch::new(move |plan, start, cursor_log| {
             Answer::pending(async move {
                 // The member names the log in its answer.
