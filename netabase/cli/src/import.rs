@@ -217,11 +217,13 @@ impl Importer<'_> {
         }
         let checked =
             if records.is_empty() { Vec::new() } else { self.records.check_records(record_type, &records).await? };
+        let repeats_placeholder =
+            pass == Pass::First && self.repeats_placeholder(record_type, checked.iter().flatten());
         let (mut checked, mut accepted) = (checked.into_iter().zip(records), (Vec::new(), Vec::new()));
         for (place, text, parsed) in places {
             let reason = match parsed.map(|()| checked.next().expect("each record has a result")) {
-                Ok((Ok(checked), _)) if pass == Pass::First && self.repeats_placeholder(record_type, &checked) => {
-                    "an earlier row also has the placeholder of the generated key, and this one would replace it: leave out these \
+                Ok((Ok(checked), _)) if repeats_placeholder && checked.has_placeholder() => {
+                    "another row also has the placeholder of the generated key, and one would replace the other: leave out these \
                      keys, and add `--generate-keys`"
                         .to_owned()
                 }
@@ -243,8 +245,10 @@ impl Importer<'_> {
         Ok(accepted)
     }
 
-    fn repeats_placeholder(&mut self, record_type: &str, checked: &CheckedRecord) -> bool {
-        checked.has_placeholder() && !self.with_placeholder.insert(record_type.to_owned())
+    /// Returns whether several rows have the placeholder so far. Then none of this batch is stored, or the next import would double it.
+    fn repeats_placeholder<'c>(&mut self, record_type: &str, batch: impl Iterator<Item = &'c CheckedRecord>) -> bool {
+        let count = batch.filter(|checked| checked.has_placeholder()).count();
+        count > 0 && (!self.with_placeholder.insert(record_type.to_owned()) || count > 1)
     }
 
     /// Gives a record a new key, or says why not. With `#[serde(default)]`, all rows without one would otherwise get the same key.

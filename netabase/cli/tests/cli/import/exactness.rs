@@ -117,7 +117,7 @@ async fn keys_are_generated_on_request() -> Result {
     assert_eq!(people.stored("--generate-keys", "name\nAl\nBo\n", |it| it.name).await?, ["Al", "Bo"]);
     // No generated key may replace the record of another row.
     people.refuses("--generate-keys", "id,name\n,Al\n3,Bo\n", "line 3: `id` is generated").await?;
-    people.refuses("", "id,name\n0,Al\n0,Bo\n", "line 3: an earlier row also has the placeholder").await?;
+    people.refuses("", "id,name\n0,Al\n0,Bo\n", "line 2: another row also has the placeholder").await?;
 
     let (outcome, _) = people.import("--dry-run", "id,name\n1,Al\n1,Bo\n").await?;
     assert_eq!(outcome.output, "Would store 2 records: 1 new, 1 replaced.\n");

@@ -213,7 +213,9 @@ impl Caller {
     async fn with_generated_key(&self, record_type: &str, record: &Value) -> Result<Option<Value>> {
         let Some(field) = &self.version(record_type)?.for_tools.generated else { return Ok(None) };
         if record.get(field).is_some() {
-            return Err(invalid(format!("`{field}` is generated: leave it out, or put the record under that key")));
+            return Err(invalid(format!(
+                "`{field}` is generated: leave it out. To replace an existing record, put it under its key"
+            )));
         }
         self.records.with_new_key(record_type, record.clone()).await.map(Some)
     }
