@@ -75,7 +75,7 @@ impl<S: Schema> Netabase<S> {
 impl<S: Schema> Idempotent<S> {
     /// Describes the request, for example by its body. If the first call under this id had a fingerprint too, these two are
     /// compared in place of the keys and values. If they differ, the write fails with [`Error::RequestIdReused`]. The kind of call
-    /// and the record type must still be the same. Only a hash is stored.
+    /// and the record type must still be the same, and so must the key of an update. Only a hash is stored.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -161,7 +161,7 @@ impl<S: Schema> Idempotent<S> {
     ) -> Answer<Option<Receipt>> {
         let origin = self.origin.clone();
         let key = key.into_key();
-        let request = self.request_for_closure("update_record");
+        let request = self.request_for_closure("update_record", Some(&key.to_bytes()));
         Answer::pending(async move {
             let (key, change) = (&key, &change);
             let run =
@@ -223,7 +223,7 @@ impl<S: Schema> Idempotent<S> {
         Fut: Future<Output = Result<T>> + Send,
         T: Serialize + DeserializeOwned + Send,
     {
-        let request = self.request_for_closure("transaction")?;
+        let request = self.request_for_closure("transaction", None)?;
         transact_once(&self.origin, request, CallKind::Transaction, None, move |untyped| run(Tx::of(untyped))).await
     }
 
@@ -250,16 +250,18 @@ impl<S: Schema> Idempotent<S> {
         Request::new(self.request.with_arguments(Fingerprint::of(arguments)))
     }
 
-    /// Returns the request of a call that only its fingerprint can tell from another one.
-    fn request_for_closure(&self, call: &'static str) -> Result<Request> {
+    /// Returns the request of a call that only its fingerprint and its key can tell from another one.
+    fn request_for_closure(&self, call: &'static str, key: Option<&[u8]>) -> Result<Request> {
         const REASON: &str = "a closure cannot be compared with an earlier one under the same request id, so describe its input: \
             `db.request_id(id).fingerprint(format!(\"{amount} to {account}\"))`";
 
         self.origin.in_cluster("request_id")?;
-        if self.request.hashes.fingerprint.is_none() {
+        let mut request = Request::new(self.request);
+        let Some(fingerprint) = request.hashes.fingerprint else {
             return Err(Error::InvalidCall { call, reason: REASON.to_owned() });
-        }
-        Ok(Request::new(self.request))
+        };
+        request.hashes.fingerprint = Some(key.map_or(fingerprint, |key| fingerprint.and(key)));
+        Ok(request)
     }
 
     fn store<R: RecordOf<S>>(&self, record: &R, write: fn(RecordId, Bytes) -> Write) -> Answer<Receipt> {

@@ -155,6 +155,8 @@ async fn a_closure_needs_a_fingerprint(handle_kind: HandleKind) -> Result<()> {
     let pay = |cents: u64| named.fingerprint(cents.to_string()).update_record::<Wallet>(1, move |it| it.cents += cents);
     let first = pay(5).await?;
     assert_eq!(first_receipt(pay(9).await), first);
+    let to_another = named.fingerprint("5").update_record::<Wallet>(2, |it| it.cents += 5);
+    assert_eq!(first_receipt(to_another.await), first);
     assert_eq!(db.query(Wallet::all()).await?, [Wallet { user: 1, cents: 5 }]);
     cluster.shutdown().await
 }

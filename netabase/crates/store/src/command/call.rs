@@ -45,6 +45,12 @@ impl Fingerprint {
         let hash = blake3::derive_key("netabase fingerprint v1", bytes);
         Fingerprint(std::array::from_fn(|at| hash[at]))
     }
+
+    /// Returns one that also covers these bytes.
+    #[must_use]
+    pub fn and(self, bytes: &[u8]) -> Fingerprint {
+        Fingerprint::of(&[&self.0[..], bytes].concat())
+    }
 }
 
 impl CallKind {
