@@ -153,7 +153,7 @@ impl Shared {
     ) -> Result<Welcome, RequestFailure> {
         let token = self.token().text();
         let welcome = self.ask_until_silent(peer, self.hello(token.clone()), silence_max).await?;
-        self.token().on_accepted(peer, &token);
+        self.token().on_accepted(peer, &token, welcome.user);
         Ok(welcome)
     }
 

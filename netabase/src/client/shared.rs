@@ -254,7 +254,8 @@ impl Shared {
     pub(super) fn hello(&self, token: String) -> Hello {
         let scoped = self.mismatch().and_then(|_| self.catalog.only(|vtable| vtable.scope.is_some()));
         let schema = scoped.as_ref().unwrap_or(&self.catalog).summary();
-        Hello { cluster: self.target().cluster, schema, token, has_stored_key: self.has_stored_key }
+        let earlier_user = self.copy().and_then(|_| self.token().user_before(&token));
+        Hello { cluster: self.target().cluster, schema, token, has_stored_key: self.has_stored_key, earlier_user }
     }
 
     pub(super) fn is_device(&self) -> bool {

@@ -5,6 +5,7 @@ use tokio::sync::watch;
 
 use crate::cluster::client_message::{TokenHash, token_hash};
 use crate::collections::HashSet;
+use crate::command::OwnerId;
 
 pub(super) struct Token(watch::Sender<State>);
 
@@ -12,11 +13,13 @@ struct State {
     text: String,
     hash: TokenHash,
     accepted_by: HashSet<PeerId>,
+    /// The last token of which a member has named the user, and that user.
+    named: Option<(TokenHash, OwnerId)>,
 }
 
 impl State {
     fn new(text: String) -> State {
-        State { hash: token_hash(&text), text, accepted_by: HashSet::default() }
+        State { hash: token_hash(&text), text, accepted_by: HashSet::default(), named: None }
     }
 }
 
@@ -35,13 +38,25 @@ impl Token {
 
     pub(super) fn set(&self, text: String) {
         if self.text() != text {
-            self.0.send_replace(State::new(text));
+            self.0.send_modify(|state| *state = State { named: state.named, ..State::new(text) });
         }
     }
 
     /// Follows the answer to a greeting with this token, which may have been replaced since.
-    pub(super) fn on_accepted(&self, member: PeerId, text: &str) {
-        self.0.send_if_modified(|state| state.text == text && state.accepted_by.insert(member));
+    pub(super) fn on_accepted(&self, member: PeerId, text: &str, user: Option<OwnerId>) {
+        self.0.send_if_modified(|state| {
+            // A guest may log in.
+            if let Some(user) = user.filter(|_| !text.is_empty()) {
+                state.named = Some((token_hash(text), user));
+            }
+            state.text == text && state.accepted_by.insert(member)
+        });
+    }
+
+    /// Returns the user of the token before this one. An empty token is a logout, which any user may make.
+    pub(super) fn user_before(&self, text: &str) -> Option<OwnerId> {
+        let (hash, user) = self.0.borrow().named?;
+        (!text.is_empty() && hash != token_hash(text)).then_some(user)
     }
 
     /// Resolves when a member has accepted the current token.

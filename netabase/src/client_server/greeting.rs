@@ -16,6 +16,7 @@ use super::older_clients::OlderClients;
 use super::parts::ClientServerParts;
 use crate::cluster::client_message::{Hello, Permission, Rest, ServerError, Welcome};
 use crate::collections::HashMap;
+use crate::error::Cause;
 use crate::rights::LoginError;
 use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
@@ -67,7 +68,8 @@ impl Clients {
     pub(super) async fn greet(&self, peer: PeerId, greeting: Greeting) -> Result<Welcome, ServerError> {
         let token = greeting.hello.token.clone();
         let welcome = self.hello(peer, greeting);
-        if matches!(welcome, Err(ServerError::NotAuthorized { .. })) && !self.is_refusal_final(peer, &token).await {
+        let is_login_refused = matches!(&welcome, Err(ServerError::NotAuthorized { reason }) if reason.cause() == Some(&Cause::LoginRefused));
+        if is_login_refused && !self.is_refusal_final(peer, &token).await {
             // The client greets again. Logging it in here could replace a later token.
             return Err(ServerError::Elsewhere { reason: "the member may lack records that the login reads".into() });
         }
@@ -127,9 +129,10 @@ impl Clients {
         let eventual = catalog.records().filter(|(_, known)| known.eventual);
         let eventual = eventual.map(|(id, known)| (id, older.get(&id).copied().unwrap_or(known.version))).collect();
         if permission != Permission::Admin {
-            self.logins.borrow_mut().log_in(Instant::now(), &self.parts.gate, peer, &hello.token)?;
+            self.logins.borrow_mut().log_in(Instant::now(), &self.parts.gate, peer, hello)?;
         }
-        self.in_use.note(peer, &self.logins.borrow().access(Instant::now(), peer, permission)?, hello.has_stored_key);
+        let access = self.logins.borrow().access(Instant::now(), peer, permission)?;
+        self.in_use.note(peer, &access, hello.has_stored_key);
 
         let mut active = versions.all_active();
         if self.parts.is_trial {
@@ -145,6 +148,7 @@ impl Clients {
         Ok(Welcome {
             permission,
             may_copy: permission == Permission::Write && !self.parts.gate.has_rules(),
+            user: access.named_user(),
             record_bytes_max: self.parts.record_bytes_max as u64,
             members: self.parts.addresses.nodes_from(&self.parts.network, &self.parts.replica.roster()),
             epoch: local_status.epoch.0,

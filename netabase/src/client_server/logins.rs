@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use crate::cluster::client_message::{Permission, ServerError, TokenHash, token_hash};
+use crate::cluster::client_message::{Hello, Permission, ServerError, TokenHash, token_hash};
 use crate::collections::HashMap;
 use crate::error::Cause;
 use crate::rights::{Access, Gate, LoginError};
@@ -12,6 +12,8 @@ use crate::tasks::time::Instant;
 
 /// How long a client stays logged in after its last greeting. Clients greet their member every half second.
 pub(super) const LOGIN_DURATION: Duration = Duration::from_secs(10);
+const OTHER_USER: &str = "this token belongs to another user than the copy: shut the copy down, and connect with the `data_dir` \
+                          and the `user` of that account";
 
 pub(super) struct Logins {
     has_rules: bool,
@@ -24,7 +26,14 @@ impl Logins {
     }
 
     /// Checks the token of a greeting.
-    pub(super) fn log_in(&mut self, now: Instant, gate: &Gate, client: PeerId, token: &str) -> Result<(), ServerError> {
+    pub(super) fn log_in(
+        &mut self,
+        now: Instant,
+        gate: &Gate,
+        client: PeerId,
+        hello: &Hello,
+    ) -> Result<(), ServerError> {
+        let token = &hello.token;
         let hash = token_hash(token);
         let access = match self.users.remove(&client) {
             Some((earlier, earlier_hash, _)) if earlier_hash == hash => earlier.renewed(),
@@ -34,6 +43,9 @@ impl Logins {
             LoginError::Failed(error) => ServerError::from(error),
             _ => ServerError::NotAuthorized { reason: Cause::LoginRefused.into() },
         })?;
+        if access.named_user().zip(hello.earlier_user).is_some_and(|(user, earlier)| user != earlier) {
+            return Err(ServerError::NotAuthorized { reason: OTHER_USER.into() });
+        }
 
         if self.has_rules {
             self.users.insert(client, (access, hash, now + LOGIN_DURATION));

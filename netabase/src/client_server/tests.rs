@@ -135,7 +135,13 @@ fn a_wrong_cluster_or_schema_is_reported() {
         let peer = Peer::join(&cluster, Some(Role::Client)).await;
         let ours = Catalog::of::<Item>().unwrap().summary();
         let cluster_id = crate::network::ClusterId([9; 16]);
-        let hello = |cluster, schema| Hello { cluster, schema, token: String::new(), has_stored_key: false };
+        let hello = |cluster, schema| Hello {
+            cluster,
+            schema,
+            token: String::new(),
+            has_stored_key: false,
+            earlier_user: None,
+        };
         let told = peer.ask(hello(cluster_id, ours.clone())).await;
         let Err(ServerError::OtherCluster { cluster: member }) = told else { panic!("{told:?}") };
         assert!(peer.ask(hello(member, ours)).await.is_ok());
@@ -245,7 +251,13 @@ fn no_answer_contains_the_key_of_a_hidden_record() {
         cluster.node(0).put_records((0..2_000).map(long)).await.unwrap();
         let peer = Peer::join(&cluster, Some(Role::Client)).await;
         let schema = Catalog::of::<Item>().unwrap().summary();
-        let hello = |cluster| Hello { cluster, schema: schema.clone(), token: String::new(), has_stored_key: false };
+        let hello = |cluster| Hello {
+            cluster,
+            schema: schema.clone(),
+            token: String::new(),
+            has_stored_key: false,
+            earlier_user: None,
+        };
         let Err(ServerError::OtherCluster { cluster: id }) = peer.ask(hello(crate::network::ClusterId([9; 16]))).await
         else {
             panic!("it is another cluster")

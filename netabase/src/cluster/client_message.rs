@@ -15,7 +15,9 @@ pub(crate) use self::server_error::ServerError;
 use super::removal_message::{MarkedRemoval, Roots};
 use super::rpc::requests;
 use crate::cluster::Round;
-use crate::command::{Call, MemberRole, Outcome, RecordKey, Refusal, RequestId, SessionId, Write, WriteRequest};
+use crate::command::{
+    Call, MemberRole, Outcome, OwnerId, RecordKey, Refusal, RequestId, SessionId, Write, WriteRequest,
+};
 use crate::event::Start;
 use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave};
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
@@ -64,6 +66,8 @@ requests! {
         token: String,
         /// The cluster keeps such a client while it is offline.
         has_stored_key: bool,
+        /// Of a copy with a new token: the [`Welcome::user`] of the earlier one. The member refuses the token of another user.
+        earlier_user: Option<OwnerId>,
     } -> Welcome;
     /// Lets the member repeat the last greeting of a copy for this long. Returns whether its answer has other [`Welcome::news`].
     Rest { news: [u8; 8], wait_ms: u32 } -> bool;
@@ -273,6 +277,8 @@ pub(crate) struct Welcome {
     pub(crate) permission: Permission,
     /// Whether the client may keep a copy of the eventually consistent records.
     pub(crate) may_copy: bool,
+    /// `None` unless the rules name the user of the token.
+    pub(crate) user: Option<OwnerId>,
     pub(crate) record_bytes_max: u64,
     /// The members, with the addresses that this member has for them.
     pub(crate) members: Vec<(PeerId, Vec<Multiaddr>)>,

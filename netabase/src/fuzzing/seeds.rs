@@ -242,8 +242,14 @@ fn requests(commands: &[Bytes]) -> Vec<(Head, Request)> {
     let written = |write, basis| Request::from(WriteEventual { id, request: None, basis, write });
     let page = RecordId::named(WebPage::NAME);
     let requests = [
-        Hello { cluster: ClusterId([1; 16]), schema: catalog().summary(), token: "ada".into(), has_stored_key: true }
-            .into(),
+        Hello {
+            cluster: ClusterId([1; 16]),
+            schema: catalog().summary(),
+            token: "ada".into(),
+            has_stored_key: true,
+            earlier_user: None,
+        }
+        .into(),
         Get { source, record: record_id::<Person>(), keys: vec![key.clone(), Bytes::new()], as_written: false }.into(),
         read(plan(None), Values {}.into()),
         read(plan(Some("city")), Values {}.into()),
@@ -307,6 +313,7 @@ fn answers() -> Vec<(u8, Vec<u8>)> {
     let me = fuzz::identity().peer_id();
     let address = "/ip4/10.0.0.1/tcp/4710".parse().expect("the address is valid");
     let welcome = Welcome {
+        user: None,
         permission: Permission::Write,
         may_copy: true,
         record_bytes_max: 1 << 20,

@@ -22,7 +22,8 @@ impl<S: Schema> Netabase<S> {
     /// Replaces the token of this client, for example before it expires. Later calls use the new one, and open watches and live
     /// queries [follow it](crate::docs::watches#when-rights-change).
     ///
-    /// While the token is refused, calls fail after their timeout, and watches report errors until you replace it.
+    /// While the token is refused, calls fail after their timeout, and watches report errors until you replace it. A copy
+    /// stays with its user: if the rules name their users, the nodes refuse the token of another one.
     ///
     /// # Errors
     /// [`Error::InvalidCall`] on a node, which may access all records, and on a copy without a [`user`](crate::Connect::user).

@@ -188,6 +188,11 @@ impl Access {
         self.login().map(|login| login.user)
     }
 
+    /// Returns the user, if the rules give all its tokens one name.
+    pub(crate) fn named_user(&self) -> Option<OwnerId> {
+        self.login().filter(|login| login.user != login.token).map(|login| login.user)
+    }
+
     pub(crate) fn scope_limits(&self) -> Option<ScopeLimits> {
         self.0.as_ref().map(|limited| limited.bearer.rules.scope_limits)
     }

@@ -84,7 +84,7 @@ impl Hostile {
         let (network, events) = cluster.fabric().join(peer);
         let hostile = Hostile { network, _events: events, member: cluster.peer_id(member), secret };
         let (cluster, schema) = (cluster.running(0).cluster(), Catalog::of::<Tally>()?.summary());
-        let hello = Hello { cluster, schema, token: String::new(), has_stored_key: false };
+        let hello = Hello { cluster, schema, token: String::new(), has_stored_key: false, earlier_user: None };
         hostile.send(hello).await.expect("every token is valid");
         Ok(hostile)
     }

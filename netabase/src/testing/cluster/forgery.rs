@@ -32,6 +32,7 @@ impl<S: Schema> Cluster<S> {
             schema: Summary::default(),
             token: token.to_owned(),
             has_stored_key: false,
+            earlier_user: None,
         };
         ask_once(&network, node.peer_id(), hello, TIMEOUT).await;
 

@@ -108,6 +108,24 @@ fn a_scope_follows_the_rights_of_its_user() {
     });
 }
 
+/// Regression test: after `set_token`, the directory of one user got the records of the next one.
+#[test]
+fn a_device_stays_with_its_user() {
+    with_device(rules, async |cluster, _, db| {
+        cluster.node(0).put_record(Grant::of("bob", "secrets", true)).await?;
+        cluster.node(0).put_record(Note::of("secrets", 1, "of bob")).await?;
+        db.set_token("user bob")?;
+        db.subscribe("secrets").await?;
+        db.put_record(Note::of("team", 1, "of ada")).await?;
+        wait_until_blocked(&db, "team", "another user").await;
+        assert_eq!(db.count(Note::prefix("secrets")).await?, 0);
+
+        db.set_token("user ada")?;
+        wait_until(async || cluster.node(0).count(Note::prefix("team")).await.is_ok_and(|count| count == 1)).await;
+        db.shutdown().await
+    });
+}
+
 #[test]
 fn an_expired_login_and_an_unsubscription_lose_no_write() {
     with_device(rules, async |cluster, _, db| {
