@@ -471,6 +471,5 @@ async fn wait_for_event(events: &mut mpsc::Receiver<NetworkEvent>, is_awaited: i
 }
 
 fn refuses_login(answer: &Result<Welcome, RequestFailure>) -> bool {
-    matches!(answer, Err(RequestFailure::ServerError(ServerError::NotAuthorized { reason }))
-        if reason.cause() == Some(&Cause::LoginRefused))
+    matches!(answer, Err(RequestFailure::ServerError(error)) if error.is_login_refused())
 }

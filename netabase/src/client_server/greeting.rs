@@ -16,7 +16,6 @@ use super::older_clients::OlderClients;
 use super::parts::ClientServerParts;
 use crate::cluster::client_message::{Hello, Permission, Rest, ServerError, Welcome};
 use crate::collections::HashMap;
-use crate::error::Cause;
 use crate::rights::LoginError;
 use crate::schema::RecordId;
 use crate::tasks::time::{self, Instant};
@@ -68,8 +67,7 @@ impl Clients {
     pub(super) async fn greet(&self, peer: PeerId, greeting: Greeting) -> Result<Welcome, ServerError> {
         let token = greeting.hello.token.clone();
         let welcome = self.hello(peer, greeting);
-        let is_login_refused = matches!(&welcome, Err(ServerError::NotAuthorized { reason }) if reason.cause() == Some(&Cause::LoginRefused));
-        if is_login_refused && !self.is_refusal_final(peer, &token).await {
+        if welcome.as_ref().is_err_and(ServerError::is_login_refused) && !self.is_refusal_final(peer, &token).await {
             // The client greets again. Logging it in here could replace a later token.
             return Err(ServerError::Elsewhere { reason: "the member may lack records that the login reads".into() });
         }

@@ -128,7 +128,11 @@ async fn an_ended_login_is_refused_while_a_node_is_cut_off() -> Result<()> {
     let mut cluster = cluster_with_user().await?;
     let users = try_join_all((0..6).map(|_| cluster.client_with_token("stolen"))).await?;
     cluster.converged().await?;
-    cluster.partition([&[0, 1], &[CUT_OFF]]);
+    // A partition would also cut the clients off.
+    for other in [0, 1] {
+        cluster.cut(other, CUT_OFF);
+        cluster.cut(CUT_OFF, other);
+    }
     sleep(MINUTE).await;
     cluster.node(0).remove_record::<Login>("stolen").await?;
     sleep(MINUTE).await;

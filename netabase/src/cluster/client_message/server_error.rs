@@ -86,6 +86,10 @@ impl ServerError {
     pub(crate) fn malformed(reason: impl Into<String>) -> Self {
         ServerError::Malformed { reason: reason.into() }
     }
+
+    pub(crate) fn is_login_refused(&self) -> bool {
+        matches!(self, ServerError::NotAuthorized { reason } if reason.cause() == Some(&Cause::LoginRefused))
+    }
 }
 
 impl From<Error> for ServerError {
