@@ -241,6 +241,14 @@ fn no_read_exceeds_its_age_under_partitions_pauses_and_wrong_clocks() {
     Simulation::seeds(4).time_limit(Duration::from_secs(1_800)).run(read_under_faults);
 }
 
+/// In these seeds, the late answers of a paused node had raised the bound.
+#[test]
+fn a_pause_does_not_count_as_a_slow_link() {
+    for seed in [264, 278, 458] {
+        Simulation::of_seed(seed).time_limit(Duration::from_secs(1_800)).run(read_under_faults);
+    }
+}
+
 async fn read_under_faults(mut random: Random) -> Result<()> {
     let mut cluster = cluster_with_login().await?;
     let handles = [cluster.node(0), cluster.node(1), cluster.node(2), cluster.client().await?];

@@ -242,12 +242,7 @@ impl ReadConfirmer {
                 let _ = answer.send(Ok(()));
             }
             PendingRead::Local { answer, .. } => _ = answer.send(Err(self.submitter.no_quorum())),
-            PendingRead::Renewal { asked_at } => {
-                self.renewal.on_answer(asked_at);
-                if is_applied {
-                    self.renewal.on_confirmed(asked_at);
-                }
-            }
+            PendingRead::Renewal { asked_at } => self.renewal.on_answer(asked_at, is_applied),
             PendingRead::Remote(reply) => answer_with(context, reply, index),
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::membership::other_holders;
+use crate::collections::Recent;
 use crate::consensus::context::EpochContext;
 use crate::consensus::id::Round;
 use crate::consensus::reads::Freshness;
@@ -20,6 +21,8 @@ pub(super) struct Renewal {
     /// The roster with which this node has last led as the only voter.
     led_alone_with: Option<Arc<Roster>>,
     election_timeout: Duration,
+    /// Those at the last renewals.
+    earlier_timeouts: Recent<Duration, 8>,
     applied: Round,
     /// When this node was last fresh, has applied a round, or has reported an outage.
     worked_at: Instant,
@@ -33,6 +36,7 @@ impl Renewal {
             due: Some(time::now_counting_suspends()),
             led_alone_with: None,
             election_timeout: Duration::ZERO,
+            earlier_timeouts: Recent::default(),
             applied: 0,
             worked_at: now,
             has_outage: false,
@@ -61,7 +65,7 @@ impl Renewal {
 
         self.led_alone_with = None;
         if self.freshness.is_alone() {
-            self.freshness.renew(now, election_timeout);
+            self.renew(now);
         }
         self.due.take_if(|due| *due <= now).map(|_| now)
     }
@@ -75,18 +79,28 @@ impl Renewal {
         if is_alone {
             self.freshness.set_alone();
         } else {
-            self.freshness.renew(now, self.election_timeout);
+            self.renew(now);
         }
     }
 
-    pub(super) fn on_answer(&mut self, asked_at: Instant) {
+    /// Only links that stay slow raise the bound. The late answers of a paused node lengthen the election timeout for a moment, too.
+    fn renew(&self, as_of: Instant) {
+        let lasting = self.earlier_timeouts.min().unwrap_or(self.election_timeout).min(self.election_timeout);
+        self.freshness.renew(as_of, lasting);
+    }
+
+    pub(super) fn on_answer(&mut self, asked_at: Instant, is_applied: bool) {
         self.due = Some(asked_at + INTERVAL);
+        if is_applied {
+            self.earlier_timeouts.push(self.election_timeout);
+            self.on_confirmed(asked_at);
+        }
     }
 
     /// Notes that this node has applied a read index for which somebody asked at this time.
     pub(super) fn on_confirmed(&mut self, asked_at: Instant) {
         if !self.freshness.is_alone() {
-            self.freshness.renew(asked_at, self.election_timeout);
+            self.renew(asked_at);
         }
         if self.has_outage && self.freshness.is_fresh() {
             self.end_outage();

@@ -19,6 +19,10 @@ impl<T: Copy + Ord, const N: usize> Recent<T, N> {
         self.next = (self.next + 1) % N;
     }
 
+    pub fn min(&self) -> Option<T> {
+        self.values.into_iter().flatten().min()
+    }
+
     pub fn max(&self) -> Option<T> {
         self.values.into_iter().flatten().max()
     }
