@@ -28,20 +28,12 @@ pub async fn wait_until<F: Future<Output = bool>>(condition: impl Fn() -> F) {
     }
 }
 
-/// Returns the next change of a watch. Waits through an outage, which a restart on a busy machine can be.
+/// Returns the next change of a watch.
 ///
 /// # Errors
-/// Another error of the watch, [`Error::ShutDown`] if it has ended, or [`Error::Timeout`] after the deadline.
+/// An error of the watch, [`Error::ShutDown`] if it has ended, or [`Error::Timeout`] after the deadline.
 pub async fn next_change<R: Record>(changes: &mut Changes<R>) -> Result<Change<R>> {
-    let after_outages = async {
-        loop {
-            match changes.next().await.ok_or(Error::ShutDown)? {
-                Err(Error::NoQuorum) => {}
-                change => return change,
-            }
-        }
-    };
-    timeout(DEADLINE, after_outages).await.map_err(|_| Error::Timeout)?
+    timeout(DEADLINE, changes.next()).await.map_err(|_| Error::Timeout)?.ok_or(Error::ShutDown)?
 }
 
 /// Writes the note with this id. Retries for ten seconds while there is no quorum.

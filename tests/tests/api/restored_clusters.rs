@@ -136,7 +136,13 @@ async fn a_running_client_learns_that_its_cluster_was_restored() -> Result {
         founders.restore(0).await?;
         let node = founders.start(0).await?;
 
-        let watched = next_change(&mut changes).await.map(drop);
+        // On a busy machine, the restore can take long enough to count as an outage.
+        let watched = loop {
+            match next_change(&mut changes).await {
+                Err(netabase::Error::NoQuorum) => {}
+                watched => break watched.map(drop),
+            }
+        };
         for result in
             [watched, client.put_record(Note::of(0)).await.map(drop), client.count(Note::all()).await.map(drop)]
         {
