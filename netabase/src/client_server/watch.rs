@@ -104,9 +104,10 @@ impl Watches {
         let empty = Watched { applied: 0, log, events: Vec::new(), next: start.clone(), lagged: None };
         let mut watched = match follower.filter(|_| !client.access.is_unlimited()) {
             Some(follower) => {
-                // After a change of the log, the client reports a lag anyway.
-                let follower = Follower { token: follower.token.filter(|_| client_log == Some(log)), ..follower };
-                self.follow(client, follower, Selection { plan: plan.clone(), vtable }, watcher, empty, wait).await?
+                // Without a cursor, nothing was read before. After a change of the log, the client reports a lag anyway.
+                let earlier = (client_log == Some(log)).then(|| self.watches.borrow().find(&follower));
+                let selection = Selection { plan: plan.clone(), vtable };
+                self.follow(client, (follower, earlier), selection, watcher, empty, wait).await?
             }
             None => self.collect_changes(client, None, watcher, empty, wait).await?,
         };
@@ -130,19 +131,21 @@ impl Watches {
     async fn follow(
         &self,
         client: &Client,
-        mut follower: Follower,
+        (mut follower, earlier): (Follower, Option<Earlier>),
         selection: Selection,
         watcher: GuardedWatcher,
         empty: Watched,
         wait: Duration,
     ) -> Result<Watched, ServerError> {
         let token = self.clients.logins.borrow().token(client.peer);
-        let earlier = follower.token.map(|_| self.watches.borrow().find(&follower));
+        follower.token = follower.token.filter(|_| earlier.is_some());
         let may_differ = match earlier {
             None | Some(Earlier::Rights(_)) => false,
             Some(Earlier::NoticeLost) => true,
+            // The first request after a cursor has no token, since the cursor does not show under which rights it was read.
             Some(Earlier::Unknown) => {
-                follower.token != token
+                follower.token.is_none()
+                    || follower.token != token
                     || client.access.login_reads()
                     || client.access.scoped_type(selection.plan.record).is_some()
             }

@@ -55,7 +55,7 @@ impl<S: Schema> Netabase<S> {
     /// The watch ends when the node stops, and does not keep the node running.
     ///
     /// Under rules for clients, a watch reports `Error::Lagged` if the node cannot compare the rights, as can happen after the
-    /// client has moved to another node. A watch that starts after a cursor does not report an earlier change of the rights.
+    /// client has moved to another node. So that is also the first item after a cursor, and all changes follow it.
     ///
     /// # Errors
     /// Awaiting the `Watch` returns:

@@ -58,7 +58,8 @@
 //! After a lost connection, send the last id as `Last-Event-ID`, and the watch
 //! [continues](crate::docs::guarantees#watches) there. If you have no id yet, or get the code `missed_changes`, discard
 //! the records and start again. A watch also ends with this code if a [change of the
-//! rights](crate::docs::watches#when-rights-change) shows or hides selected records.
+//! rights](crate::docs::watches#when-rights-change) shows or hides selected records. Under rules, one with `current=true` never
+//! continues, since the rights may have changed meanwhile.
 //!
 //! # Errors
 //!

@@ -171,6 +171,11 @@ impl Caller {
             return Err(Error::InvalidCall { call: "after", reason: "it is the id of no event".to_owned() });
         }
 
+        // The caller keeps records, and the cursor does not show under which rights it has read them.
+        if !self.access.is_unlimited() && after.is_some() && with_current {
+            return Err(Error::Lagged { missed: 0 });
+        }
+
         // Taken before the watch starts, so that none of its changes is earlier.
         let next_round = self.fresh_reader(record_type.vtable).await?.map_or(0, |reader| reader.applied() + 1);
         let first_round = after.map_or(next_round, |cursor| cursor.position().next().round);

@@ -67,15 +67,20 @@ pub(in crate::handle) struct Source {
     feed: Box<dyn Feed>,
     /// The change that `next_current` has found after the current records.
     first_change: Option<Event>,
+    /// Whether `skip_through` has found a change of the rights, which is the next item.
+    has_other_rights: bool,
     order: CurrentOrder,
 }
 
 impl Source {
     pub(in crate::handle) fn of(feed: impl Feed + 'static) -> Self {
-        Source { feed: Box::new(feed), first_change: None, order: CurrentOrder::default() }
+        Source { feed: Box::new(feed), first_change: None, has_other_rights: false, order: CurrentOrder::default() }
     }
 
     pub(in crate::handle) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Event>>> {
+        if std::mem::take(&mut self.has_other_rights) {
+            return Poll::Ready(Some(Err(Error::Lagged { missed: 0 })));
+        }
         match self.first_change.take() {
             Some(event) => Poll::Ready(Some(Ok(event))),
             None => self.feed.poll_next(cx),
@@ -89,16 +94,20 @@ impl Source {
 
     /// Skips the current records up to and including the one of this cursor.
     async fn skip_through(mut self, cursor: Cursor) -> Result<Source> {
+        let mut has_other_rights = false;
         loop {
             tokio::task::coop::consume_budget().await;
             match self.next_current_event().await {
-                Ok(Some(event)) if cursor.is_of_record(self.order, &event.change.key) => return Ok(self),
+                Ok(Some(event)) if cursor.is_of_record(self.order, &event.change.key) => {
+                    return Ok(Source { has_other_rights, ..self });
+                }
                 Ok(Some(_)) => {}
                 Ok(None) => {
                     let reason = "the record of this cursor has expired or is hidden by now, or the query is another one: start \
                                   with the current records (`with_current()`)";
                     return Err(Error::InvalidCall { call: "after", reason: reason.to_owned() });
                 }
+                Err(Error::Lagged { missed: 0 }) if cursor.log() == self.feed.log() => has_other_rights = true,
                 // The records of that time can no longer be restored.
                 Err(Error::Lagged { missed }) => {
                     return Err(Error::Compacted { oldest: cursor.round().saturating_add(missed).saturating_add(1) });

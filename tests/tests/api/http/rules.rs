@@ -218,6 +218,7 @@ async fn a_user_waits_for_the_migration_steps_of_a_type() -> Result<()> {
     let resumed = user.with("last-event-id", cursor.to_string());
     assert_eq!(resumed.get("watch/issue").await.problem(), (410, "missed_changes"));
     resumed.watch("project").await;
+    assert_eq!(resumed.get("watch/project?current=true").await.problem(), (410, "missed_changes"));
     user.watch("issue?current=true").await.expect("ready").await;
     cluster.shutdown().await
 }

@@ -20,6 +20,7 @@ test_in_simulation!(
     a_watch_follows_a_new_user,
     a_watch_discards_the_unread_records_of_the_earlier_user,
     a_renewed_token_does_not_disturb_a_watch,
+    a_watch_after_a_cursor_reports_that_the_rights_may_differ,
     a_live_query_follows_scopes_in_both_directions,
     a_watch_reports_a_short_right_under_which_its_client_has_read,
     a_live_query_follows_the_user_of_its_token,
@@ -227,6 +228,21 @@ async fn a_watch_discards_the_unread_records_of_the_earlier_user() -> Result<()>
     db.set_token("2")?;
     assert_eq!(reported(&mut current).await?, [None]);
     assert_eq!(reported(&mut changes).await?, [None, Some(2)]);
+    cluster.shutdown().await
+}
+
+async fn a_watch_after_a_cursor_reports_that_the_rights_may_differ() -> Result<()> {
+    let (cluster, node, db) = started(1, rules()).await?;
+    node.put_records([task(1, 1), task(2, 1)]).await?;
+    let mut changes = db.watch(Task::all()).with_current().await?;
+    let among_current = changes.next().await.expect("the client runs")?.cursor();
+    assert_eq!(reported(&mut changes).await?, [Some(2)]);
+    let after_current = changes.cursor().expect("the current records are complete");
+
+    node.put_record(task(3, 1)).await?;
+    assert_eq!(reported(&mut db.watch(Task::all()).after(after_current).await?).await?, [None, Some(3)]);
+    assert_eq!(reported(&mut db.watch(Task::all()).after(among_current).await?).await?, [None, Some(2), Some(3)]);
+    assert_eq!(reported(&mut node.watch(Task::all()).after(after_current).await?).await?, [Some(3)]);
     cluster.shutdown().await
 }
 
