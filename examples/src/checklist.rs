@@ -6,9 +6,9 @@ use netabase::Position;
 use netabase::prelude::*;
 use serde::{Deserialize, Serialize};
 
-/// With `merge_fields`, one device can move an item while another one ticks it.
+/// One device can move an item while another one ticks it.
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual", merge_fields)]
+#[netabase(consistency = "eventual")]
 struct Item {
     #[netabase(key)]
     id: u64,

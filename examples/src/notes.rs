@@ -11,9 +11,9 @@ use netabase::prelude::*;
 use netabase::{Counter, NetworkKey, Set, Text, TextEditor, TextEvent};
 use serde::{Deserialize, Serialize};
 
-/// With `merge_fields`, the last change to each plain field wins.
+/// The last change to each plain field wins.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual", merge_fields)]
+#[netabase(consistency = "eventual")]
 struct Note {
     /// Random, so that two devices never create the same key.
     #[netabase(key)]

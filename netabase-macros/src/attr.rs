@@ -19,6 +19,7 @@ use syn::parse::{ParseStream, Parser};
 use syn::{Attribute, Expr, ExprLit, Lit, LitStr, Path, Token, Type};
 
 pub(crate) use self::change::{Added, Json, Renamed};
+pub(crate) use self::consistency::Switch;
 pub(crate) use self::filter::filtered;
 pub(crate) use self::index::{CompoundIndex, FieldIndex, FieldList, Versions};
 pub(crate) use self::reference::Reference;
@@ -72,7 +73,7 @@ pub(crate) struct Container {
     pub(crate) oldest: Option<Ident>,
     pub(crate) ttl: Option<LitStr>,
     pub(crate) consistency: Option<Consistency>,
-    pub(crate) merge_fields: Option<Ident>,
+    pub(crate) merge_fields: Option<Switch>,
     pub(crate) publish: Option<Ident>,
     pub(crate) json: Option<Json>,
     pub(crate) added: Vec<Added>,
@@ -155,8 +156,7 @@ pub(crate) fn container(attributes: &[Attribute], position: Position, mistakes: 
             keyword::JSON => once(&mut container.json, change::json(&item, mistakes), &item, mistakes),
             keyword::SINCE => container.added.extend(change::added(&item, mistakes)),
             keyword::MERGE_FIELDS => {
-                bare(&item, mistakes);
-                once(&mut container.merge_fields, Some(item.word.clone()), &item, mistakes);
+                once(&mut container.merge_fields, Some(consistency::merge_fields(&item, mistakes)), &item, mistakes)
             }
             keyword::PUBLISH => {
                 bare(&item, mistakes);

@@ -128,8 +128,8 @@ use syn::{DeriveInput, parse_macro_input};
 /// # Eventual consistency
 ///
 /// A record with `consistency = "eventual"` is written without consensus: each node stores its writes at once, also
-/// without a network, and the nodes exchange them afterwards. The last write to a key wins, or with `merge_fields` the last
-/// change to each field. `unique`, transactions, `linearizable()`, `request_id` and the `from_round` of a watch need consensus,
+/// without a network, and the nodes exchange them afterwards. The last change to each field wins, or with
+/// `merge_fields = false` the last write to a key. `unique`, transactions, `linearizable()`, `request_id` and the `from_round` of a watch need consensus,
 /// and do not compile for such a record.
 ///
 /// In a field with `merge`, the changes of all nodes count, also those that were made at the same time. Its type is

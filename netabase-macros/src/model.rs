@@ -50,7 +50,7 @@ pub(crate) struct Record {
     pub(crate) check: Option<Path>,
     /// The fields with `merge`.
     pub(crate) merged: Vec<Field>,
-    /// With `merge_fields`, the other stored fields without the key, each with the name that it had first.
+    /// If the fields merge separately, the other stored fields without the key, each with the name that it had first.
     pub(crate) separate: Vec<(Member, String)>,
     /// The fields without `merge` whose type is called `Counter`, `Set` or `Text`.
     pub(crate) maybe_merged: Vec<Field>,

@@ -53,7 +53,6 @@ pages! {
     encryption: "operate/encryption.md" needs "age",
     guarantees: "reference/guarantees.md",
     failures: "reference/failures.md",
-    other_calls: "reference/other-calls.md",
     tested: "reference/tested.md",
     limits: "reference/limits.md",
     figures: "reference/figures.md",

@@ -28,7 +28,7 @@ mod import;
 #[cfg(feature = "json")]
 mod json;
 mod live;
-mod merged_put;
+mod moves;
 mod origin;
 mod pipeline;
 mod placeholder;

@@ -68,21 +68,21 @@ export async function aValueIsStoredExactlyOrRefusedWithItsField(db) {
     await fails(() => db.create("message", { extra: new Error() }), /^InvalidCall.*`extra`/);
 
     await db.put("post", post(1, { likes: 41, tags: new Set(["a"]) }));
-    await fails(() => db.put("post", post(1, { likes: NaN }), post(1, { likes: 41 })), /`likes`/);
-    await fails(() => db.update("post", 1, { likes: -(2n ** 63n) }), /`likes`.*fits/);
+    await fails(() => db.saveChanges("post", post(1, { likes: 41 }), post(1, { likes: NaN })), /`likes`/);
+    await fails(() => db.update("post", 1, { likes: { add: 2n ** 63n } }), /`likes`/);
     equal(await db.get("post", 1), post(1, { likes: 41, tags: ["a"] }));
 }
 
 export async function aChangeKeepsTheOtherFieldsAndARemoval(db) {
     await db.put("post", post(2));
     const seen = await db.get("post", 2);
-    const like = () => db.put("post", { ...seen, likes: seen.likes + 1 }, seen);
+    const like = () => db.saveChanges("post", seen, { ...seen, likes: seen.likes + 1 });
     equal(await db.update("post", 2, { title: "new" }), true);
     await like();
     equal(await db.get("post", 2), post(2, { title: "new", likes: 1 }));
 
     await db.remove("post", 2);
-    await like();
+    await fails(like, /^InvalidCall.*`restore`/);
     equal(await db.update("post", 2, { title: "newer" }), false);
     equal(await db.get("post", 2), null);
 }
@@ -90,10 +90,10 @@ export async function aChangeKeepsTheOtherFieldsAndARemoval(db) {
 export async function anEditAnUndoAndAnImportKeepTheChangesOfOthers(db) {
     await db.put("post", post(70, { body: "tea" }));
     const read = await db.get("post", 70);
-    await db.update("post", 70, { title: "new", body: "Buy tea" });
-    const saved = { ...read, body: "tea, milk" };
+    await db.update("post", 70, { title: "new", body: { append: ", milk" } });
+    const saved = { ...read, tags: ["a"] };
     await Promise.all([db.saveChanges("post", read, saved), db.saveChanges("post", saved, { ...saved, likes: 1 })]);
-    const edited = post(70, { title: "new", likes: 1, body: "Buy tea, milk" });
+    const edited = post(70, { title: "new", likes: 1, tags: ["a"], body: "tea, milk" });
 
     const removed = await db.take("post", 70);
     equal(removed.record, edited);
@@ -102,66 +102,42 @@ export async function anEditAnUndoAndAnImportKeepTheChangesOfOthers(db) {
         await fails(() => db.restore(wrong), /^InvalidCall.*`take`/);
     }
     await db.restore(new Proxy(removed, {}));
-    await fails(() => db.restore(removed), /^AlreadyExists.*or `put` to change it/);
+    await fails(() => db.restore(removed), /^AlreadyExists.*or `update` to change it/);
 
     equal(await db.importAll("post", [read, post(71)]), 1);
     equal(await db.get("post", 70), edited);
     await db.removeAll("post", { from: 70, through: 71 });
 }
 
-export async function aFormSavesSeveralTimesFromOneRead(db) {
-    const states = [
-        { title: "new" },
-        {},
-        { likes: 1, tags: ["a"], body: "tea, milk" },
-        { likes: 1, tags: ["a"], body: "tea, milk" },
-        { likes: 2, tags: ["b"], body: "tea, oat milk" },
-        {},
-    ];
-    for (const [id, recordOf] of [[10, (form) => form], [11, (form) => ({ ...form })]]) {
-        await db.put("post", post(id, { body: "tea" }));
-        const read = await db.get("post", id);
-        equal({ afterPut: read.body }, { afterPut: "tea" });
-        await db.update("post", id, { likes: 10, body: "Buy tea" });
-        equal({ afterUpdate: (await db.get("post", id)).body }, { afterUpdate: "Buy tea" });
-
-        const form = {};
-        const save = (state) => db.put("post", recordOf(Object.assign(form, read, state)), read);
-        const check = async () => equal(await db.get("post", id), { ...form, likes: form.likes + 10, body: `Buy ${form.body}` });
-        for (const state of states) await save(state).then(check);
-        await Promise.all([fails(() => save({ likes: 3, title: 0 }), /`title`/), save({ likes: 3 }), save({ likes: 4 })]);
-        await check();
-    }
-}
-
 export async function separateChangesFromOneReadAllCount(db) {
     await db.put("post", post(12));
     const read = await db.get("post", 12);
-    const changes = [{ likes: 1 }, { likes: 1 }, { title: "new" }, { tags: ["a"] }, { tags: ["b"] }, { body: "x" }];
-    await Promise.all(changes.map((change) => db.put("post", { ...read, ...change }, read)));
-    equal(await db.get("post", 12), post(12, { likes: 2, title: "new", tags: ["a", "b"], body: "x" }));
-
-    const stamped = await db.get("post", 12);
-    await db.put("post", { ...stamped, title: "first", body: "x y" }, stamped);
-    await db.put("post", { ...stamped, title: "second" }, stamped);
-    equal(await db.get("post", 12), { ...stamped, title: "second", body: "x y" });
+    const changes = [{ likes: 1 }, { likes: 1 }, { title: "new" }, { tags: ["a"] }, { tags: ["b"] }];
+    await Promise.all(changes.map((change) => db.saveChanges("post", read, { ...read, ...change })));
+    equal(await db.get("post", 12), post(12, { likes: 2, title: "new", tags: ["a", "b"] }));
 }
 
-export async function aRecordAsItsOwnBeforeIsStoredOrRefused(db) {
-    await db.put("post", post(13));
-    for (const [field, value] of Object.entries({ title: "new", likes: 1, tags: ["a"], body: "x" })) {
-        const read = Object.assign(await db.get("post", 13), { [field]: value });
-        for (const it of [read, new Proxy(read, {})]) await fails(() => db.put("post", it, it), RegExp(`^InvalidCall.*${field}.*update`));
+export async function aMergedFieldTakesOperationsAndNoValue(db) {
+    const read = post(13, { likes: 2, tags: ["a"], body: "tea" });
+    await db.put("post", read);
+    for (const [field, value] of Object.entries({ likes: 1, tags: ["b"], body: "x" })) {
+        await fails(() => db.put("post", { ...read, [field]: value }), /cannot replace merged fields/);
+        await fails(() => db.update("post", 13, { [field]: value }), RegExp(`${field}.*takes no value`));
     }
+    await fails(() => db.put("post", read, read), /^InvalidCall.*saveChanges/);
+    await fails(() => db.saveChanges("post", read, { ...read, body: "x" }), /^InvalidCall.*body/);
+    equal(await db.get("post", 13), read);
 
-    const unchanged = await db.get("post", 13);
-    await db.update("post", 13, { likes: 1 });
-    await db.put("post", unchanged, unchanged);
-    equal(await db.get("post", 13), post(13, { likes: 1 }));
+    await db.update("post", 13, { likes: { add: 3 }, tags: { insert: ["b"], remove: ["a"] }, body: { replace: "t", with: "p" } });
+    equal(await db.get("post", 13), post(13, { likes: 5, tags: ["b"], body: "pea" }));
+}
 
-    const plain = account(13);
-    await db.put("account", plain, plain);
-    equal((await db.get("account", 13)).owner, plain.owner);
+export async function aMoveKeepsAllFields(db) {
+    const fields = { likes: 2, tags: ["a"], body: "tea" };
+    await db.put("post", post(80, fields));
+    equal([await db.move("post", 80, { id: 81 }), await db.move("post", 80, { id: 82 })], [true, false]);
+    equal(await db.query("post", { from: 80, through: 82 }), [post(81, fields)]);
+    await db.remove("post", 81);
 }
 
 export async function createReturnsWhatAReadReturns(db) {
@@ -196,7 +172,12 @@ export async function aPatchChangesOnlyWhatItNames(db) {
 export async function callsTakeEffectInTheirOrder(db) {
     for (const [type, record] of Object.entries({ task, post, account })) {
         const field = type === "account" ? "owner" : "title";
-        const calls = range(10).flatMap((turn) => [db.put(type, record(4, { [field]: `${turn}` })), db.update(type, 4, { [field]: `${turn}!` })]);
+        const calls = range(10).flatMap((turn) => [
+            // A put only creates a post.
+            ...(type === "post" ? [db.remove(type, 4)] : []),
+            db.put(type, record(4, { [field]: `${turn}` })),
+            db.update(type, 4, { [field]: `${turn}!` }),
+        ]);
         const read = db.get(type, 4);
         const removed = db.remove(type, 4);
         await Promise.all(calls);

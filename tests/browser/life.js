@@ -1,15 +1,13 @@
 // The steps of the tests in `page_life.rs`.
 
 import * as editor from "./editor.js";
-import { equal, fails, post, range, task, until } from "./helpers.js";
+import { createTally, equal, fails, increment, post, range, task, until } from "./helpers.js";
 import { connect } from "./index.js";
 
 /** The keys that the watch has reported. */
 const watched = [];
 let listed = 0;
 export let typed = "";
-
-const increment = (db) => db.saveChanges("tally", { tab: 0, count: 0 }, { tab: 0, count: 1 });
 
 function type(text) {
     const { area } = editor;
@@ -39,8 +37,7 @@ export async function follow(db) {
 export async function change(db, step) {
     await db.put("note", { id: step, writer: "", text: "" });
     await db.put("task", task(step));
-    const read = await db.get("post", 1);
-    await db.saveChanges("post", read, { ...read, body: `${read.body} saved${step}` });
+    await db.update("post", 1, { body: { append: ` saved${step}` } });
 }
 
 /** Waits for the changes up to this step, and types a word. */
@@ -75,6 +72,7 @@ export async function closeAndConnect(invite, options) {
 /** Closes the owner again and again, while the next database writes through it. Returns the last one. */
 export async function closeOwners(invite) {
     let owner = await connect(invite);
+    await createTally(owner);
     let count = 0;
     for (let round = 0; round < 2; round++) {
         const next = await connect(invite);
@@ -110,6 +108,7 @@ export async function closeWithoutAnswer(db) {
 export async function workUntilOutdated(db) {
     let count = 0;
     await fails(async () => {
+        await createTally(db);
         for (; ; count++) {
             if (editor.area.isConnected) type("x");
             await increment(db);

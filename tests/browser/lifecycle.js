@@ -34,7 +34,7 @@ async function until(holds) {
 async function write() {
     while (isWriting) {
         try {
-            await db.put("tally", { tab: 0, count: 1 }, { tab: 0, count: 0 });
+            await db.update("tally", 0, { count: { add: 1 } });
             increments.acknowledged++;
         } catch (error) {
             if (!(error instanceof Error) || error.name !== "TimeoutError") throw error;
@@ -61,6 +61,7 @@ Object.assign(globalThis, {
     async connectTo(offline) {
         // As text, so that a tab cannot ask for a second invite.
         db = await connect(await (await fetch("/invite")).text(), { offline });
+        await db.importAll("tally", [{ tab: 0, count: 0 }]);
         return db.persistent;
     },
     start() {

@@ -67,7 +67,7 @@ export async function aLiveQueryNeverShowsAStateFromBeforeABegunWrite(db) {
         const id = ticked++;
         // The second call first waits for a read.
         const read = task(id);
-        writes.push(id % 2 ? db.update("task", id, { title: "x" }) : db.put("task", { ...read, title: "x" }, read));
+        writes.push(id % 2 ? db.update("task", id, { title: "x" }) : db.saveChanges("task", read, { ...read, title: "x" }));
         // Ticks without any pause would let an overdue result pass.
         if (ticked % 3 === 0) await reaches((list) => list[id].title === "x");
         else await (id % 4 ? new Promise((next) => setTimeout(next, id % 7)) : writes.at(-1));

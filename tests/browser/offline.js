@@ -3,11 +3,12 @@
 import { connect } from "./index.js";
 
 const db = await connect(invite, { offline: true });
-let tally = (await db.get("tally", 0)) ?? { tab: 0, count: 0 };
+await db.importAll("tally", [{ tab: 0, count: 0 }]);
+let tally = await db.get("tally", 0);
 await report(`opened ${tally.count}`);
 do {
     const next = { ...tally, count: tally.count + 1 };
-    await db.put("tally", next, tally);
+    await db.saveChanges("tally", tally, next);
     tally = next;
 } while ((await report(`stored ${tally.count}`)) !== "stop");
 await report(`done ${tally.count}`);

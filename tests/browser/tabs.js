@@ -17,6 +17,7 @@ const note = (id) => ({ id, writer: `writer ${id % 16}`, text: `${id.toString(16
 // The address ends with the number of the tab.
 const tab = Number(location.hash.split("/")[1]);
 const db = await connect(invite, { offline: true });
+await db.importAll("tally", [{ tab, count: 0 }]);
 
 let tabs = 0;
 async function countTabs() {
@@ -37,7 +38,7 @@ async function readChanges(ids) {
 
 for (let count = 0, isStopped = false; !isStopped; count += NOTES_AT_ONCE) {
     const ids = Array.from({ length: NOTES_AT_ONCE }, (_, index) => tab * NOTES_MAX + count + index);
-    const increment = () => db.put("tally", { tab, count: count + 1 }, { tab, count });
+    const increment = () => db.update("tally", tab, { count: { add: 1 } });
     await Promise.all(ids.flatMap((id) => [db.put("note", note(id)), increment()]));
     const tally = await db.get("tally", tab);
     check(tally.count === count + NOTES_AT_ONCE, `each increment counts once, and the sum is ${tally.count}`);

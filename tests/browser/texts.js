@@ -87,19 +87,6 @@ export async function anUndoOfOneStepStopsAtAStepWithoutAnEffect(db) {
     editor.text.close();
 }
 
-/** The live query kept the object of the record, so the second put looked like a repetition of the first. */
-export async function aRevertedPutCountsAgain(db) {
-    await db.put("post", post(32, { body: "milk" }));
-    const lists = db.live("post", {});
-    const shown = (await lists.next()).value.find(({ id }) => id === 32);
-    const click = () => db.put("post", { ...shown, body: "milk 2l" }, shown);
-
-    await Promise.all([click(), db.update("post", 32, { body: "milk" }), db.put("post", post(33))]);
-    for await (const list of lists) if (list.some(({ id }) => id === 33)) break;
-    await click();
-    equal(await storedBody(db, 32), "milk 2l");
-}
-
 export async function aRefusedEditIsHandedBack(db) {
     await db.put("post", post(4, { body: "one" }));
     const editor = await open(db, 4);
@@ -117,7 +104,7 @@ export async function theEditsOfAPauseAreWrittenAtItsEnd(db) {
         await db.put("post", post(id, { body: "one" }));
         const editor = await open(db, id);
         editor.text.pause();
-        await db.update("post", id, { body: "one two" });
+        await db.update("post", id, { body: { append: " two" } });
         // The read after this write finds the update.
         editor.edit(insertion(0, "A "));
         await storedBody(db, id);
@@ -226,7 +213,7 @@ export async function leavingAsksUntilAllIsStored(db) {
 
     // After a read that the pause holds back, an edit waits without a call in progress.
     editor.text.pause();
-    await db.update("post", 13, { body: "one two" });
+    await db.update("post", 13, { body: { append: " two" } });
     editor.edit();
     await storedBody(db, 13);
     editor.edit(insertion(0, "A "));

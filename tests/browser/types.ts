@@ -6,7 +6,9 @@ import { connect, eraseCopy, type NetabaseError } from "./index.js";
 const db = await connect(async () => "invite", { token: "token", name: "user-1", user: "1", scoped: true });
 
 const post = (await db.get("post", 1))!;
-await db.put("post", { ...post, likes: post.likes + 1, tags: new Set(["a"]) }, post);
+await db.put("post", { ...post, id: 2, tags: new Set(["a"]) });
+await db.update("post", 1, { likes: { add: 1 }, tags: { insert: ["a"] }, body: { append: "!" } });
+(await db.move("post", 2, { id: 3 })) satisfies boolean;
 await db.saveChanges("post", post, { ...post, title: "new" });
 const removed = await db.take("post", 1);
 if (removed?.record.body.length) await db.restore(removed);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A card. All changes count, also those that two people make at the same time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual", merge_fields)]
+#[netabase(consistency = "eventual")]
 pub struct Card {
     /// The name of the board, as `owner/title`. A browser stores only the cards of the boards to which it subscribes.
     #[netabase(key, scope)]

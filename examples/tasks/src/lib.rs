@@ -3,9 +3,9 @@
 use netabase::{NetabaseSchema, Position, Text};
 use serde::{Deserialize, Serialize};
 
-/// One task. With `merge_fields`, a phone can move it while a laptop ticks it.
+/// One task. A phone can move it while a laptop ticks it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual", merge_fields)]
+#[netabase(consistency = "eventual")]
 pub struct Todo {
     /// The id of a user. A browser stores only the tasks of that scope.
     #[netabase(key, scope)]
@@ -29,7 +29,7 @@ pub struct Todo {
 
 /// A task of this example up to Netabase 0.1.5. Stored copies still have this type. See `old_tasks.rs`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual", merge_fields)]
+#[netabase(name = "task", consistency = "eventual")]
 pub struct OldTask {
     #[netabase(key, scope)]
     pub owner: String,

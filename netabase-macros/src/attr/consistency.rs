@@ -1,6 +1,8 @@
-//! Parses `consistency = "…"` on a struct.
+//! Parses `consistency = "…"` and `merge_fields` on a struct.
 
-use super::{Item, text};
+use syn::{Expr, ExprLit, Ident, Lit};
+
+use super::{Item, Value, text};
 use crate::diagnostics::{Mistakes, did_you_mean};
 use crate::model::Consistency;
 
@@ -21,4 +23,21 @@ pub(super) fn of(item: &Item, mistakes: &mut Mistakes) -> Option<Consistency> {
         }
     }
     None
+}
+
+pub(crate) struct Switch {
+    pub(crate) word: Ident,
+    pub(crate) is_on: bool,
+}
+
+pub(super) fn merge_fields(item: &Item, mistakes: &mut Mistakes) -> Switch {
+    let is_on = match &item.value {
+        Value::None => true,
+        Value::Assigned(Expr::Lit(ExprLit { lit: Lit::Bool(is_on), .. })) => is_on.value,
+        _ => {
+            mistakes.at(item, "write `merge_fields`, or `merge_fields = false`");
+            true
+        }
+    };
+    Switch { word: item.word.clone(), is_on }
 }

@@ -36,15 +36,22 @@ pub(super) fn is_merged(written: &attr::Field, attributes: &attr::Container, mis
 
 /// Whether the plain fields merge separately. Reports `merge_fields` where it is not supported.
 pub(super) fn merges_fields(attributes: &attr::Container, mistakes: &mut Mistakes) -> bool {
-    let Some(word) = &attributes.merge_fields else { return false };
     let is_eventual = attributes.consistency == Some(Consistency::Eventual);
+    let Some(attr::Switch { word, is_on }) = &attributes.merge_fields else {
+        if let Some(check) = attributes.check.as_ref().filter(|_| is_eventual) {
+            let message = "concurrent changes to different fields can give a record that fails this check: add `merge_fields` if it \
+                           judges each field alone, or `merge_fields = false`, so that the later write sets all fields";
+            mistakes.at(check, message);
+        }
+        return is_eventual;
+    };
     // After another error, `consistency` may be present but invalid.
     if !is_eventual && (attributes.consistency.is_some() || mistakes.count() == 0) {
         let message = "`merge_fields` needs `consistency = \"eventual\"`; in this record, remove it: `update_record` loses \
                        no concurrent change";
         mistakes.at(word, message);
     }
-    is_eventual
+    is_eventual && *is_on
 }
 
 /// Returns the name by which the programs of all versions identify a field.

@@ -23,6 +23,18 @@ type Collection<Element> =
 /** A JSON merge patch: objects merge, `null` removes a value, and any other one replaces it. */
 export type Patch<T> = T extends unknown[] ? Input<T> : T extends object ? { [F in keyof T]?: Patch<T[F]> | null } : Input<T>;
 
+/** How a patch changes a `Counter`, a `Set` or a `Text`. The passage to replace must occur once. */
+export type Operation<T> = T extends (infer E)[]
+    ? { insert?: Input<E>[]; remove?: Input<E>[] }
+    : T extends number
+      ? { add: number }
+      : T extends string
+        ? { append: string } | { replace: string; with: string }
+        : never;
+
+/** A {@link Patch} whose members may be operations. */
+export type RecordPatch<T> = { [F in keyof T]?: Patch<T[F]> | Operation<T[F]> | null };
+
 /**
  * What each call rejects with.
  *
@@ -291,17 +303,11 @@ export interface Database {
      */
     readonly persistent: Promise<boolean>;
     get<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<ReadRecords[N] | null>;
-    /**
-     * Stores a record. Pass the record as you have read it in `before`: then, in fields that merge, only your changes count, and
-     * concurrent changes of others remain. A form can save several times with the same `before`. Change a copy, and not `before`.
-     *
-     * With a new object for each put, a second one with the same `before` is a separate change if it changes only other fields or
-     * elements, or repeats a change to numbers. Otherwise it replaces the first one. `saveChanges` needs no such rule.
-     */
-    put<N extends Name>(type: N, record: Input<Records[N]["record"]>, before?: Records[N]["record"] | null): Promise<void>;
+    /** Stores a record. It only creates one with merged fields: change that with `update`, `saveChanges` or `bindText`. */
+    put<N extends Name>(type: N, record: Input<Records[N]["record"]>): Promise<void>;
     /**
      * Stores the difference between two versions of an eventually consistent record, and keeps the changes of others. Each call counts,
-     * so pass the version of your last save as `before`. A change to a removed record undoes the removal.
+     * so pass the version of your last save as `before`. It fails if the record was removed, or if a `Text` differs.
      *
      * A form that saves several times also waits for each call:
      *
@@ -325,8 +331,13 @@ export interface Database {
     importAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<number>;
     /** Stores many records, much faster than one `put` after the other. It is no transaction. */
     putAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<void>;
-    /** Changes the fields that the patch names, in one step. Returns whether the record exists. */
-    update<N extends Name>(type: N, key: Input<Records[N]["key"]>, patch: Patch<Records[N]["record"]>): Promise<boolean>;
+    /**
+     * Gives an eventually consistent record the key that the patch sets. Returns whether the record exists. If someone else changes a
+     * record with merged fields at the same time, it also stays under its old key.
+     */
+    move<N extends Name>(type: N, key: Input<Records[N]["key"]>, patch: Patch<Records[N]["record"]>): Promise<boolean>;
+    /** Changes the fields that the patch names, in one step. A merged field takes an {@link Operation}. Returns whether the record exists. */
+    update<N extends Name>(type: N, key: Input<Records[N]["key"]>, patch: RecordPatch<Records[N]["record"]>): Promise<boolean>;
     /** Connects any editor to a field of the type `Text`. `bindText` calls it for a `<textarea>` or an `<input>`. */
     openText<N extends Name>(
         type: N,

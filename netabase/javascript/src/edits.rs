@@ -1,4 +1,4 @@
-//! The calls with which a page states what a write means: an edit, an undo or an import.
+//! The calls with which a page states what a write means: an edit, a move, an undo or an import.
 
 use serde_json::json;
 use wasm_bindgen::prelude::*;
@@ -25,6 +25,13 @@ impl Connection {
             restore_digits(&mut after, &stored);
         }
         self.once(&operation)?.save_changes(&record_type, &before, &after).await.map(drop).map_err(coded)
+    }
+
+    /// Gives a record the key that a patch sets. Returns whether the record exists.
+    #[wasm_bindgen(js_name = "move")]
+    pub async fn move_record(&self, record_type: String, key: JsValue, patch: JsValue) -> Result<bool, JsError> {
+        let moved = self.records.move_record(&record_type, &json(&key)?, &json(&patch)?).await;
+        Ok(moved.map_err(coded)?.is_some())
     }
 
     /// Returns a record with the token that undoes its removal, or `null`.

@@ -44,7 +44,7 @@ fn message_of(error: &Error) -> String {
              happened: {READ_FIRST}"
         ),
         Error::AlreadyExists { record } => {
-            format!("the `{record}` with this key already exists: use another key to keep both, or `put` to change it")
+            format!("the `{record}` with this key already exists: use another key to keep both, or `update` to change it")
         }
         Error::CheckFailed { reason, .. } => reason.clone(),
         Error::Compacted { oldest } => {

@@ -11,7 +11,6 @@
 
 #![cfg(target_family = "wasm")]
 
-mod changed;
 mod edits;
 mod failure;
 mod open;
@@ -32,7 +31,6 @@ use wasm_bindgen::prelude::*;
 #[doc(hidden)]
 pub use {wasm_bindgen, wasm_bindgen_futures};
 
-use crate::changed::Origin;
 use crate::failure::{coded, invalid, of_watch};
 pub use crate::open::Settings;
 pub use crate::streams::{Changes, LiveList, ScopeEvents};
@@ -125,33 +123,13 @@ impl Connection {
         to_js(&self.records.get_record(&record_type, &from_js(&key)?).await.map_err(coded)?)
     }
 
-    /// Stores a record. With `before`, only the difference counts in merged fields.
-    pub async fn put(
-        &self,
-        operation: JsValue,
-        record_type: String,
-        record: JsValue,
-        before: JsValue,
-        origin: JsValue,
-    ) -> Result<(), JsError> {
-        let records = self.once(&operation)?;
+    /// Stores a record.
+    pub async fn put(&self, operation: JsValue, record_type: String, record: JsValue) -> Result<(), JsError> {
         let mut record = json(&record)?;
-        let mut before = json(&before)?;
-        let mut origin = json(&origin)?;
         if let Some(stored) = self.stored_digits(&record_type, &record).await? {
-            for rounded in [&mut record, &mut before, &mut origin["saved"]] {
-                restore_digits(rounded, &stored);
-            }
+            restore_digits(&mut record, &stored);
         }
-        if before.is_null() {
-            return records.put_record(&record_type, &record).await.map(drop).map_err(coded);
-        }
-
-        // Only a put with two objects has an origin.
-        if let Some(origin) = Option::<Origin>::deserialize(origin).map_err(invalid)? {
-            origin.correct(&records, &record_type, &mut before, &record).await?;
-        }
-        records.put_changed_record(&record_type, &before, &record).await.map(drop).map_err(coded)
+        self.once(&operation)?.put_record(&record_type, &record).await.map(drop).map_err(coded)
     }
 
     /// Stores many records.

@@ -2,7 +2,7 @@
 
 use netabase::TextEdit;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::json;
 use wasm_bindgen::prelude::*;
 
 use crate::Connection;
@@ -60,14 +60,7 @@ impl Connection {
         }
 
         // The field is a `String`.
-        let stored = records.get_record(&record_type, &key).await.map_err(coded)?;
-        let Some(Value::Object(stored)) = stored else { return Ok(None) };
-        let [before, after] = [before, after].map(|text| {
-            let mut record = stored.clone();
-            record.insert(field.clone(), text.into());
-            Value::Object(record)
-        });
-        records.put_changed_record(&record_type, &before, &after).await.map(|_| None).map_err(coded)
+        records.update_record(&record_type, &key, &json!({ field: after })).await.map(|_| None).map_err(coded)
     }
 }
 

@@ -270,7 +270,6 @@ impl CopyFiles {
             cluster: client.target().cluster,
             catalog,
             record_bytes_max: RECORD_BYTES_CEILING,
-            read_rules: Default::default(),
             engine: self.engine,
             history: PruningRule::HISTORY,
             observer: None,

@@ -37,7 +37,6 @@ mod manage;
 mod member_selector;
 pub(crate) mod nesting;
 mod older_member;
-mod own_marks;
 mod permits;
 mod read;
 mod removal;

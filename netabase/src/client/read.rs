@@ -13,13 +13,14 @@ use super::older_member::{SCANNED_RECORDS_MAX, select_among};
 use super::shared::{PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
-    Age, Confirm, Execute, FindRecorded, Get, LaterFields, LeaseRef, Load, PageWithTargets, Release, Request,
-    ServerError, Source, StateHash, Welcome,
+    Age, Confirm, Execute, Facts, FindRecorded, Get, LeaseRef, Load, PageWithTargets, Release, Request, ServerError,
+    Source, StateHash, Welcome,
 };
 use crate::cluster::rpc::{Head, Rpc};
 use crate::command::{Call, RequestId};
 use crate::entropy;
 use crate::error::{Error, Result};
+use crate::eventual::RecordFacts;
 use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::read::execute::{Count, Values};
@@ -207,9 +208,8 @@ impl Shared {
         Ok((hash.applied, self.see(hash)))
     }
 
-    /// Returns the plain fields of a record in a later version than that of this program.
-    pub(crate) async fn later_fields(&self, record: RecordId, key: Bytes) -> Result<Option<Bytes>> {
-        self.read(LaterFields { record, key }).await
+    pub(crate) async fn facts(&self, record: RecordId, key: Bytes) -> Result<Option<RecordFacts>> {
+        self.read(Facts { record, key }).await
     }
 
     /// Like `read`, for requests that read many rows.

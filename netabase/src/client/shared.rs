@@ -18,7 +18,6 @@ use super::farewell::Farewell;
 use super::full_members::FullMembers;
 use super::link::Link;
 use super::older_member::OlderMembers;
-use super::own_marks::OwnMarks;
 use super::permits::Permits;
 use super::token::Token;
 use super::write_slots::WriteSlots;
@@ -59,7 +58,6 @@ pub(crate) struct Shared {
     permits: Permits,
     ended_leases: EndedLeases,
     write_slots: WriteSlots,
-    own_marks: Mutex<OwnMarks>,
     farewell: Farewell,
 }
 
@@ -105,7 +103,6 @@ impl Shared {
             permits: Permits::new(),
             ended_leases: EndedLeases::default(),
             write_slots: WriteSlots::new(),
-            own_marks: Mutex::default(),
             farewell: Farewell::default(),
         }
     }
@@ -162,10 +159,6 @@ impl Shared {
 
     pub(super) fn write_slots(&self) -> &WriteSlots {
         &self.write_slots
-    }
-
-    pub(super) fn own_marks(&self) -> MutexGuard<'_, OwnMarks> {
-        lock(&self.own_marks)
     }
 
     pub(super) fn farewell(&self) -> &Farewell {

@@ -7,20 +7,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use libp2p::PeerId;
 
 use super::ask::{RETRY_DELAY, into_error};
 use super::connection::{ConnectionState, CurrentMember};
 use super::failure::RequestFailure;
 use super::shared::Shared;
 use crate::cluster::client_message::{
-    IsRemovable, ReadText, RemoveEventual, SaveText, SentBasis, ServerError, WriteEventual, WriteId,
+    IsRemovable, ReadText, RemoveEventual, SaveText, ServerError, WriteEventual, WriteId,
 };
 use crate::cluster::rpc::Rpc;
 use crate::command::{Applied, Refusal, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::{Basis, MERGED_BYTES_MAX, RecordVersion, TextField, TextRead, TextSave, TextSaved};
-use crate::schema::merge::{Stamp, StampChange, StampSource};
 use crate::schema::{Plan, RecordId};
 use crate::tasks::time;
 
@@ -39,43 +37,10 @@ impl Shared {
     pub(crate) async fn write(&self, request: Option<WriteRequest>, basis: Basis, write: Write) -> Result<Applied> {
         self.check_write(write.record(), write.payload_bytes(), self.record_bytes_max() + MERGED_BYTES_MAX)?;
 
-        let basis = match basis {
-            Basis::Nothing => SentBasis::Nothing,
-            Basis::Stored(value) => SentBasis::Stored(blake3::hash(&value).into()),
-            Basis::EarlierRead => SentBasis::EarlierRead,
-            Basis::Edit(edited) => SentBasis::Edit(edited),
-        };
-        let message = |id| WriteEventual { id, request, basis, write: self.for_member(&write) };
+        let basis = basis.map(|stored| blake3::hash(&stored).into());
+        let message = |id| WriteEventual { id, request, basis: basis.clone(), write: write.clone() };
         let outcome = self.send_write(write.payload_bytes(), message).await?;
-        let applied = outcome.map_err(|refusal| refusal.into_error(self.catalog()))?;
-
-        if let Some((change, member)) = applied.number.zip(self.used_member()) {
-            self.own_marks().add(StampChange::from(change).mark, member);
-        }
-        Ok(applied)
-    }
-
-    /// Adjusts the stamp of a write to the current member.
-    fn for_member(&self, write: &Write) -> Write {
-        let mut write = write.clone();
-        if let Write::Put { record, value } | Write::Insert { record, value } = &mut write
-            && self.catalog().record(*record).is_some_and(|vtable| vtable.merged.is_some())
-        {
-            let stamp = Stamp::of(value);
-            if *stamp.source() == StampSource::Marks
-                && self.used_member().is_some_and(|member| self.own_marks().has_other_member(&stamp, member))
-            {
-                *value = stamp.with_source(StampSource::OtherMember).attach(value);
-            }
-        }
-        write
-    }
-
-    fn used_member(&self) -> Option<PeerId> {
-        match self.connection().state() {
-            ConnectionState::At(member) => Some(member.peer),
-            _ => None,
-        }
+        outcome.map_err(|refusal| refusal.into_error(self.catalog()))
     }
 
     pub(crate) async fn read_text(&self, field: TextField, last: Option<RecordVersion>) -> Result<TextRead> {

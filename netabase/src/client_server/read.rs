@@ -14,15 +14,14 @@ use super::upgrading::{convert_answer, convert_changes, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use super::watch::Watches;
 use crate::cluster::client_message::{
-    Age, AtRound, Execute, FindRecorded, Get, LaterFields, Load, PAGE_BYTES, PageWithTargets, ReadText, ServerError,
-    Source,
+    Age, AtRound, Execute, Facts, FindRecorded, Get, Load, PAGE_BYTES, PageWithTargets, ReadText, ServerError, Source,
 };
-use crate::eventual::TextRead;
+use crate::eventual::{RecordFacts, TextRead};
 use crate::machine::Recorded;
 use crate::read::execute::Values;
 use crate::read::{Found, LoadPlan, Read, ReadKind};
 use crate::rights::{Reader, Turns, ValueForm};
-use crate::schema::{Plan, RecordId, RecordVtable, ValueVersion};
+use crate::schema::{Plan, RecordId, RecordVtable};
 use crate::tasks::time::Instant;
 use crate::timing::Timer;
 
@@ -102,18 +101,16 @@ impl Reads {
         Ok(self.parts.gate.read_text(&client.access, field, last).await?)
     }
 
-    pub(super) async fn later_fields(
-        &self,
-        client: &Client,
-        request: LaterFields,
-    ) -> Result<Option<Bytes>, ServerError> {
-        let LaterFields { record, key } = request;
+    pub(super) async fn facts(&self, client: &Client, request: Facts) -> Result<Option<RecordFacts>, ServerError> {
+        let Facts { record, key } = request;
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        let Some(version) = client.older_version(record, vtable)? else { return Ok(None) };
+        let version = client.older_version(record, vtable)?.unwrap_or(vtable.version);
 
-        let written = self.parts.reader_of(client, vtable).await?.get(record, vtable, &key, ValueForm::AsWritten)?;
-        let later = written.filter(|value| ValueVersion::of(value) > version);
-        Ok(later.map(|value| value.slice_ref(vtable.plain(&value))))
+        let view = self.parts.reader_of(client, vtable).await?;
+        if !vtable.eventual || view.get(record, vtable, &key, ValueForm::AsWritten)?.is_none() {
+            return Ok(None);
+        }
+        Ok(self.parts.gate.facts(record, &key, version)?)
     }
 
     /// Returns the values of as many keys as fit into a page.

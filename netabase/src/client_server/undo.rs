@@ -118,7 +118,7 @@ impl<'r> Records<'r> {
         let transaction = std::mem::take(&mut batch.transaction);
         if self.are_eventual {
             let insert =
-                |write| self.parts.gate.write_eventual(self.access, None, None, Basis::Nothing, write, async { false });
+                |write| self.parts.gate.write_eventual(self.access, None, None, Basis::Import, write, async { false });
             let outcomes = try_join_all(transaction.writes.into_iter().map(insert)).await?;
             for (write, outcome) in outcomes.into_iter().enumerate() {
                 if let Err(refusal) = outcome {

@@ -26,7 +26,7 @@ use crate::command::{Outcome, Refusal, Write, WriteRequest};
 use crate::error::Error;
 use crate::eventual::{Basis, REMOVAL_KEYS_MAX, TextOutcome};
 use crate::rights::ValueForm;
-use crate::schema::{ValueVersion, merge};
+use crate::schema::{RecordId, ValueVersion, merge};
 use crate::tasks::time::Instant;
 
 pub(super) struct EventualWrites {
@@ -43,7 +43,7 @@ impl EventualWrites {
     pub(super) async fn write(&self, client: &Client, request: WriteEventual) -> Result<Outcome, ServerError> {
         let WriteEventual { id, request, basis, write } = request;
         client.permission.check_write()?;
-        self.check_write(&write, basis)?;
+        self.check_write(&write, &basis)?;
         let older_version =
             client.older_version(write.record(), record_vtable(&self.parts.catalog, write.record())?)?;
 
@@ -107,14 +107,18 @@ impl EventualWrites {
     }
 
     /// Checks everything that the handle of a node checks.
-    fn check_write(&self, write: &Write, basis: SentBasis) -> Result<(), ServerError> {
+    fn check_write(&self, write: &Write, basis: &SentBasis) -> Result<(), ServerError> {
         let vtable = record_vtable(&self.parts.catalog, write.record())?;
         if !vtable.eventual || !write.is_plain() {
             return Err(ServerError::malformed("the write needs consensus"));
         }
-        let is_undo = matches!((write, basis), (Write::Insert { .. }, SentBasis::Edit(_)));
-        if basis != SentBasis::Nothing && !is_undo && !matches!(write, Write::Put { .. }) {
-            return Err(ServerError::malformed("only a new value can replace a record"));
+        let fits_basis = match basis {
+            Basis::Nothing => true,
+            Basis::Stored(_) => matches!(write, Write::Put { .. }),
+            Basis::Import | Basis::Restore(_) | Basis::Move { .. } => matches!(write, Write::Insert { .. }),
+        };
+        if !fits_basis {
+            return Err(ServerError::malformed("the write does not fit its basis"));
         }
         // Other members refuse larger records, and could then never catch up with this one.
         let limited = vtable.merged.and_then(|_| merge::plain(write.payload()));
@@ -147,16 +151,20 @@ impl EventualWrites {
         if is_retired && self.parts.replica.versions().active(record).is_none() {
             return Ok(Err(Refusal::UnknownRecord { record }));
         }
+        // The answer must not confirm a guess of a value that the client may not read.
+        let value_behind = |key: &[u8], seen| self.value_behind(client, (record, key), seen, older_version);
         let basis = match basis {
-            SentBasis::Nothing => Basis::Nothing,
-            SentBasis::Edit(edited) => Basis::Edit(edited),
-            SentBasis::EarlierRead => Basis::EarlierRead,
-            // The answer must not confirm a guess of a value that the client may not read.
-            SentBasis::Stored(seen) => match self.value_behind(client, &write, seen, older_version)? {
-                Some(value) => Basis::Stored(value),
-                None => return Ok(Err(Refusal::Conflict)),
-            },
+            Basis::Nothing => Some(Basis::Nothing),
+            Basis::Import => Some(Basis::Import),
+            Basis::Restore(identity) => Some(Basis::Restore(identity)),
+            Basis::Stored(seen) => {
+                let key = self.parts.write_rules.key(&write);
+                value_behind(&key.ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?, seen)?
+                    .map(Basis::Stored)
+            }
+            Basis::Move { key, stored } => value_behind(&key, stored)?.map(|stored| Basis::Move { key, stored }),
         };
+        let Some(basis) = basis else { return Ok(Err(Refusal::Conflict)) };
 
         let catch_up = self.parts.catches_up_from(self.parts.replica.applied());
         let outcome = self.parts.gate.write_eventual(access, older_version, request, basis, write, catch_up).await;
@@ -167,22 +175,18 @@ impl EventualWrites {
     fn value_behind(
         &self,
         client: &Client,
-        write: &Write,
+        (record, key): (RecordId, &[u8]),
         seen: ValueHash,
         older_version: Option<u8>,
     ) -> Result<Option<Bytes>, ServerError> {
-        let record = write.record();
         let vtable = record_vtable(&self.parts.catalog, record)?;
-        let key =
-            self.parts.write_rules.key(write).ok_or_else(|| ServerError::malformed("the record cannot be decoded"))?;
-
         let view = self.parts.gate.eventual(&client.access)?;
-        let Some(stored) = view.get(record, vtable, &key, ValueForm::Converted)? else { return Ok(None) };
+        let Some(stored) = view.get(record, vtable, key, ValueForm::Converted)? else { return Ok(None) };
         if hash(&stored) == seen {
             return Ok(Some(stored));
         }
 
-        let written = view.get(record, vtable, &key, ValueForm::AsWritten)?.unwrap_or(stored);
+        let written = view.get(record, vtable, key, ValueForm::AsWritten)?.unwrap_or(stored);
         let is_current = match older_version {
             Some(version) => self.clients.older.borrow().is_converted_from(seen, vtable, &written, version),
             None => hash(&written) == seen,

@@ -19,12 +19,11 @@ use crate::command::{
     Call, MemberRole, Outcome, OwnerId, RecordKey, Refusal, RequestId, SessionId, Write, WriteRequest,
 };
 use crate::event::Start;
-use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave};
+use crate::eventual::{Basis, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave};
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
 use crate::read::execute::PlacedChange;
 use crate::read::{Found, Part, Read};
-use crate::schema::merge::EditedFields;
 use crate::schema::{IndexId, Plan, Question, RecordId, Summary};
 use crate::storage::Ticket;
 
@@ -135,7 +134,7 @@ requests! {
     /// Removes those of these records that the plan still selects, or none if the rules refuse one. The outcome has their number.
     RemoveEventual { id: WriteId, plan: Plan, keys: Vec<Bytes> } -> Outcome;
     /// The plain fields of a record, if they were written in a later version than the client has.
-    LaterFields { record: RecordId, key: Bytes } -> Option<Bytes>;
+    Facts { record: RecordId, key: Bytes } -> Option<RecordFacts>;
     /// A text with the identities of its characters, unless its record has the version `last`.
     ReadText { field: TextField, last: Option<RecordVersion> } -> TextRead;
     /// Stores the edits of an editor, once for each `request`.
@@ -239,14 +238,7 @@ pub(crate) struct WriteId {
 /// The blake3 hash of a stored value.
 pub(crate) type ValueHash = [u8; 32];
 
-/// A [`Basis`](crate::eventual::Basis), with a hash in the place of the stored value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SentBasis {
-    Nothing,
-    Stored(ValueHash),
-    EarlierRead,
-    Edit(EditedFields),
-}
+pub(crate) type SentBasis = Basis<ValueHash>;
 
 /// The writes of a transaction since its last step. The member applies them before it takes the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

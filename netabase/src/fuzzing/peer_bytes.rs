@@ -121,9 +121,9 @@ fn request(bytes: &[u8]) {
             let Some(vtable) = catalog().record(get.record) else { return };
             get.keys.iter().for_each(|key| drop(view.record(get.record, vtable, key).expect("reads cannot fail")));
         }
-        Request::LaterFields(later) => {
-            let Some(vtable) = catalog().record(later.record) else { return };
-            view.record(later.record, vtable, &later.key).expect("reads cannot fail");
+        Request::Facts(facts) => {
+            let Some(vtable) = catalog().record(facts.record) else { return };
+            view.record(facts.record, vtable, &facts.key).expect("reads cannot fail");
         }
         Request::FindRecorded(find) => {
             drop(recorded(&view, find.id, crate::command::RequestOwner::Trusted).expect("reads cannot fail"))

@@ -57,12 +57,6 @@ pub(crate) trait Backend: Any + Debug + Send + Sync {
         Some(ours.version)
     }
 
-    /// `None` for a copy outside the members: it has all that was read from it, and no read rules.
-    #[cfg(feature = "json")]
-    fn kept_stamps(&self, _: RecordId) -> Option<super::json::KeptStamps> {
-        None
-    }
-
     /// Returns the same backend with reads that need no majority. `None` if they never do.
     #[cfg(feature = "client")]
     fn stale(&self) -> Option<Origin> {

@@ -9,15 +9,15 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 
-use super::encode::{encode, encode_unmarked};
-use super::merged_put::put_merged;
+use super::encode::encode;
 use super::origin::Origin;
-use super::pipeline::{Grouping, IN_FLIGHT_MAX, Keyed, Outcomes, run_all, run_in_groups};
+use super::pipeline::{Grouping, IN_FLIGHT_MAX, Keyed, Outcomes, run_in_groups};
 use super::placeholder::Placeholder;
 use super::write::submit;
 use super::{Answer, Receipt};
 use crate::command::{Transaction, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::read::StoredType;
 use crate::schema::{Key, OnePlaceholder, RecordOf, RecordVtable, Schema, is_placeholder};
 
@@ -30,32 +30,10 @@ pub(super) fn put_all<S: Schema, R: RecordOf<S>>(
     origin: Origin,
     records: Box<dyn Iterator<Item = R> + Send>,
 ) -> Answer<Receipt> {
-    let encoding = origin.clone();
-    if const { R::__VTABLE.merged.is_some() } {
-        let sized = with_sizes::<S, R>(encoding, records);
-        let window = origin.window();
-        let put = move |record| put_merged::<S, R>(origin.clone(), record);
-        return Answer::pending(run_all(sized, IN_FLIGHT_MAX, window, put));
-    }
-
     let stored = StoredType::of::<S, R>();
-    let puts = encode_all::<S, R>(encoding, records, move |value| Write::Put { record: stored.id, value });
+    let puts = encode_all::<S, R>(origin.clone(), records, move |value| Write::Put { record: stored.id, value });
     let sender = Sender::new(origin, stored.vtable, Box::new(|_, outcome| outcome));
     Answer::pending(Sender { checks_placeholder: stored.vtable.generated, ..sender }.send_all(puts))
-}
-
-/// Adds its key and its size to each record with merged fields. Its write encodes it again.
-pub(super) fn with_sizes<S: Schema, R: RecordOf<S>>(
-    origin: Origin,
-    mut records: Box<dyn Iterator<Item = R> + Send>,
-) -> Box<dyn Iterator<Item = Result<Keyed<R>>> + Send> {
-    let mut placeholder = OnePlaceholder::of::<R>();
-    let mut sized = move |record: R| -> Result<Keyed<R>> {
-        let key = record.key().to_bytes();
-        placeholder.check(&key)?;
-        Ok((key, encode_unmarked::<S, R>(&origin, &record)?.len(), record))
-    };
-    Box::new(std::iter::from_fn(move || records.next().map(&mut sized)))
 }
 
 /// The writes of one call. The box keeps the code that sends them in this crate.
@@ -76,7 +54,7 @@ pub(super) fn encode_all<S: Schema, R: RecordOf<S>>(
     }))
 }
 
-/// Makes puts or inserts of one type without merged fields. `judge` gets the position and the outcome of each, in any order.
+/// Makes puts or inserts of one type. `judge` gets the position and the outcome of each, in any order.
 pub(super) async fn write_all(
     origin: Origin,
     vtable: &'static RecordVtable,
@@ -86,6 +64,16 @@ pub(super) async fn write_all(
     Sender::new(origin, vtable, Box::new(judge)).send_all(writes).await
 }
 
+/// Does the same for the inserts of an import.
+pub(super) async fn import_all(
+    origin: Origin,
+    vtable: &'static RecordVtable,
+    inserts: Writes<'_>,
+    judge: impl Fn(usize, Result<Receipt>) -> Result<Receipt> + Send + Sync + 'static,
+) -> Result<Receipt> {
+    Sender { is_import: true, ..Sender::new(origin, vtable, Box::new(judge)) }.send_all(inserts).await
+}
+
 type Judge = dyn Fn(usize, Result<Receipt>) -> Result<Receipt> + Send + Sync;
 
 struct Sender {
@@ -93,6 +81,7 @@ struct Sender {
     vtable: &'static RecordVtable,
     /// Whether a write under the placeholder of a generated key needs a record. That of an import does not.
     checks_placeholder: bool,
+    is_import: bool,
     /// For the writes that have a command of their own.
     alone: Semaphore,
     judge: Box<Judge>,
@@ -107,7 +96,14 @@ struct Queued {
 
 impl Sender {
     fn new(origin: Origin, vtable: &'static RecordVtable, judge: Box<Judge>) -> Sender {
-        Sender { origin, vtable, checks_placeholder: false, alone: Semaphore::new(IN_FLIGHT_MAX), judge }
+        Sender {
+            origin,
+            vtable,
+            checks_placeholder: false,
+            is_import: false,
+            alone: Semaphore::new(IN_FLIGHT_MAX),
+            judge,
+        }
     }
 
     async fn send_all(self, writes: Writes<'_>) -> Result<Receipt> {
@@ -147,7 +143,12 @@ impl Sender {
 
     async fn send_alone(&self, Queued { position, write, placeholder }: Queued) -> Result<Receipt> {
         let _permit = self.alone.acquire().await;
-        let submitted = submit(self.origin.clone(), self.vtable, None, write);
+        let origin = self.origin.clone();
+        let submitted = if self.vtable.eventual && self.is_import {
+            Answer::pending(async move { origin.write_eventual(None, Basis::Import, write).await.map(Receipt::local) })
+        } else {
+            submit(origin, self.vtable, None, write)
+        };
         let outcome = Placeholder::guard(placeholder.map(|boxed| *boxed), &self.origin, submitted).await;
         (self.judge)(position, outcome)
     }

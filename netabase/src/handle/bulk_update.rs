@@ -183,8 +183,7 @@ impl Update<'_, '_> {
     /// The write succeeds only if the record still has the value from before the query, so the query has seen that value.
     async fn update_eventual(&self, step: &UpdateStep, key: &[u8]) -> Result<bool> {
         let vtable = self.record.vtable;
-        let change = |stored: Option<Bytes>| async move {
-            let Some(stored) = stored else { return Ok(Change::None) };
+        let change = |stored: Bytes| async move {
             if self.origin.records(vtable).read(step.plan_for(&[key.to_vec()]), vtable, Count {}).await? == 0 {
                 return Ok(Change::None);
             }

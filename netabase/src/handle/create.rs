@@ -61,24 +61,13 @@ impl<S: Schema> Netabase<S> {
         Answer::pending(async move {
             let mut insert = |key: &[u8]| {
                 record = with_key(record.__clone(), key)?;
-                insert_of::<S, R>(&origin, &mut record)
+                Ok(Write::Insert { record: stored.id, value: encode::<S, R>(&origin, &record)? })
             };
             let receipt = create(&origin, stored, Generator::of(&R::Key::form()), &mut insert).await?;
-            if const { R::__VTABLE.merged.is_some() } {
-                merge::mark_stored(&mut record);
-            }
+            merge::forget_changes(&mut record);
             Ok((receipt, record))
         })
     }
-}
-
-/// Returns the write for a record that has got its new key.
-fn insert_of<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &mut R) -> Result<Write> {
-    let mut value = encode::<S, R>(origin, record)?;
-    if const { R::__VTABLE.merged.is_some() } {
-        value = merge::stamp_of_copy(record).attach(&value);
-    }
-    Ok(Write::Insert { record: RecordId::of_member::<S, R>(), value })
 }
 
 /// Returns the write that stores the record under an encoded key.

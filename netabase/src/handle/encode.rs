@@ -6,7 +6,7 @@ use super::origin::Origin;
 use crate::error::{Error, Result};
 use crate::machine::Versions;
 use crate::schema::evolution::{self, Choice, Phase, Upgrade};
-use crate::schema::{RecordId, RecordOf, RecordVtable, Schema, check_moved_fields, merge};
+use crate::schema::{RecordId, RecordOf, RecordVtable, Schema, check_moved_fields};
 
 /// Returns the stored value of a record. Fails if it is too large.
 pub(super) fn encode<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
@@ -19,23 +19,12 @@ pub(super) fn encode_update<S: Schema, R: RecordOf<S>>(
     record: &R,
     stored: Option<&[u8]>,
 ) -> Result<Bytes> {
-    // With `const`, a record type gets only the code of its own branch.
-    let value = if const { R::__VTABLE.merged.is_some() } {
-        encode_checked::<S, R>(origin, merge::to_write(record).as_ref().unwrap_or(record), stored)
-    } else {
-        encode_checked::<S, R>(origin, record, stored)
-    };
-    complete_update(origin, &R::__VTABLE, value?, stored)
+    complete_update(origin, &R::__VTABLE, encode_checked::<S, R>(origin, record, stored)?, stored)
 }
 
 fn complete_update(origin: &Origin, vtable: &RecordVtable, value: Bytes, stored: Option<&[u8]>) -> Result<Bytes> {
     let Some(stored) = stored else { return Ok(value) };
     within_limit(origin, vtable, evolution::complete_update(vtable, value, stored))
-}
-
-/// Like `encode`, without marking the texts of the record as written.
-pub(super) fn encode_unmarked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R) -> Result<Bytes> {
-    encode_checked::<S, R>(origin, record, None)
 }
 
 fn encode_checked<S: Schema, R: RecordOf<S>>(origin: &Origin, record: &R, stored: Option<&[u8]>) -> Result<Bytes> {

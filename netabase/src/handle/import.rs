@@ -3,11 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::FutureExt;
-
-use super::bulk::{Writes, encode_all, with_sizes, write_all};
+use super::bulk::{Writes, encode_all, import_all};
 use super::origin::Origin;
-use super::pipeline::{IN_FLIGHT_MAX, run_all};
 use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
@@ -17,7 +14,7 @@ use crate::schema::{RecordOf, Schema};
 impl<S: Schema> Netabase<S> {
     /// Stores those of these records whose key has none, and returns their number. You can repeat the call.
     ///
-    /// A put on a new copy would create records that the nodes already have, and each text would then be there twice. So a client
+    /// Equal imports count once, also on different copies. A client
     /// with a copy of these records syncs first. A node uses the records that it has: in a private network, let it meet a peer first.
     ///
     /// ```rust,no_run
@@ -48,25 +45,10 @@ impl<S: Schema> Netabase<S> {
         I: IntoIterator<Item = R>,
         I::IntoIter: Send + 'static,
     {
-        let db = self.clone();
-        let records = records.into_iter();
         let stored = StoredType::of::<S, R>();
-        if const { R::__VTABLE.merged.is_none() } {
-            let insert = move |value| Write::Insert { record: stored.id, value };
-            let inserts = encode_all::<S, R>(db.origin.clone(), records, insert);
-            return Answer::pending(insert_missing(db.origin.clone(), stored, inserts));
-        }
-
-        Answer::pending(async move {
-            let origin = &db.origin;
-            origin.sync_copy_of(stored.id).await?;
-
-            let new = NewRecords::default();
-            let sized = with_sizes::<S, R>(origin.clone(), Box::new(records));
-            let insert = |record| FutureExt::map(db.insert_record(record), new.counter());
-            run_all(sized, IN_FLIGHT_MAX, origin.window(), insert).await?;
-            Ok(new.count())
-        })
+        let insert = move |value| Write::Insert { record: stored.id, value };
+        let inserts = encode_all::<S, R>(self.origin.clone(), records.into_iter(), insert);
+        Answer::pending(insert_missing(self.origin.clone(), stored, inserts))
     }
 }
 
@@ -74,30 +56,16 @@ impl<S: Schema> Netabase<S> {
 pub(super) async fn insert_missing(origin: Origin, stored: StoredType, inserts: Writes<'_>) -> Result<u64> {
     origin.sync_copy_of(stored.id).await?;
 
-    let new = NewRecords::default();
-    let count = new.counter();
-    write_all(origin, stored.vtable, inserts, move |_, outcome| count(outcome)).await?;
-    Ok(new.count())
-}
-
-#[derive(Default)]
-struct NewRecords(Arc<AtomicU64>);
-
-impl NewRecords {
-    /// Returns a function for the outcome of each insert. A record that exists is no failure.
-    fn counter(&self) -> impl Fn(Result<Receipt>) -> Result<Receipt> + use<> {
-        let count = Arc::clone(&self.0);
-        move |outcome| match outcome {
-            Ok(receipt) => {
-                count.fetch_add(1, Ordering::Relaxed);
-                Ok(receipt)
-            }
-            Err(Error::AlreadyExists { .. }) => Ok(Receipt::nothing()),
-            Err(error) => Err(error),
+    let new = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&new);
+    let count = move |_, outcome| match outcome {
+        Ok(receipt) => {
+            counter.fetch_add(1, Ordering::Relaxed);
+            Ok(receipt)
         }
-    }
-
-    fn count(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
+        Err(Error::AlreadyExists { .. }) => Ok(Receipt::nothing()),
+        Err(error) => Err(error),
+    };
+    import_all(origin, stored.vtable, inserts, count).await?;
+    Ok(new.load(Ordering::Relaxed))
 }

@@ -4,7 +4,6 @@ mod browse;
 #[cfg(feature = "http")]
 mod caller;
 mod changes;
-mod kept_stamps;
 mod live;
 mod options;
 mod query;
@@ -24,7 +23,6 @@ pub use self::browse::{JsonEntry, JsonIndex, JsonType, JsonWrite};
 #[cfg(feature = "http")]
 pub(crate) use self::caller::{Caller, CallerChanges, Condition, Operation, OperationKind, Rejection, Written};
 pub use self::changes::{JsonChange, JsonChanges};
-pub(super) use self::kept_stamps::KeptStamps;
 pub use self::live::JsonLive;
 #[cfg(target_family = "wasm")]
 pub use self::live::JsonLiveEdits;
@@ -252,7 +250,7 @@ impl JsonRecords {
     pub async fn get_record(&self, record_type: &str, key: &Value) -> Result<Option<Value>> {
         let record_type = self.record_type(record_type)?;
         let value = self.stored(record_type, record_type.key(key)?).await?;
-        Ok(value.map(|value| self.hand_out(record_type, &value)))
+        Ok(value.map(|value| record_type.to_json(&value)))
     }
 
     /// Returns the records with these keys, all of one moment, as [`Netabase::get_records`] does.
@@ -266,7 +264,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let keys = keys.iter().map(|key| record_type.key(key)).collect::<Result<_>>()?;
         let values = self.source(record_type).get_all(record_type.stored_type(), keys).await?;
-        Ok(values.into_iter().map(|value| Some(self.hand_out(record_type, &value?))).collect())
+        Ok(values.into_iter().map(|value| Some(record_type.to_json(&value?))).collect())
     }
 
     /// Returns the records that a query selects, as [`Netabase::query`] does.
@@ -283,7 +281,7 @@ impl JsonRecords {
         let mut records = Vec::with_capacity(values.len());
         for value in values {
             tokio::task::coop::consume_budget().await;
-            records.push(self.hand_out(record_type, &value));
+            records.push(record_type.to_json(&value));
         }
         Ok(records)
     }

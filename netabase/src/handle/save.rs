@@ -1,4 +1,4 @@
-//! The one way in which a call changes an eventually consistent record that it must read first.
+//! The one way in which a call changes a stored eventually consistent record.
 //!
 //! ```text
 //! read ─▶ the change of the call ─▶ write
@@ -35,47 +35,46 @@ impl Target for Origin {
 /// What a call makes of the stored value.
 pub(super) enum Change {
     None,
-    /// Takes the place of the value that was read. If there was none, the key must still have none.
     Replace(Bytes),
-    /// Is stored whatever the key has by then.
-    Put(Basis, Bytes),
+    /// This value has another key.
+    Move(Bytes),
 }
 
-/// Stores a change of the record with this key. Returns `None` for [`Change::None`].
+/// Stores a change of the record with this key. Returns `None` if there is no record, and for [`Change::None`].
 pub(super) async fn save<Fut: Future<Output = Result<Change>>>(
     target: &dyn Target,
     record_type: StoredType,
     key: &[u8],
-    change: impl Fn(Option<Bytes>) -> Fut,
+    change: impl Fn(Bytes) -> Fut,
 ) -> Result<Option<Applied>> {
     let record = record_type.id;
-    let mut was_insert_refused = false;
-    loop {
-        let stored = target.read_value(record_type, key.to_vec()).await?;
-        let (basis, write) = match (change(stored.clone()).await?, stored) {
-            (Change::None, _) => return Ok(None),
-            (Change::Put(basis, value), _) => (basis, Write::Put { record, value }),
-            (Change::Replace(value), Some(stored)) => (Basis::Stored(stored), Write::Put { record, value }),
-            // The rules hide the record, so no insert would ever succeed.
-            (Change::Replace(value), None) if was_insert_refused => (Basis::Nothing, Write::Put { record, value }),
-            (Change::Replace(value), None) => (Basis::Nothing, Write::Insert { record, value }),
+    while let Some(stored) = target.read_value(record_type, key.to_vec()).await? {
+        let (basis, write) = match change(stored.clone()).await? {
+            Change::None => break,
+            Change::Replace(value) => (Basis::Stored(stored), Write::Put { record, value }),
+            Change::Move(value) => {
+                (Basis::Move { key: Bytes::copy_from_slice(key), stored }, Write::Insert { record, value })
+            }
         };
-
-        let is_insert = matches!(write, Write::Insert { .. });
-        was_insert_refused = match target.write_on(basis, write).await {
-            Err(Error::Conflict) => false,
-            Err(Error::AlreadyExists { .. }) if is_insert => true,
+        match target.write_on(basis, write).await {
+            Err(Error::Conflict) => {}
             outcome => return outcome.map(Some),
-        };
+        }
     }
+    Ok(None)
 }
 
-/// A put finds an existing record in its way only if that may have replaced the one which it has read.
-pub(super) fn explain_replaced(error: Error) -> Error {
-    let Error::AlreadyExists { record, .. } = error else { return error };
+/// The error of `save_changes` for a key without a record.
+pub(super) fn nothing_to_save(record: &str) -> Error {
     let reason = format!(
-        "the key of this `{record}` was used again after a removal, and its record may have other readers than the one that you \
-         have read: read it again, or store yours under a new key"
+        "this `{record}` was removed, or has not reached this copy yet, so nothing was stored: keep your version, and restore the \
+         record or insert yours under a new key"
     );
-    Error::InvalidCall { call: "write", reason }
+    Error::InvalidCall { call: "save_changes", reason }
+}
+
+/// The error of `move_record` for a change that keeps the key.
+pub(super) fn key_is_kept(record: &str) -> Error {
+    let reason = format!("the `{record}` has kept its key: change a key field, or call `update_record`");
+    Error::InvalidCall { call: "move_record", reason }
 }

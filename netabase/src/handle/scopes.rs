@@ -7,7 +7,7 @@ use super::backend::Backend;
 use crate::error::{Error, HandleKind, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::{Device, Refused, ScopeState};
-use crate::schema::{Eventual, IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all, merge};
+use crate::schema::{Eventual, IntoScope, Key, Record, RecordId, RecordOf, Schema, ScopeVtable, decode_all};
 
 /// A scope to which a device subscribes. Returned by [`Netabase::scopes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,15 +126,14 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy.
     pub async fn refused_writes<R: RecordOf<S> + Eventual>(&self) -> Result<Vec<RefusedWrite<R>>> {
         let typed = |Refused { id, key, value, reason, .. }| {
-            let mut record = value.map(|value| R::__decode(&value)).transpose()?;
-            record.iter_mut().for_each(merge::mark_unstored);
+            let record = value.map(|value| R::__decode(&value)).transpose()?;
             Ok(RefusedWrite { id, key: decode(R::__NAME, &key)?, record, reason })
         };
         let refused = device(self.origin.backend(), "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == RecordId::of_member::<S, R>()).map(typed).collect()
     }
 
-    /// Makes a refused write again, as a new write of this device, and dismisses it. With `merge_fields`, it changes only the
+    /// Makes a refused write again, as a new write of this device, and dismisses it. It changes only the
     /// fields that this device has edited. Otherwise the plain fields then equal those of [`RefusedWrite::record`]. Merged fields keep what
     /// others have changed since. If the members refuse it again, it gets a new id.
     /// If the record was removed, it returns. Does nothing if the write is no longer in the list.

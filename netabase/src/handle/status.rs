@@ -79,7 +79,7 @@ pub struct Status {
     ///   the page is read from the disk again. The checks do detect damage under the caches of redb, fjall and Linux.
     /// - **Some damage until the next start**: changed bytes in the log, `node`, `identity.key` or `changes.redb`; a deleted
     ///   `changes.redb`; fjall's journal and its list of tables; a file of sled other than `db`; and on Windows, a replaced file.
-    /// - **Some damaged eventually consistent records can still spread.** The field times of `merge_fields` and the vectors have no
+    /// - **Some damaged eventually consistent records can still spread.** The times of plain fields and the vectors have no
     ///   checksum. A device does not check its uploads. An update of a damaged record is a new, valid write. The checksum of the rows
     ///   covers records and indexes, but not their timestamps or contributions. So the background check, a backup and the check
     ///   before an audit miss damage to those.

@@ -12,9 +12,9 @@ use super::write::submit;
 use super::{Answer, Netabase, Receipt};
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::eventual::Basis;
+use crate::eventual::{Basis, RecordFacts};
 use crate::read::StoredType;
-use crate::schema::merge::{self, EditedFields};
+use crate::schema::merge;
 use crate::schema::{Eventual, IntoKey, Key, RecordOf, Schema};
 
 /// A record that [`Netabase::take_record`] has removed, with all that [`Netabase::restore_record`] needs to undo that.
@@ -45,15 +45,13 @@ impl<R: fmt::Debug> fmt::Debug for RemovedRecord<R> {
 pub(super) struct Token {
     pub(super) record_type: String,
     key: Bytes,
-    /// The stored value, whose stamp names the removal to undo.
     value: Bytes,
-    /// The plain fields as a program with a later version has written them.
-    later_fields: Option<Bytes>,
+    facts: RecordFacts,
 }
 
 impl<S: Schema> Netabase<S> {
     /// Removes a record with `consistency = "eventual"`, and returns a token for [`restore_record`](Self::restore_record).
-    /// [The manual](crate::docs::other_calls#removals) has an example. Prefer a [trash](crate::docs::merged_fields#a-trash).
+    /// [The guide](crate::docs::merged_fields#removals) has an example.
     ///
     /// Returns `None` and removes nothing if there is no record, or if the rules hide it.
     ///
@@ -75,7 +73,7 @@ impl<S: Schema> Netabase<S> {
 
     /// Undoes the removal of [`take_record`](Self::take_record). The rules for clients judge this like a put.
     ///
-    /// The record returns with the fields that only a newer program has. If its type has merged fields or `merge_fields`, it also keeps
+    /// The record returns with the fields that only a newer program has. It also keeps
     /// what others have changed meanwhile. If two users undo the same removal, each value counts once.
     ///
     /// - After 30 days, or after `forget_history`, the nodes have dropped the merged fields. The call then stores a copy of those in
@@ -108,7 +106,7 @@ pub(super) async fn read_with_token<R>(
     key: Vec<u8>,
     decode: impl FnOnce(&[u8]) -> Result<R>,
 ) -> Result<Option<RemovedRecord<R>>> {
-    let StoredType { id, vtable } = record_type;
+    let vtable = record_type.vtable;
     if !vtable.eventual {
         let reason = format!("`{}` is not eventually consistent: mark it as removed in a field instead", vtable.name);
         return Err(Error::InvalidCall { call: "take_record", reason });
@@ -120,9 +118,9 @@ pub(super) async fn read_with_token<R>(
     }
     let record = decode(&value)?;
     let key = Bytes::from(key);
-    let later_fields = origin.later_fields(id, key.clone()).await?;
+    let Some(facts) = origin.facts(record_type, key.clone()).await? else { return Ok(None) };
 
-    let token = Token { record_type: vtable.name.to_owned(), key, value, later_fields };
+    let token = Token { record_type: vtable.name.to_owned(), key, value, facts };
     Ok(Some(RemovedRecord { record, token }))
 }
 
@@ -144,18 +142,9 @@ pub(super) fn restore(
 ) -> Answer<Receipt> {
     Answer::pending(async move {
         let StoredType { id: record, vtable } = record_type;
-        let Token { key, value, later_fields, .. } = token;
-        if origin.get(record_type, key.to_vec()).await?.is_some() {
-            return Err(Error::AlreadyExists { record: vtable.name.to_owned() });
-        }
-
-        let has_field_times = has_merged_fields || vtable.separate.is_some();
-        let edited =
-            if has_field_times { EditedFields::none(vtable.version) } else { EditedFields::all(vtable.version) };
-        let basis = Basis::Edit(edited);
-        // An insert would store a copy of the merged fields.
-        let write_of =
-            |value| if has_merged_fields { Write::Put { record, value } } else { Write::Insert { record, value } };
+        let Token { value, facts: RecordFacts { identity, later_fields }, .. } = token;
+        let basis = Basis::Restore(identity);
+        let write_of = |value| Write::Insert { record, value };
         let has_copy = origin.records(vtable).local().is_some();
         match later_fields {
             Some(later) if has_copy => {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use super::bulk::put_all;
 use super::encode::{check_size, encode, encode_update};
-use super::merged_put::{insert_merged, put_merged};
 use super::origin::Origin;
 use super::placeholder::Placeholder;
 use super::save::{Change, save};
@@ -45,15 +44,15 @@ impl<S: Schema> Netabase<S> {
     /// # }
     /// ```
     ///
-    /// A put [adds to merged fields](crate::docs::attributes#merged-fields-in-a-put), so prefer [`open_text`](Self::open_text),
-    /// [`save_changes`](Self::save_changes) and [`import_records`](Self::import_records) for those. During a schema upgrade, the
+    /// A put only creates a record with merged fields. Change it with [`update_record`](Self::update_record),
+    /// [`save_changes`](Self::save_changes) or [`open_text`](Self::open_text). During a schema upgrade, the
     /// put of an eventually consistent record [may wait or fail](crate::docs::attributes#writes-before-the-switch).
     ///
     /// # Errors
     /// Nothing was written:
     /// - [`Error::UniqueViolation`] if another record has the same value in a unique index.
     /// - [`Error::InvalidCall`] if its key is the placeholder of a generated one, 0 or the nil UUID, and has no record. Use
-    ///   [`create_record`](Self::create_record).
+    ///   [`create_record`](Self::create_record). Also if the type has merged fields, and the key has a different record.
     /// - [`Error::CheckFailed`] if the `check` of its type refuses it.
     /// - [`Error::MissingReference`] if it refers to a record that does not exist.
     /// - [`Error::RecordTooLarge`] or [`Error::Codec`] if the record cannot be stored.
@@ -76,9 +75,6 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::may_have_happened`] tells the two groups apart. To repeat a call safely, use
     /// [`request_id`](Self::request_id).
     pub fn put_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
-        if const { R::__VTABLE.merged.is_some() } {
-            return put_merged::<S, R>(self.origin.clone(), record);
-        }
         let value = encode::<S, R>(&self.origin, &record);
         let put =
             submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Put { record, value });
@@ -110,9 +106,6 @@ impl<S: Schema> Netabase<S> {
     /// [`Error::AlreadyExists`] if there is one: nothing was written. Otherwise as for
     /// [`put_record`](Self::put_record).
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
-        if const { R::__VTABLE.merged.is_some() } {
-            return Answer::pending(insert_merged::<S, R>(self.origin.clone(), record));
-        }
         let value = encode::<S, R>(&self.origin, &record);
         submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Insert { record, value })
     }
@@ -196,8 +189,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// `None` takes all nodes into account: the call first waits until this node has every write that was acknowledged
     /// before. This does not hold for a record with `consistency = "eventual"`: its update is based on what this node
-    /// has, and a concurrent write of another node can replace it, except in fields with `merge`. With `merge_fields`, it replaces
-    /// only the fields that both have changed.
+    /// has. If another node changes the same plain field at the same time, the later change wins.
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -218,7 +210,7 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// Nothing was written:
-    /// - [`Error::InvalidCall`] if the closure changes the key, or assigns a new value to a field with `merge` that cannot replace the stored one.
+    /// - [`Error::InvalidCall`] if the closure changes the key, or assigns another value to a field with `merge`.
     /// - [`Error::NoQuorum`] if the record does not exist here and no majority can confirm that.
     ///
     /// Otherwise as for [`put_record`](Self::put_record), which also lists the errors after which the update may have
@@ -245,7 +237,9 @@ impl<S: Schema> Netabase<S> {
             });
         }
         let origin = self.origin.clone();
-        Answer::pending(async move { update_eventual::<S, R>(&origin, &key, &change).await })
+        Answer::pending(
+            async move { update_eventual::<S, R>(&origin, &key, &|record| apply_change(record, &change)).await },
+        )
     }
 }
 
@@ -292,29 +286,18 @@ async fn run_write(
     origin.write_eventual(request, Basis::Nothing, write).await.map(Receipt::local)
 }
 
-async fn update_eventual<S: Schema, R: RecordOf<S>>(
+pub(super) async fn update_eventual<S: Schema, R: RecordOf<S>>(
     origin: &Origin,
     key: &R::Key,
-    change: &(impl Fn(&mut R) + Send + Sync),
+    change: &(dyn Fn(R) -> Result<R> + Sync),
 ) -> Result<Option<(Receipt, R)>> {
-    let key = key.to_bytes();
     let last = Mutex::new(None);
-    let update = async |stored: Option<Bytes>| {
-        let Some(before) = stored else { return Ok(Change::None) };
-        let encode = |record: &R| encode_update::<S, R>(origin, record, Some(&before));
-        let update = merge::update(&before, |record| apply_change(record, change), encode)?;
-        Ok(Change::Replace(lock(&last).insert((before, update)).1.value.clone()))
+    let update = async |stored: Bytes| {
+        let encode = |record: &R| encode_update::<S, R>(origin, record, Some(&stored));
+        let merge::Update { record, value } = merge::update(&stored, change, encode)?;
+        *lock(&last) = Some(record);
+        Ok(Change::Replace(value))
     };
-    let applied = save(origin, StoredType::of::<S, R>(), &key, &update).await?;
-    let Some((applied, (before, mut update))) = applied.zip(lock(&last).take()) else { return Ok(None) };
-
-    merge::mark_updated(&mut update.record, &before, applied.number);
-    // The write has happened, so a failed read must not make the caller repeat it.
-    if !update.is_exact
-        && let Ok(Some(stored)) = origin.get(StoredType::of::<S, R>(), key).await
-        && let Ok(joined) = merge::with_merged_fields(Ok(update.record.__clone()), &stored)
-    {
-        update.record = joined;
-    }
-    Ok(Some((Receipt::local(applied), update.record)))
+    let applied = save(origin, StoredType::of::<S, R>(), &key.to_bytes(), &update).await?;
+    Ok(applied.map(Receipt::local).zip(lock(&last).take()))
 }

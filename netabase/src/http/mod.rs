@@ -19,19 +19,17 @@
 //! Reads show a UUID or a network address as its bytes, unless you pass `db.json()?.readable()`, or add `--readable` to
 //! `netabase serve`.
 //!
-//! A merged field changes by the difference to its value at this node. So two callers who both raise a counter from 5
-//! to 6 add 1 at the same node, and can add 2 at different ones.
-//!
 //! In a path, write the keys `.`, `..`, the empty text and a text that begins with a quote as JSON strings: `%22..%22`.
 //!
 //! # Patches
 //!
 //! In a patch, objects merge, and any other value replaces the stored one. `null` removes an entry of a map, sets an `Option` to `None`,
-//! leaves a merged field as it is, and gives a field with `#[serde(default)]` its default. For any other field, the request fails with 422.
+//! and gives a field with `#[serde(default)]` its default. For any other field, the request fails with 422.
 //! For another variant of an enum with `serde(tag)` or `untagged`, set the fields of the old one to `null`.
 //!
-//! Concurrent patches to different fields all count. For an eventually consistent record, that holds at one node, and with
-//! `merge_fields` at all of them.
+//! A merged field takes [an operation](crate::docs::merged_fields#json) such as `{"add": 1}`, and a `PUT` only creates a record with such fields.
+//!
+//! Concurrent patches to different fields all count. With `merge_fields = false`, that holds only at one node.
 //!
 //! # Queries and totals
 //!

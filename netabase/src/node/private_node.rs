@@ -145,7 +145,6 @@ async fn open(
         cluster: key.network_id(),
         catalog: catalog.clone(),
         record_bytes_max: RECORD_BYTES_CEILING,
-        read_rules: Default::default(),
         engine: disk.open_eventual_store()?,
         history,
         history_room: crate::storage::SharedRoom::default(),

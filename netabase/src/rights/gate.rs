@@ -16,7 +16,8 @@ use crate::command::{Applied, Outcome, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::event::{Hub, Start, Watcher};
 use crate::eventual::{
-    Basis, DeviceUser, EventualRecords, RecordVersion, TextField, TextOutcome, TextRead, TextSave, serve_device,
+    Basis, DeviceUser, EventualRecords, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave,
+    serve_device,
 };
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
@@ -125,6 +126,11 @@ impl Gate {
         last: Option<RecordVersion>,
     ) -> Result<TextRead> {
         self.records()?.read_text(access.rights(), field, last).await
+    }
+
+    /// The caller must have checked that the record is readable.
+    pub(crate) fn facts(&self, record: RecordId, key: &[u8], version: u8) -> Result<Option<RecordFacts>> {
+        self.records()?.facts(record, key, version)
     }
 
     /// See [`Access::save_text`].

@@ -145,12 +145,12 @@ impl Hostile {
         let mut fields = JoinedFields::new(Tally::__VTABLE.merged.expect("it has merged fields"));
         let encode = |tally: &Tally| Bytes::from(tally.__encode().expect("it can be encoded"));
         other(&mut changed);
-        fields.contribute(&encode(&changed), OwnWrite::put(7, 1)).expect("it is valid");
+        fields.contribute(&encode(&changed), OwnWrite { writer: 7, sequence: 1 }).expect("it is valid");
         let joined = fields.value(&merge::plain(&encode(&changed)).expect("it has plain fields")).expect("it is valid");
         changed = Tally::__decode(&joined).expect("it is valid");
         own(&mut changed);
         let changes = fields
-            .contribute(&encode(&changed), OwnWrite::put(writer.0, 1))
+            .contribute(&encode(&changed), OwnWrite { writer: writer.0, sequence: 1 })
             .ok()
             .flatten()
             .expect("a field has changed");
@@ -278,7 +278,7 @@ fn a_device_that_breaks_a_rule_changes_nothing() {
 fn small_changes_to_a_large_record_get_a_limited_share_of_the_member() {
     Simulation::seeds(1).run(async |_| -> Result<()> {
         let cluster = start(1).await?;
-        cluster.node(0).put_record(tally(OWN, 0, &"x".repeat(300_000))).await?;
+        cluster.node(0).update_record::<Tally>((OWN, 0), |tally| tally.title = "x".repeat(300_000)).await?;
         let device = Hostile::at(&cluster, 0, WriterSecret::new()).await?;
         let records = (1..100).map(|sequence| vec![Row { sequence, ..device.add(OWN, 0, sequence as i64) }]).collect();
         let answer = device.ask(&device.upload_records(OWN, records)).await;

@@ -193,12 +193,11 @@ async fn a_private_node_with_long_texts_restores_itself() -> Result {
         fs::remove_dir_all(site.path("node"))?;
         let db = start().await?;
         saved(&db).await;
-        let mut page = db.get_record::<Page>(1).await?.ok_or("the page is lost")?;
+        let page = db.get_record::<Page>(1).await?.ok_or("the page is lost")?;
         assert_eq!(page.body.to_string(), expected);
 
         expected += word;
-        page.body.set(&expected);
-        db.put_record(page).await?;
+        db.update_record::<Page>(1, move |page| page.body.push_str(word)).await?;
         db.shutdown().await?;
     }
     fs::remove_dir_all(site.path("node"))?;

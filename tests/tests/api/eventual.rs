@@ -247,11 +247,8 @@ async fn two_nodes_edit_one_text_without_a_connection() -> netabase::Result<()> 
     cluster.node(0).put_record(Letter { id: 7, body: "Dear Ada,\nsee you.".into() }).await?;
     wait_until(|| async { body(&cluster, 1).await.is_some() }).await;
     cluster.partition([&[0], &[1]]);
-    // One node edits the text, and the other one stores a whole text, as an editor does.
     cluster.node(0).update_record::<Letter>(7, |letter| letter.body.push_str("\nBob")).await?;
-    let mut letter = cluster.node(1).get_record::<Letter>(7).await?.expect("the node has it");
-    letter.body.set("Dear Ada and Eve,\nsee you.");
-    cluster.node(1).put_record(letter).await?;
+    cluster.node(1).update_record::<Letter>(7, |letter| letter.body.insert("Dear Ada".len(), " and Eve")).await?;
     cluster.stop(0).await?;
     cluster.restart(0).await?;
     cluster.heal();

@@ -144,7 +144,7 @@ async fn check_untyped_calls(kind: Kind, inspector: &Inspector, samples: &Sample
         RUNNING: insert_record("card", &card).await;
         RUNNING: with_new_key("card", card.clone()).await;
         RUNNING: put_records("card", vec![card.clone()]).await;
-        RUNNING: put_changed_record("card", &card, &card).await;
+        RUNNING: move_record("card", &key, &card).await;
         RUNNING: update_record("card", &key, &card).await;
         RUNNING: update_records("card", &all, &card).await;
         RUNNING: save_changes("card", &card, &card).await;

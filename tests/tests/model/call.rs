@@ -141,8 +141,6 @@ pub(crate) enum Op {
     HasUsedNumber(u64),
 
     Put(Row),
-    /// A put in JSON of a record whose merged fields were read as empty.
-    PutChanged(Row),
     Insert(Row),
     Create(Row),
     Update(Key, Edit),
@@ -155,6 +153,8 @@ pub(crate) enum Op {
     /// Takes a record, and restores it.
     Undo(Key),
     ImportMissing(Row),
+    /// Gives a record this id. Returns whether it exists.
+    Move(Key, u64),
     PutAll(Vec<Row>),
     /// Returns the rows with their new keys. None of them is refused.
     CreateAll(Vec<Row>),
@@ -173,7 +173,7 @@ impl Op {
     pub(crate) fn writes(&self) -> bool {
         match self {
             Op::Transaction(transaction) => transaction.calls.iter().any(|call| call.op.writes()),
-            Op::Put(_) | Op::PutChanged(_) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
+            Op::Put(_) | Op::Move(..) | Op::Insert(_) | Op::Create(_) | Op::Update(..) | Op::Remove(_) => true,
             Op::Patch(..) | Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_) => true,
             Op::CreateAll(_) | Op::UpdateAll(..) => true,
             Op::PutAll(_) | Op::Import(_) | Op::RemoveAll(_) | Op::SkipNumbers(_) | Op::Operations(_) => true,
@@ -220,6 +220,9 @@ pub(crate) enum Edit {
 impl Edit {
     pub(crate) fn apply(&self, mut row: Row) -> Row {
         match self {
+            Edit::Set(field, operation) if operation.get("add").is_some() => {
+                row[field] = json!(number(&row[field]) + number(&operation["add"]));
+            }
             Edit::Set(field, value) => row[field] = value.clone(),
             Edit::Raise => row["priority"] = json!((number(&row["priority"]) + 1) % 4),
             Edit::Like => row["likes"] = json!(number(&row["likes"]) + 1),

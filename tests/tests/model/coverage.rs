@@ -28,7 +28,7 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("JsonRecords", "subscribe unsubscribe scopes refused_writes dismiss_refused_write retry_refused_write"),
     ("JsonRecords", "set_token set_invite sync_progress sync_status synced set_sync_paused record_bytes_max"),
     // They exist only in web pages. The test `browser` checks them.
-    ("JsonRecords", "detects_repetitions is_merged skip_saved_changes field_needing_before restore_encoded"),
+    ("JsonRecords", "detects_repetitions is_merged restore_encoded"),
     ("JsonRecords", "get_with_token read_open_text save_open_text is_login_refused numbered_request_id"),
     // It returns an editor. `year` checks that, and the simulation `editors` does so on each kind of handle.
     ("Netabase", "open_text"),

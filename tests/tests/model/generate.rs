@@ -28,7 +28,6 @@ pub(crate) enum Kind {
     Backup,
     HasUsedNumber,
     Put,
-    PutChanged,
     Insert,
     Create,
     Update,
@@ -38,6 +37,7 @@ pub(crate) enum Kind {
     Take,
     Undo,
     ImportMissing,
+    Move,
     PutAll,
     CreateAll,
     Import,
@@ -88,7 +88,7 @@ fn as_patch(edit: Edit) -> (String, Value) {
     match edit {
         Edit::Set(field, value) => (field, value),
         Edit::Raise => ("priority".to_owned(), 1.into()),
-        Edit::Like => ("likes".to_owned(), 7.into()),
+        Edit::Like => ("likes".to_owned(), serde_json::json!({"add": 7})),
     }
 }
 
@@ -100,7 +100,7 @@ fn make_invalid(table: Table, op: &mut Op) {
         Table::Member | Table::Project | Table::Claim => return,
     };
     match op {
-        Op::Put(row) | Op::PutChanged(row) | Op::Insert(row) | Op::Create(row) => row[field] = value,
+        Op::Put(row) | Op::Insert(row) | Op::Create(row) => row[field] = value,
         Op::Update(_, edit) | Op::SaveChanges(_, edit) | Op::UpdateAll(_, edit) => *edit = Edit::Set(field, value),
         Op::Patch(key, ..) => *op = Op::Patch(key.clone(), field, value),
         _ => {}
@@ -162,7 +162,6 @@ impl<'g> Generator<'g> {
             Kind::History => Op::History(values.key(table)),
             Kind::Backup => Op::Backup(values.select(table)),
             Kind::Put => Op::Put(values.row(table)),
-            Kind::PutChanged => Op::PutChanged(values.row(table)),
             Kind::Insert => Op::Insert(values.row(table)),
             Kind::Create => Op::Create(values.row(table)),
             Kind::Update => Op::Update(values.key(table), values.edit(table)),
@@ -180,6 +179,8 @@ impl<'g> Generator<'g> {
                 if self.model.effect(self.caller, &undo).is_refused() { Op::Take(key) } else { undo.op }
             }
             Kind::ImportMissing => Op::ImportMissing(values.row(table)),
+            // The model does not know which keys have had a record, so the new one is unused.
+            Kind::Move => Op::Move(values.key(table), 1_000 + values.random.below(1 << 40)),
             Kind::RemoveAll => Op::RemoveAll(values.select(table)),
             Kind::UpdateAll => self.update_all(table),
             Kind::HasUsedNumber => Op::HasUsedNumber(self.model.highest_number(table)),

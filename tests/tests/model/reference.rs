@@ -33,7 +33,6 @@ pub(crate) struct Model {
 pub(crate) struct Caller {
     /// `None` if no rules limit the caller.
     pub(crate) user: Option<u64>,
-    /// In JSON, a put sets the merged fields. In Rust, it adds to them.
     pub(crate) uses_json: bool,
     /// The nodes decide about each note of a device alone.
     pub(crate) is_device: bool,

@@ -17,9 +17,7 @@ use serde_json::json;
 use self::records::records;
 pub(crate) use self::typed::Typed;
 use self::typed::{by_id, by_number, conversions, referred_by};
-use crate::call::{
-    Bounds, Edit, INVALID_PRIORITY, INVALID_REASON, INVALID_WORD, Row, Selection, Table, elements, number,
-};
+use crate::call::{Bounds, Edit, INVALID_PRIORITY, INVALID_REASON, INVALID_WORD, Selection, Table};
 
 pub(crate) mod first {
     pub(crate) use super::OfRelease::First as Tagged;

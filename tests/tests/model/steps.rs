@@ -388,6 +388,5 @@ impl Run {
 }
 
 fn is_atomic_write(kind: Kind) -> bool {
-    Kind::WRITES.contains(&kind)
-        || matches!(kind, Kind::PutChanged | Kind::Patch | Kind::Transaction | Kind::Operations)
+    Kind::WRITES.contains(&kind) || matches!(kind, Kind::Patch | Kind::Transaction | Kind::Operations)
 }

@@ -62,7 +62,7 @@ impl Way {
     pub(crate) fn kinds(&self, table: Table) -> Vec<Kind> {
         use Kind::*;
         let typed = &[Load, Stream, Explain, PutAll, Transaction, Transaction, Transaction, Transaction, Transaction];
-        let json = &[Explain, History, Put, PutChanged, Insert, Create, Patch, Remove, RemoveAll, PutAll, Import];
+        let json = &[Explain, History, Put, Insert, Create, Patch, Remove, RemoveAll, PutAll, Import];
         let mut kinds = match (&self.interface, self.request_id) {
             (Interface::Linearizable(_), _) | (_, Some(_)) if table.is_eventual() => vec![],
             (Interface::Store(_) | Interface::Linearizable(_), Some(_)) => vec![],
@@ -71,7 +71,7 @@ impl Way {
             (Interface::Typed(_), None) => [Kind::READS, Kind::WRITES, Kind::WRITES, typed].concat(),
             (Interface::Typed(_), Some(_)) => vec![Put, Insert, Create, Update, Remove, Transaction, Transaction],
             (Interface::Json(_), None) => [Kind::READS, json, &[HasUsedNumber, SkipNumbers]].concat(),
-            (Interface::Json(_), Some(_)) => vec![Put, PutChanged, Insert, Patch, Remove],
+            (Interface::Json(_), Some(_)) => vec![Put, Insert, Patch, Remove],
             (Interface::Http(_), None) if table.is_eventual() => {
                 vec![Get, Count, Totals, TotalsBy, Pages, Put, Put, Insert, Patch, Remove]
             }
@@ -89,7 +89,7 @@ impl Way {
             kinds.push(CreateAll);
         }
         if is_plain_handle && table.is_eventual() {
-            kinds.extend([SaveChanges, Take, ImportMissing].repeat(2));
+            kinds.extend([SaveChanges, Take, ImportMissing, Move].repeat(2));
             kinds.extend([Undo; 3]);
         }
         kinds.retain(|kind| kind.exists_for(table));

@@ -17,7 +17,7 @@ macro_rules! program {
         }
 
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase(consistency = "eventual")]
+        #[netabase(consistency = "eventual", merge_fields = false)]
         $(#[$check])?
         pub(super) struct Card {
             #[netabase(key, scope)]

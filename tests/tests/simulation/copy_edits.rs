@@ -16,9 +16,8 @@ scoped!(Second() { title: u8, #[netabase(since = 2)] due: u8 });
 scoped!(Third() { title: u8, #[netabase(since = 2)] due: u8, #[netabase(since = 3)] owner: u8 });
 
 async fn set(db: &Netabase<impl Schema>, id: u64, field: &str, value: u8) -> Result<()> {
-    let mut record = db.json()?.get_record("user", &json!(id)).await?.expect("it exists");
-    record[field] = json!(value);
-    db.json()?.put_record("user", &record).await.map(drop)
+    db.json()?.update_record("user", &json!(id), &json!({ field: value })).await?.expect("it exists");
+    Ok(())
 }
 
 async fn title_and_due(db: &Netabase<impl Schema>, id: u64) -> Result<[Value; 2]> {
@@ -88,22 +87,22 @@ fn the_edits_of_an_old_copy_keep_the_new_fields() {
 #[derive(Clone, Copy, Debug)]
 enum PageCall {
     Update,
-    PutChanged,
     SaveChanges,
     UndoRemovalAndUpdate,
 }
 
 impl PageCall {
-    const ALL: [Self; 4] = [Self::Update, Self::PutChanged, Self::SaveChanges, Self::UndoRemovalAndUpdate];
+    const ALL: [Self; 3] = [Self::Update, Self::SaveChanges, Self::UndoRemovalAndUpdate];
 
     async fn apply(self, page: &Netabase<impl Schema>, key: &Value, patch: &Value) -> Result<()> {
         let records = page.json()?;
         let before = records.get_record("user", key).await?.expect("it exists");
-        let after = patched(&before, patch);
         match self {
-            Self::Update => records.update_record("user", key, patch).await.map(drop),
-            Self::PutChanged => records.put_changed_record("user", &before, &after).await.map(drop),
-            Self::SaveChanges => records.save_changes("user", &before, &after).await.map(drop),
+            // A save changes no text.
+            Self::SaveChanges if patch.get("body").is_none() => {
+                records.save_changes("user", &before, &patched(&before, patch)).await.map(drop)
+            }
+            Self::Update | Self::SaveChanges => records.update_record("user", key, patch).await.map(drop),
             Self::UndoRemovalAndUpdate => {
                 let removed = records.take_record("user", key).await?.expect("it exists");
                 records.restore_record(&removed).await?;
@@ -116,7 +115,8 @@ impl PageCall {
 fn patched(record: &Value, patch: &Value) -> Value {
     let mut record = record.clone();
     for (field, value) in patch.as_object().expect("a patch is an object") {
-        record[field] = value.clone();
+        // The texts of these tests are replaced as a whole.
+        record[field] = value.get("with").unwrap_or(value).clone();
     }
     record
 }
@@ -184,8 +184,8 @@ fn an_old_page_edits_merged_fields_next_to_new_ones() {
     });
 
     let fields = json!({ "title": 1, "body": "milk", "likes": 3 });
-    edit_after_release::<Old, New>(&fields, &json!({ "body": "milk and tea" }));
-    edit_after_release::<Old, New>(&fields, &json!({ "title": 2, "body": "tea" }));
+    edit_after_release::<Old, New>(&fields, &json!({ "body": { "replace": "milk", "with": "milk and tea" } }));
+    edit_after_release::<Old, New>(&fields, &json!({ "title": 2, "body": { "replace": "milk", "with": "tea" } }));
 }
 
 #[test]

@@ -10,7 +10,6 @@ mod removals;
 mod rollback;
 mod saves;
 mod shown;
-mod stamps;
 mod status;
 mod traffic;
 

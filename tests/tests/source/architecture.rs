@@ -75,6 +75,8 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "machine",
             "network",
             "event",
+            "eventual::Basis",
+            "eventual::RecordFacts",
             "eventual::RecordVersion",
             "eventual::SyncEvent",
             "eventual::TextField",

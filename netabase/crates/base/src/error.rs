@@ -95,7 +95,7 @@ pub enum Error {
 
     /// `insert_record` or `restore_record` found a record with this key. Nothing was written.
     #[error(
-        "the `{record}` with this key already exists: use another key to keep both, or `put_record` to change it. If its key is \
+        "the `{record}` with this key already exists: use another key to keep both, or `update_record` to change it. If its key is \
          generated, `create_record` stores a new one"
     )]
     AlreadyExists {

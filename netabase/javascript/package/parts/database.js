@@ -9,7 +9,6 @@ import { withLeavingGuard } from "./leaving.js";
 import { LiveQuery } from "./live_query.js";
 import { WRITES, writtenType } from "./methods.js";
 import { WritesByType } from "./running_writes.js";
-import { Saves } from "./saves.js";
 import { stream } from "./stream.js";
 import { TextEditor } from "./text_editor.js";
 import { textHandle } from "./text_handle.js";
@@ -63,9 +62,6 @@ export function database(calls, persistent) {
     const withMessages = (/** @type {{message: string}[] | undefined} */ writes) =>
         writes?.map((write) => ({ ...write, message: withPageAdvice(write.message) }));
 
-    const saves = new Saves(turns);
-    const { noteRead } = saves;
-
     // Fails only if the database is closed, which ends the watch, too.
     const end = (/** @type {string} */ id) => void make("endWatch", id).catch(() => {});
     /** @type {(next: (id: string) => Promise<unknown>, options?: StreamOptions) => ReturnType<typeof stream>} */
@@ -78,7 +74,7 @@ export function database(calls, persistent) {
     const live = (type, query = {}, options) => {
         /** @type {import("./live_query.js").LiveSource["ask"]} */
         const ask = (id, request) => make("nextList", id, named(type), encodeQuery(query), request);
-        const list = new LiveQuery({ ask, calls: writingCalls.of(type), sent: sentWrites.of(type), saves });
+        const list = new LiveQuery({ ask, calls: writingCalls.of(type), sent: sentWrites.of(type) });
         return results((id) => list.next(id), options);
     };
 
@@ -99,16 +95,16 @@ export function database(calls, persistent) {
 
     /** @type {import("./leaving.js").WriteCalls} */
     const writes = {
-        async put(type, record, before = null) {
-            const hasObjects = [record, before].every((value) => value && typeof value === "object");
-            if (hasObjects) return saves.put(named(type), record, before, (...values) => writeNow("put", type, ...values));
-            return write("put", named(type), encode(record, "record"), encode(before, "before"));
+        async put(type, record, before) {
+            if (before) throw failure("InvalidCall", "`put` takes no earlier version: call `saveChanges(type, before, after)`");
+            return write("put", named(type), encode(record, "record"));
         },
 
         putAll: async (type, records) => inTurn("putAll", named(type), encode(records, "records")),
         update: async (type, key, patch) => write("update", named(type), encode(key, "key"), encode(patch, "patch")),
         remove: async (type, key) => write("remove", named(type), encode(key, "key")),
         saveChanges: async (type, before, after) => write("saveChanges", named(type), encode(before, "before"), encode(after, "after")),
+        move: async (type, key, patch) => inTurn("move", named(type), encode(key, "key"), encode(patch, "patch")),
         importAll: async (type, records) => inTurn("importAll", named(type), encode(records, "records")),
 
         async take(type, key) {
@@ -126,7 +122,7 @@ export function database(calls, persistent) {
         async create(type, record) {
             // With two calls, the next owner repeats the write with the same key.
             const withKey = make("withNewKey", named(type), encode(record, "record"));
-            return noteRead(await turns.sendWith(type, withKey, (record) => writeNow("insert", type, record)));
+            return turns.sendWith(type, withKey, (record) => writeNow("insert", type, record));
         },
 
         async removeAll(type, query) {
@@ -144,8 +140,8 @@ export function database(calls, persistent) {
 
     const requests = closing.whileOpen({
         ...withLeavingGuard(writes),
-        get: async (type, key) => noteRead(await inTurn("get", named(type), encode(key, "key"))),
-        query: async (type, query = {}) => (await inTurn("query", named(type), encodeQuery(query))).map(noteRead),
+        get: async (type, key) => inTurn("get", named(type), encode(key, "key")),
+        query: async (type, query = {}) => inTurn("query", named(type), encodeQuery(query)),
         count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
         countBy: async (type, query, fields = 1) => inTurn("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
         totals: async (type, query, of) => inTurn("totals", named(type), encodeQuery(query), text(of, "`of`")),
@@ -181,7 +177,6 @@ export function database(calls, persistent) {
             const next = async (/** @type {string} */ id) => {
                 const changes = await make("nextChanges", id, named(type), encodeQuery(query), last);
                 if (changes) last = changes.at(-1).missed ? null : changes.at(-1);
-                for (const { record } of changes ?? []) noteRead(record);
                 return changes;
             };
             return stream({ next, end }, options);

@@ -9,14 +9,13 @@
 
 import { Hold } from "./running_writes.js";
 
-/** @typedef {{json: string, record: unknown, isResent?: boolean}} Entry */
+/** @typedef {{json: string, record: unknown}} Entry */
 
 /**
  * @typedef {object} LiveSource
  * @property {(id: string, request: import("./live_list.js").ListRequest) => Promise<import("./live_list.js").ListAnswer | undefined>} ask
  * @property {import("./running_writes.js").RunningWrites} calls The calls of the page that write, each from its beginning.
  * @property {import("./running_writes.js").RunningWrites} sent The writes that they have sent to the worker.
- * @property {import("./saves.js").Saves} saves
  */
 
 export class LiveQuery {
@@ -63,10 +62,7 @@ export class LiveQuery {
             // The result stays current if these calls send no write.
             const finished = sent.finished;
             await hold.wait();
-            if (answer.isCurrent && !calls.isRunning && sent.finished === finished) {
-                this.#forgetRevertedSaves();
-                return true;
-            }
+            if (answer.isCurrent && !calls.isRunning && sent.finished === finished) return true;
         }
     }
 
@@ -81,18 +77,8 @@ export class LiveQuery {
             // A new owner sends all records again, and a stored value can change while its fields stay.
             const json = JSON.stringify(part.record);
             shown ??= new Map(this.#shown.map((entry) => [entry.json, entry]));
-            const same = shown.get(json);
-            if (same) same.isResent = true;
-            return [same ?? { json, record: this.#source.saves.noteRead(part.record) }];
+            return [shown.get(json) ?? { json, record: part.record }];
         });
-    }
-
-    /** A put has changed a title from A to B, and an update back to A. The object for A stays, and the same put must count again. */
-    #forgetRevertedSaves() {
-        for (const entry of this.#entries) {
-            if (entry.isResent) this.#source.saves.forget(entry.record);
-            entry.isResent = false;
-        }
     }
 
     #hasChanged() {
@@ -101,7 +87,7 @@ export class LiveQuery {
 
     #show() {
         for (const entry of this.#entries) {
-            if (isModified(entry)) entry.record = this.#source.saves.noteRead(JSON.parse(entry.json));
+            if (isModified(entry)) entry.record = JSON.parse(entry.json);
         }
         this.#shown = this.#entries;
         this.#mustShow = false;

@@ -117,10 +117,11 @@ fn a_write_with_a_request_id_counts_once_from_any_client() {
         let cluster = Cluster::<Site>::start(1).await.unwrap();
         let before = serde_json::json!({"id": 7, "title": "home", "visits": 0});
         let after = serde_json::json!({"id": 7, "title": "home", "visits": 1});
+        cluster.node(0).json().unwrap().put_record("page", &before).await.unwrap();
         for _ in 0..2 {
             let client = cluster.client().await.unwrap();
             let once = client.json().unwrap().request_id([1; 16]);
-            once.put_changed_record("page", &before, &after).await.unwrap();
+            once.save_changes("page", &before, &after).await.unwrap();
             assert_eq!(client.get_record::<Page>(7).await.unwrap().unwrap().visits.value(), 1);
         }
     });

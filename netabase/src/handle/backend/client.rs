@@ -19,8 +19,6 @@ use crate::error::{Error, HandleKind, Result};
 use crate::event::EventBus;
 use crate::eventual::ExchangedRecords;
 use crate::handle::create::NumberPool;
-#[cfg(feature = "json")]
-use crate::handle::json::KeptStamps;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::handle::{Origin, Status, status};
 use crate::machine::Recorded;
@@ -35,8 +33,6 @@ struct ClientBackend {
     remote: RemoteRecords,
     queues: Arc<Queues>,
     number_pool: Arc<NumberPool>,
-    #[cfg(feature = "json")]
-    stamps: KeptStamps,
 }
 
 impl ClientBackend {
@@ -49,14 +45,7 @@ impl ClientBackend {
 impl From<Arc<Client>> for Origin {
     fn from(client: Arc<Client>) -> Self {
         let remote = RemoteRecords(MemberReader { shared: Arc::clone(&client.shared), age: Age::Fresh });
-        Origin(Arc::new(ClientBackend {
-            client,
-            remote,
-            queues: Arc::default(),
-            number_pool: Arc::default(),
-            #[cfg(feature = "json")]
-            stamps: KeptStamps::default(),
-        }))
+        Origin(Arc::new(ClientBackend { client, remote, queues: Arc::default(), number_pool: Arc::default() }))
     }
 }
 
@@ -97,11 +86,6 @@ impl Backend for ClientBackend {
     fn version_of_copy(&self, record: RecordId, ours: &RecordVtable) -> Option<u8> {
         let shared = &self.client.shared;
         if shared.stores(record) { Some(ours.version) } else { shared.stored_version(record) }
-    }
-
-    #[cfg(feature = "json")]
-    fn kept_stamps(&self, record: RecordId) -> Option<KeptStamps> {
-        (!self.client.shared.stores(record)).then(|| self.stamps.clone())
     }
 
     fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {

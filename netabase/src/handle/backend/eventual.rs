@@ -7,8 +7,9 @@ use futures::future::BoxFuture;
 
 use crate::command::{Applied, Write, WriteRequest};
 use crate::error::Result;
-use crate::eventual::{Author, Basis, RecordVersion, TextField, TextRead, TextSave, TextSaved};
+use crate::eventual::{Author, Basis, RecordFacts, RecordVersion, TextField, TextRead, TextSave, TextSaved};
 use crate::handle::Origin;
+use crate::read::StoredType;
 use crate::schema::{Plan, RecordId, RecordVtable};
 
 impl Origin {
@@ -61,13 +62,12 @@ impl Origin {
         })
     }
 
-    /// Returns the plain fields of a record, if a program with a later version has written them.
-    pub(crate) fn later_fields(&self, record: RecordId, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
+    pub(crate) fn facts(&self, record: StoredType, key: Bytes) -> BoxFuture<'_, Result<Option<RecordFacts>>> {
         #[cfg(feature = "client")]
-        if let Some(client) = self.client_without(record) {
-            return Box::pin(client.later_fields(record, key));
+        if let Some(client) = self.client_without(record.id) {
+            return Box::pin(client.facts(record.id, key));
         }
-        Box::pin(async move { self.exchanged("take_record")?.records.later_fields(record, &key) })
+        Box::pin(async move { self.exchanged("take_record")?.records.facts(record.id, &key, record.vtable.version) })
     }
 
     /// Removes those of these records that the plan still selects, and returns their number.

@@ -20,8 +20,6 @@ use crate::error::{Error, HandleKind, Result};
 use crate::event::{EventBus, Hub};
 use crate::eventual::ExchangedRecords;
 use crate::handle::create::NumberPool;
-#[cfg(feature = "json")]
-use crate::handle::json::KeptStamps;
 use crate::handle::transaction::{Queues, Snapshot};
 use crate::handle::{Origin, Status, status};
 use crate::machine::{Recorded, recorded};
@@ -41,8 +39,6 @@ struct MemberBackend {
     confirmed: ConfirmedRecords,
     queues: Arc<Queues>,
     number_pool: Arc<NumberPool>,
-    #[cfg(feature = "json")]
-    stamps: KeptStamps,
 }
 
 /// The records as the node has them now.
@@ -62,8 +58,6 @@ impl From<Arc<Node>> for Origin {
             records,
             queues: Arc::default(),
             number_pool: Arc::default(),
-            #[cfg(feature = "json")]
-            stamps: KeptStamps::default(),
         }))
     }
 }
@@ -115,11 +109,6 @@ impl Backend for MemberBackend {
 
     fn active(&self, record: RecordId) -> Result<Option<u8>> {
         Ok(self.node.view()?.versions_of(record)?.map(|(_, active)| active))
-    }
-
-    #[cfg(feature = "json")]
-    fn kept_stamps(&self, _: RecordId) -> Option<KeptStamps> {
-        Some(self.stamps.clone())
     }
 
     fn running(self: Arc<Self>, _: &'static str) -> Result<Origin> {

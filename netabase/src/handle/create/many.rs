@@ -3,10 +3,10 @@
 
 #[cfg(feature = "client")]
 use super::NumberBlock;
-use super::insert_of;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::handle::bulk::{Writes, write_all};
+use crate::handle::encode::encode;
 use crate::handle::origin::Origin;
 use crate::handle::pipeline::Keyed;
 use crate::handle::{Answer, Netabase, Receipt};
@@ -99,8 +99,8 @@ fn keyed_insert<S: Schema, R: RecordOf<S> + Generated>(
     key: Vec<u8>,
     keys: &mut Vec<R::Key>,
 ) -> Result<Keyed<Write>> {
-    let mut record = with_key(record, &key)?;
-    let insert = insert_of::<S, R>(origin, &mut record)?;
+    let record = with_key(record, &key)?;
+    let insert = Write::Insert { record: RecordId::of_member::<S, R>(), value: encode::<S, R>(origin, &record)? };
     keys.push(record.key());
     Ok((key, insert.payload_bytes(), insert))
 }

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::eventual::{RecordVersion, TextField, TextRead, TextSave, TextSaved, TextStock};
 use crate::handle::Origin;
 use crate::schema::RecordVtable;
-use crate::schema::merge::{IdentifiedText, TextEdit, line_breaks};
+use crate::schema::merge::{IdentifiedText, TextEdit, line_breaks, value_hash};
 use crate::tasks::time;
 
 /// After a failover, the next member may lack the last keys until the previous one has restarted. A client waits this long for them.
@@ -100,8 +100,11 @@ impl StoredText {
             let generation = lacking.as_ref().unwrap_or(&self.stock).generation;
 
             match source.origin.save_text(request, TextSave { field: source.field.clone(), generation, edits }).await? {
-                TextSaved::Stored { first, before, after } => {
-                    break (Some(first), (self.version == Some(before) && lacking.is_none()).then_some(after));
+                TextSaved::Stored { first, before, after, text_hash } => {
+                    break (
+                        Some(first),
+                        (self.version == Some(before) && lacking.is_none()).then_some((after, text_hash)),
+                    );
                 }
                 TextSaved::Repeated => break (None, None),
                 TextSaved::NoRecord => return Err(failure("its record was removed")),
@@ -115,7 +118,8 @@ impl StoredText {
         };
 
         self.text.on_saved(edits, first);
-        self.version = version;
+        self.version =
+            version.filter(|(_, hash)| *hash == value_hash(self.as_str().as_bytes())).map(|(after, _)| after);
         if let Some(stock) = lacking {
             self.stock = stock;
         }

@@ -9,7 +9,6 @@ use futures::Stream;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use super::kept_stamps::TypeStamps;
 use super::{JsonQuery, JsonRecords, ShownVersion};
 use crate::error::{Error, Result};
 use crate::event::{Event, Start};
@@ -127,7 +126,6 @@ impl JsonRecords {
             source,
             descriptor: record_type.descriptor.clone(),
             version: record_type.shown,
-            stamps: self.stamps(record_type),
             key: version.key.clone(),
         })
     }
@@ -138,7 +136,6 @@ pub struct JsonChanges {
     pub(super) source: Source,
     descriptor: RecordDescriptor,
     version: ShownVersion,
-    stamps: TypeStamps,
     key: KeyForm,
 }
 
@@ -173,9 +170,7 @@ impl JsonChanges {
     }
 
     pub(super) fn to_json(&self, value: &[u8]) -> Value {
-        let record = self.descriptor.to_json(&self.version.convert(value));
-        self.stamps.on_read(&record, value);
-        record
+        self.descriptor.to_json(&self.version.convert(value))
     }
 
     /// Converts the last event of the source, with the stored values for which `is_shown` holds.

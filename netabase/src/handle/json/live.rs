@@ -123,10 +123,7 @@ impl Stream for JsonLive {
         }
         let JsonLive { query, running, .. } = self.get_mut();
         let record_type = query.records.record_type(&query.record_type)?;
-        running
-            .values
-            .poll_next(cx)
-            .map_ok(|values| values.iter().map(|value| query.records.hand_out(record_type, value)).collect())
+        running.values.poll_next(cx).map_ok(|values| values.iter().map(|value| record_type.to_json(value)).collect())
     }
 }
 

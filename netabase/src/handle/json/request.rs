@@ -17,7 +17,7 @@ impl JsonRecords {
     /// call. Another call fails with [`Error::RequestIdReused`]. The JSON is compared as you pass it, except for the order of fields.
     /// To repeat a typed call in JSON, give both a [`fingerprint`](Self::fingerprint).
     ///
-    /// An id works with `put_record`, `put_changed_record`, `insert_record`, `update_record`, `save_changes` and `remove_record`. All
+    /// An id works with `put_record`, `insert_record`, `update_record`, `save_changes` and `remove_record`. All
     /// other writes refuse it with [`Error::InvalidCall`].
     ///
     /// For records with `consistency = "eventual"`, each copy keeps the ids for a week. So a client without a copy must

@@ -87,13 +87,12 @@ async fn a_merged_field_changes_by_the_difference() -> Result<()> {
     let db = Netabase::<Board>::start().data_dir(directory.path()).await?;
     let records = db.json()?;
     records.put_record("post", &json!({"id": 1, "text": "Hello", "likes": 5})).await?;
-    records.put_record("post", &json!({"id": 1, "text": "Goodbye", "likes": 6})).await?;
-    records.put_record("post", &json!({"id": 1, "text": "Hello again"})).await?;
+    records.update_record("post", &json!(1), &json!({"text": "Hello again", "likes": {"add": 1}})).await?;
     let post = db.get_record::<Post>(1).await?.expect("it is stored");
     assert_eq!((post.text.as_str(), post.likes.value()), ("Hello again", 6));
     // A page has read an earlier version, and adds one to that.
     let (before, after) = (json!({"id": 1, "text": "Hello", "likes": 5}), json!({"id": 1, "text": "Hi", "likes": 6}));
-    records.put_changed_record("post", &before, &after).await?;
+    records.save_changes("post", &before, &after).await?;
     let post = db.get_record::<Post>(1).await?.expect("it is stored");
     assert_eq!((post.text.as_str(), post.likes.value()), ("Hi", 7));
     db.shutdown().await

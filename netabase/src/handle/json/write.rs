@@ -10,7 +10,6 @@ mod numbers;
 #[cfg(any(target_family = "wasm", feature = "testing"))]
 mod open_text;
 mod placeholder;
-mod read_facts;
 mod rust_types;
 mod update;
 #[cfg(target_family = "wasm")]
@@ -35,9 +34,8 @@ use crate::handle::Receipt;
 use crate::handle::bulk::write_all;
 use crate::handle::create::new_key;
 use crate::handle::encode::check_size;
-use crate::handle::pipeline::{IN_FLIGHT_MAX, run_all};
 use crate::handle::removal::remove_all;
-use crate::handle::save::{Change, Target, save};
+use crate::handle::save::Target;
 use crate::handle::write::submit;
 use crate::read::StoredType;
 use crate::schema::Generator;
@@ -45,8 +43,7 @@ use crate::schema::Generator;
 impl JsonRecords {
     /// Stores a record, as [`Netabase::put_record`] does.
     ///
-    /// A field with `merge` changes from its current value here to the given one. So a number that is one greater adds one.
-    /// Without a value, it stays as it is. Any other missing field gets its `#[serde(default)]`, or `None`.
+    /// A missing field with `merge` is empty. Any other missing field gets its `#[serde(default)]`, or `None`.
     /// A field with `since` gets its default, a renamed one may have its old name, and a retired one is ignored.
     ///
     /// The record is stored as its Rust type writes it: a `DateTime<Utc>` that is given with an offset, for example, in UTC.
@@ -57,13 +54,14 @@ impl JsonRecords {
     /// # Errors
     /// [`Error::Codec`] with the path of the field that is wrong, if the JSON does not fit the record type.
     /// [`Error::InvalidCall`] if the key is the placeholder of a generated one, and has no record: use [`with_new_key`](Self::with_new_key).
+    /// Also if the type has merged fields, and the key has a different record: use [`update_record`](Self::update_record).
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         self.origin("put_record")?;
         let record_type = self.record_type(record_type)?;
         let (key, value) = self.checked(record_type, record, None).await?;
         let named = self.for_call("put_record", &[record])?;
         self.check_placeholder(record_type, &key).await?;
-        named.put(record_type, record, key, value).await
+        named.submit(record_type, Write::Put { record: record_type.id, value }).await
     }
 
     /// Stores a record if there is none with the same key, as [`Netabase::insert_record`] does.
@@ -78,14 +76,7 @@ impl JsonRecords {
         let record_type = self.record_type(record_type)?;
         let (_, value) = self.checked(record_type, record, None).await?;
         let insert = Write::Insert { record: record_type.id, value };
-        let named = self.for_call("insert_record", &[record])?;
-        if !record_type.newest()?.has_merged_fields() {
-            return named.submit(record_type, insert).await;
-        }
-
-        let applied = named.write_on(Basis::Nothing, insert).await?;
-        self.stamps(record_type).on_stored(record, None, applied.number);
-        Ok(Receipt::local(applied))
+        self.for_call("insert_record", &[record])?.submit(record_type, insert).await
     }
 
     /// Returns the record with a newly generated key, and stores nothing. Pass it to [`insert_record`](Self::insert_record),
@@ -141,57 +132,16 @@ impl JsonRecords {
             self.check_placeholder(record_type, &key).await?;
         }
 
+        drop(records);
         #[cfg(target_family = "wasm")]
-        if self.is_in_copy(record_type) && !record_type.newest()?.has_merged_fields() {
-            drop(records);
+        if self.is_in_copy(record_type) {
             return self.put_all_in_copy(record_type.id, checked).await;
         }
 
-        if !record_type.newest()?.has_merged_fields() {
-            drop(records);
-            let record = record_type.id;
-            let put = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Put { record, value });
-            let puts = Box::new(checked.into_iter().map(move |checked| checked.map(put)));
-            return write_all(origin, record_type.vtable, puts, |_, outcome| outcome).await;
-        }
-
-        let mut writes = Vec::with_capacity(checked.len());
-        for (record, checked) in records.into_iter().zip(checked) {
-            writes.push(checked.map(|(key, value)| (key.clone(), value.len(), (record, key, value))));
-        }
-        let put = |(record, key, value)| {
-            let (records, name) = (self.clone(), record_type.vtable.name);
-            async move { records.put(records.record_type(name)?, &record, key, value).await }
-        };
-        run_all(writes.into_iter(), IN_FLIGHT_MAX, origin.window(), put).await
-    }
-
-    /// Stores a record that was read as `before`, and changed since then. In fields with `merge`, only that difference counts:
-    /// concurrent changes of others remain. With `merge_fields`, the same holds for the other fields, and a removed record returns only
-    /// if one of those has changed. Without it, they all get their new values, unless they have these already.
-    ///
-    /// If `before` has another key, and you remove that one next, both calls are a [move](Netabase::put_record).
-    ///
-    /// A second put with the same earlier text at the same node counts as a repetition, also if another user has made it. So prefer
-    /// [`save_changes`](Self::save_changes).
-    ///
-    /// # Cancel safety
-    /// If you drop the future, the write may still happen, at most once.
-    ///
-    /// # Errors
-    /// Those of [`put_record`](Self::put_record). Under a read rule, [`Error::InvalidCall`] if the key
-    /// [has another record](crate::docs::other_calls#removals) by now. The same error if this handle has returned or stored `before`,
-    /// and the node [lacks changes](crate::docs::other_calls#after-a-failover-or-a-restore) that the edit needs.
-    pub async fn put_changed_record(&self, record_type: &str, before: &Value, record: &Value) -> Result<Receipt> {
-        self.origin("put_changed_record")?;
-        let record_type = self.record_type(record_type)?;
-        let (key, value) = self.checked(record_type, record, Some(before)).await?;
-        let named = self.for_call("put_changed_record", &[before, record])?;
-        self.check_placeholder(record_type, &key).await?;
-        if record_type.vtable.separate.is_some() || record_type.newest()?.has_merged_fields() {
-            return named.put_changed_fields(record_type, &key, before, record).await;
-        }
-        named.submit(record_type, Write::Put { record: record_type.id, value }).await
+        let record = record_type.id;
+        let put = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Put { record, value });
+        let puts = Box::new(checked.into_iter().map(move |checked| checked.map(put)));
+        write_all(origin, record_type.vtable, puts, |_, outcome| outcome).await
     }
 
     /// Removes the record with this key, as [`Netabase::remove_record`] does.
@@ -220,37 +170,6 @@ impl JsonRecords {
     pub async fn key_of(&self, record_type: &str, record: &Value) -> Result<Value> {
         let record_type = self.record_type(record_type)?;
         record_type.key_to_json(&self.checked(record_type, record, None).await?.0)
-    }
-
-    async fn put(&self, record_type: RecordType<'_>, record: &Value, key: Vec<u8>, value: Bytes) -> Result<Receipt> {
-        if !record_type.newest()?.has_merged_fields() {
-            return self.submit(record_type, Write::Put { record: record_type.id, value }).await;
-        }
-        let Some(applied) = self.put_merged(self, record_type, &key, record).await? else {
-            return Ok(Receipt::nothing());
-        };
-        self.stamps(record_type).on_stored(record, None, applied.number);
-        Ok(Receipt::local(applied))
-    }
-
-    /// Changes the merged fields from their current values to those of `record`.
-    pub(super) async fn put_merged(
-        &self,
-        target: &dyn Target,
-        record_type: RecordType<'_>,
-        key: &[u8],
-        record: &Value,
-    ) -> Result<Option<Applied>> {
-        // A new record with a text counts as read: it can undo a removal, and equal templates count once. Two first likes must add up.
-        let has_text =
-            record_type.newest()?.merged_names().any(|name| record[name].as_str().is_some_and(|text| !text.is_empty()));
-        let as_read = has_text.then_some(record);
-
-        let change = async |stored: Option<Bytes>| {
-            let before = stored.map(|stored| record_type.to_json(&stored));
-            Ok(Change::Replace(self.checked(record_type, record, before.as_ref().or(as_read)).await?.1))
-        };
-        save(target, record_type.stored_type(), key, &change).await
     }
 
     pub(super) async fn submit(&self, record_type: RecordType<'_>, write: Write) -> Result<Receipt> {

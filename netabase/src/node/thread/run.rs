@@ -145,7 +145,6 @@ pub(super) async fn run(
             cluster,
             catalog,
             record_bytes_max: limits.passed_on_bytes(),
-            read_rules: rules.iter().flat_map(|rules| rules.reads.keys().copied()).collect(),
             engine,
             history,
             history_room,

@@ -11,7 +11,7 @@ pub(super) const TEMPLATE: u64 = 99;
 pub(super) const HEADING: &str = "Agenda ";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual", merge_fields)]
+#[netabase(consistency = "eventual")]
 pub(super) struct Card {
     #[netabase(key, scope)]
     pub(super) team: u64,

@@ -30,7 +30,6 @@ struct Removal {
     call: Call,
     shown: Card,
     undo: Option<Call>,
-    is_move: bool,
     /// The steps of the restores that may have taken it from the members. Its device or a copy can bring it back.
     lost_at: Vec<u64>,
 }
@@ -42,8 +41,8 @@ pub(super) struct Ledger {
     /// The cards with the edits whose words all apps have shown as erased.
     gone: BTreeSet<(u64, u64)>,
     removals: Vec<Removal>,
-    /// The cards with the steps that have written their plain fields. That may undo a concurrent removal.
-    plain_writes: Vec<(u64, u64)>,
+    /// The cards with the steps that have changed them. That undoes a concurrent removal.
+    changes: Vec<(u64, u64)>,
     /// The cards that an app has stored as it had kept or copied them. That may undo any removal.
     stored_again: BTreeSet<u64>,
     /// The moved cards whose plain fields may have overtaken their merged ones on the way to the mover.
@@ -66,23 +65,22 @@ impl Ledger {
         self.edits.push(Edit { call, card, number: call.step, is_creation: true, builds_on: BTreeSet::new() });
     }
 
-    pub(super) fn note_plain_write(&mut self, call: Call, card: u64) {
-        self.plain_writes.push((card, call.step));
+    pub(super) fn note_change(&mut self, call: Call, card: u64) {
+        self.changes.push((card, call.step));
     }
 
     pub(super) fn note_erasure(&mut self, number: u64) {
         self.erased.insert(number);
     }
 
-    pub(super) fn note_removal(&mut self, call: Call, shown: Card, is_move: bool) {
-        self.removals.push(Removal { call, shown, undo: None, is_move, lost_at: Vec::new() });
+    pub(super) fn note_removal(&mut self, call: Call, shown: Card) {
+        self.removals.push(Removal { call, shown, undo: None, lost_at: Vec::new() });
     }
 
-    /// Returns the record with which an app can undo its last removal.
-    pub(super) fn undoable(&self, app: usize) -> Option<Card> {
-        let (at, last) = self.removals.iter().enumerate().rfind(|(_, removal)| removal.call.app == app)?;
-        let has_restarted = last.call.is_on_member && Some(at) < self.restored_after;
-        (last.undo.is_none() && !has_restarted).then(|| last.shown.clone())
+    /// Returns whether an app can undo its last removal.
+    pub(super) fn is_undoable(&self, app: usize) -> bool {
+        let last = self.removals.iter().enumerate().rfind(|(_, removal)| removal.call.app == app);
+        last.is_some_and(|(at, last)| !last.call.is_on_member || Some(at) >= self.restored_after)
     }
 
     pub(super) fn note_undo(&mut self, call: Call) {
@@ -200,21 +198,20 @@ impl Ledger {
         removal.shown.id == edit.card && !is_undone && !was_seen && !self.is_spared(removal, edit)
     }
 
-    /// A removal ends only the words that it has shown, and a move only such edits, unless the key gets another record.
+    /// A removal ends only the edits that it has shown, unless the key gets another record.
     fn is_spared(&self, removal: &Removal, edit: &Edit) -> bool {
         let is_other_record =
             |it: &Edit| it.card == edit.card && it.is_creation && !removal.shown.edits.contains(&it.number);
         let is_only_removal = self.removals.iter().filter(|it| it.shown.id == edit.card).count() == 1;
         // The node of a client can receive an edit between the read and the removal.
-        (removal.is_move || !self.erased.contains(&edit.number))
-            && !removal.call.is_on_client
+        !removal.call.is_on_client
             && !removal.shown.edits.contains(&edit.number)
             && self.has_all_history()
             && is_only_removal
             && !self.edits.iter().any(is_other_record)
     }
 
-    fn has_missed_text(&self, removal: &Removal, card: &Card) -> bool {
+    fn has_missed_edit(&self, removal: &Removal, card: &Card) -> bool {
         let is_concurrent =
             |edit: &&Edit| !self.syncs.iter().any(|sync| (removal.call.step..edit.call.step).contains(sync));
         let mut concurrent = self.edits.iter().filter(|edit| edit.card == card.id).filter(is_concurrent);
@@ -222,24 +219,17 @@ impl Ledger {
     }
 
     fn has_returned(&self, removal: &Removal, card: &Card) -> bool {
-        let may_undo = |(id, step): &(u64, u64)| {
-            let between = removal.call.step..*step;
-            *id == card.id && !between.is_empty() && !self.syncs.iter().any(|sync| between.contains(sync))
+        let is_concurrent = |step: u64| {
+            let between = removal.call.step.min(step)..removal.call.step.max(step);
+            !self.syncs.iter().any(|sync| between.contains(sync))
         };
-        // A move that has missed a change writes the plain fields again, at its own time.
-        let is_undone_move = |it: &Removal| {
-            it.is_move
-                && (it.shown.edits != card.edits || it.shown.body != card.body)
-                && may_undo(&(it.shown.id, it.call.step))
-        };
-        let is_undone_by_text = |it: &Removal| self.has_missed_text(it, card) && may_undo(&(it.shown.id, it.call.step));
+        // Another removal that has missed a change writes the plain fields again, at its own time.
+        let may_be_undone =
+            |it: &Removal| it.shown.id == card.id && self.has_missed_edit(it, card) && is_concurrent(it.call.step);
         let is_final = removal.shown.id == card.id
-            && !removal.is_move
-            && !self.has_missed_text(removal, card)
-            && !self.removals.iter().any(is_undone_by_text)
+            && !self.removals.iter().any(may_be_undone)
             && !self.stored_again.contains(&card.id)
-            && !self.plain_writes.iter().any(may_undo)
-            && !self.removals.iter().any(is_undone_move)
+            && !self.changes.iter().any(|(id, step)| *id == card.id && is_concurrent(*step))
             && self.restored_after.is_none();
         // A node stores no removal of a record that it has never had. So the edit must have left its own app.
         let has_spread = |edit: &&Edit| {

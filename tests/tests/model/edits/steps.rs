@@ -8,8 +8,7 @@ use netabase::testing::{DirectoryCopy, Random, fault, note};
 use netabase::{Error, Netabase, RefusedWrite, RemovedRecord, Result};
 use tokio::time::{sleep, timeout};
 
-use super::card::{Card, HEADING, TEAM, TEMPLATE};
-use super::editor::{Editor, Habits};
+use super::card::{Card, HEADING, TEAM, TEMPLATE, word};
 use super::ledger::{Call, Ledger};
 use super::world::{Kind, World};
 use crate::Checked;
@@ -27,8 +26,8 @@ enum Action {
     Edit,
     Erase,
     SetTitle,
-    OpenEditor,
-    EditAndSave,
+    OpenForm,
+    SaveForm,
     TypeTogether,
     Remove,
     RemoveAndUndo,
@@ -48,29 +47,25 @@ enum Action {
 struct Run {
     world: World,
     ledger: Ledger,
-    habits: Habits,
-    editors: BTreeMap<usize, Editor>,
+    /// Whether each edit also changes a plain field.
+    sets_changed_at: bool,
+    /// The record that has filled the form of each app.
+    forms: BTreeMap<usize, Card>,
     /// The result of the last `take_record` of each app.
     taken: BTreeMap<usize, RemovedRecord<Card>>,
     /// With its step.
     backup: Option<(u64, DirectoryCopy)>,
 }
 
-pub(super) async fn run(random: Random) -> Checked {
-    run_with(random, STEPS, Habits::default(), &[]).await
+pub(super) async fn run_with_typists(random: Random) -> Checked {
+    run_with(random, STEPS_WITH_TYPISTS, &[Action::TypeTogether, Action::PlanRace]).await
 }
 
-pub(super) async fn run_with_typists(mut random: Random) -> Checked {
-    let habits = Habits::draw(&mut random);
-    run_with(random, STEPS_WITH_TYPISTS, habits, &[Action::TypeTogether, Action::PlanRace]).await
+pub(super) async fn run_with_erasures(random: Random) -> Checked {
+    run_with(random, STEPS, &[Action::Remove, Action::ForgetHistory, Action::ForgetHistory]).await
 }
 
-pub(super) async fn run_with_erasures(mut random: Random) -> Checked {
-    let habits = Habits::draw(&mut random);
-    run_with(random, STEPS, habits, &[Action::Remove, Action::ForgetHistory, Action::ForgetHistory]).await
-}
-
-async fn run_with(mut random: Random, steps: u64, habits: Habits, more_actions: &[Action]) -> Checked {
+async fn run_with(mut random: Random, steps: u64, more_actions: &[Action]) -> Checked {
     use Action::*;
     use Kind::{Client, Device, Node};
     let kinds = [
@@ -81,12 +76,11 @@ async fn run_with(mut random: Random, steps: u64, habits: Habits, more_actions: 
     ];
     let delay_max = Duration::from_millis(pick(&mut random, &[0, 20, 300]));
     let world = Box::pin(World::start(&pick(&mut random, &kinds), delay_max)).await?;
-    note(format_args!("{habits:?}"));
     let mut run = Run {
         world,
         ledger: Ledger::default(),
-        habits,
-        editors: BTreeMap::new(),
+        sets_changed_at: random.happens(500),
+        forms: BTreeMap::new(),
         taken: BTreeMap::new(),
         backup: None,
     };
@@ -97,7 +91,7 @@ async fn run_with(mut random: Random, steps: u64, habits: Habits, more_actions: 
     let optional: [&[Action]; 9] = [
         &[CopyTemplate],
         &[Erase],
-        &[OpenEditor, EditAndSave, EditAndSave, EditAndSave],
+        &[OpenForm, SaveForm, SaveForm, SaveForm],
         &[Remove],
         &[Remove, Undo, Undo, Undo],
         &[RemoveAndUndo],
@@ -175,34 +169,23 @@ impl Run {
                 let edit = *card.edits.iter().cycle().nth(gap).expect("there is an edit");
                 db.update_record::<Card>((TEAM, id), move |card| card.erase(edit)).await?;
                 self.ledger.note_erasure(edit);
+                self.ledger.note_change(call, id);
             }
             (Action::SetTitle, Some(_)) => {
                 db.update_record::<Card>((TEAM, id), move |card| card.title = step).await?;
-                self.ledger.note_plain_write(call, id);
+                self.ledger.note_change(call, id);
             }
-            (Action::OpenEditor, Some(card)) => drop(self.editors.insert(app, Editor::open(card, self.habits))),
-            (Action::EditAndSave, _) => self.edit_and_save(call, db, gap).await?,
+            (Action::OpenForm, Some(card)) => drop(self.forms.insert(app, card)),
+            (Action::SaveForm, _) => self.save_form(call, db).await?,
             (Action::TypeTogether, _) => self.type_together(call, id, gap).await?,
-            (Action::Remove, Some(card)) => self.remove(call, db, card, action).await?,
-            (Action::RemoveAndUndo, Some(card)) => {
-                self.remove(call, db, card, action).await?;
+            (Action::Remove, Some(_)) => self.remove(call, db, id).await?,
+            (Action::RemoveAndUndo, Some(_)) => {
+                self.remove(call, db, id).await?;
                 sleep(Duration::from_millis([0, 10, 200, 2_000][gap % 4])).await;
                 self.undo(call, db).await?;
             }
             (Action::Undo, _) => self.undo(call, db).await?,
-            // While the last keys of a typist are under way, a move would rightly copy half a word.
-            (Action::Move, Some(card)) if card.counts_each_edit_once() => {
-                let moved = Card { id: FIRST_MOVED + step, ..card.clone() };
-                db.insert_record(moved.clone()).await?;
-                // Among three peers, the write of one can arrive before that of another on which it builds.
-                if moved.edits.is_empty() && !self.world.has_one_node() {
-                    self.ledger.note_early_move(moved.id);
-                }
-                for edit in moved.edits.iter().filter(|edit| moved.has_word(**edit)) {
-                    self.ledger.note_edit(call, &moved, *edit);
-                }
-                self.remove(call, db, card, action).await?;
-            }
+            (Action::Move, Some(card)) if card.counts_each_edit_once() => self.move_card(call, db, id).await?,
             (Action::ForgetHistory, _) => {
                 self.ledger.note_forgetting();
                 // While the nodes are separated, the call waits or fails, and they may continue later.
@@ -211,23 +194,17 @@ impl Run {
             (Action::Retry, _) => self.retry(app).await?,
             (Action::Disconnect, _) => self.world.disconnect(app),
             (Action::Heal, _) => self.world.heal(),
-            (Action::Restart, _) if !call.is_on_member => {
-                self.world.restart(app).await?;
-                self.note_restart(|it| it.app == app);
-            }
+            (Action::Restart, _) if !call.is_on_member => self.world.restart(app).await?,
             (Action::Sync, _) => {
                 let stored = self.check().await?;
                 self.ledger.note_sync(step, &stored);
             }
             (Action::BackUpOrRestore, _) if self.world.has_one_node() => match self.backup.take() {
-                None => {
-                    self.backup = Some((step, self.world.restart_node(None).await?));
-                    self.note_restart(|it| it.is_on_member);
-                }
+                None => self.backup = Some((step, self.world.restart_node(None).await?)),
                 Some((made_at, backup)) => {
                     self.world.restart_node(Some(backup)).await?;
                     // The apps on the node have restarted with it.
-                    self.editors.retain(|app, _| matches!(self.world.apps[*app].kind, Kind::Copy | Kind::Device));
+                    self.forms.retain(|app, _| matches!(self.world.apps[*app].kind, Kind::Copy | Kind::Device));
                     self.ledger.note_restore(made_at, step);
                 }
             },
@@ -246,89 +223,97 @@ impl Run {
         Ok(())
     }
 
-    fn note_restart(&mut self, has_restarted: impl Fn(Call) -> bool) {
-        for app in 0..self.world.apps.len() {
-            if has_restarted(self.call(0, app)) {
-                self.editors.entry(app).and_modify(|editor| editor.has_seen_restart = true);
-            }
-        }
-    }
-
     async fn update(&mut self, call: Call, db: &Netabase<Card>, id: u64, gap: usize) -> Result<()> {
-        let habits = self.habits;
+        let sets_changed_at = self.sets_changed_at;
         let edit = move |card: &mut Card| {
             card.edit(call.step, gap);
-            habits.touch(card);
+            card.changed_at += u64::from(sets_changed_at);
         };
         let Some((_, card)) = db.update_record::<Card>((TEAM, id), edit).await? else { return Ok(()) };
         self.ledger.note_edit(call, &card, call.step);
-        if habits.sets_changed_at {
-            self.ledger.note_plain_write(call, id);
+        self.ledger.note_change(call, id);
+        Ok(())
+    }
+
+    /// A form has no text, so its edit counts as erased.
+    async fn save_form(&mut self, call: Call, db: &Netabase<Card>) -> Result<()> {
+        let Some(opened) = self.forms.remove(&call.app) else { return Ok(()) };
+        let mut edited = Card { title: call.step, ..opened.clone() };
+        edited.count(call.step);
+        match db.save_changes(&opened, &edited).await {
+            Ok(_) => {}
+            Err(Error::InvalidCall { call: "save_changes", .. }) => return Ok(()),
+            Err(error) => return Err(error),
         }
+
+        self.ledger.note_edit(call, &Card::new(opened.id), call.step);
+        self.ledger.note_erasure(call.step);
+        self.ledger.note_change(call, opened.id);
+        self.forms.insert(call.app, edited);
         Ok(())
     }
 
-    async fn edit_and_save(&mut self, call: Call, db: &Netabase<Card>, gap: usize) -> Result<()> {
-        let Some(editor) = self.editors.get_mut(&call.app) else { return Ok(()) };
-        editor.card.edit(call.step, gap);
-        note(format_args!("  it saves {:?}", editor.card));
-        editor.save(db).await?;
-        self.ledger.note_edit(call, &editor.card, call.step);
-        self.ledger.note_stored_again(editor.card.id);
-        Ok(())
-    }
-
-    /// Up to three people each type a word at the same time, often at the same place.
+    /// Up to three people each add a word at the same time, often at the same place.
     async fn type_together(&mut self, call: Call, id: u64, gap: usize) -> Result<()> {
         let mut random = Random::new(call.step * 100 + gap as u64);
         let apps = &self.world.apps;
         let typists = BTreeSet::from([call.app, random.index(apps.len()), random.index(apps.len())]);
         let gap = pick(&mut random, &[0, gap]);
 
-        let mut typing = Vec::new();
-        for app in typists {
-            let db = &apps[app].db;
-            let kept = self.editors.remove(&app).filter(|editor| !editor.has_seen_restart);
-            let opened = db.get_record::<Card>((TEAM, id)).await?.map(|card| Editor::open(card, self.habits));
-            let Some(mut editor) = kept.or(opened) else { continue };
-            let edit = call.step + 100 * (app as u64 + 1);
-            let random = Random::new(random.next_number());
-            typing.push(async move { editor.type_word(db, edit, gap, random).await.map(|()| (app, edit, editor)) });
-        }
+        let type_word = async |app: usize| -> Result<Option<(usize, u64, Card, bool)>> {
+            let (db, edit) = (&apps[app].db, call.step + 100 * (app as u64 + 1));
+            let Some(mut editor) = db.open_text::<Card>((TEAM, id), |card| &card.body).await? else { return Ok(None) };
+            let counted = db.update_record::<Card>((TEAM, id), move |card| card.count(edit)).await?;
+            let Some((_, card)) = counted else { return Ok(None) };
 
-        for (app, edit, editor) in try_join_all(typing).await? {
-            self.ledger.note_edit(self.call(call.step, app), &editor.card, edit);
-            self.ledger.note_stored_again(editor.card.id);
-            self.editors.insert(app, editor);
-        }
-        // Most often, the last keys arrive in this time.
-        sleep(Duration::from_secs(3)).await;
-        Ok(())
-    }
-
-    async fn remove(&mut self, call: Call, db: &Netabase<Card>, card: Card, action: Action) -> Result<()> {
-        if self.habits.takes_records {
-            let Some(taken) = db.take_record::<Card>((TEAM, card.id)).await? else { return Ok(()) };
-            self.taken.insert(call.app, taken);
-        } else if !db.remove_record::<Card>((TEAM, card.id)).await?.existed() {
-            return Ok(());
-        }
-        self.ledger.note_removal(call, card, matches!(action, Action::Move));
-        Ok(())
-    }
-
-    /// The put is an undo if it reports that the key had no record.
-    async fn undo(&mut self, call: Call, db: &Netabase<Card>) -> Result<()> {
-        let Some(card) = self.ledger.undoable(call.app) else { return Ok(()) };
-        note(format_args!("  it puts {card:?}"));
-        self.ledger.note_stored_again(card.id);
-        let outcome = match self.taken.remove(&call.app) {
-            Some(taken) => db.restore_record(&taken).await,
-            None => db.put_record(card).await,
+            let shown = Card { body: editor.text().into(), ..Card::default() };
+            editor.insert(shown.position(gap), &word(edit))?;
+            Ok(Some((app, edit, card, editor.close().await.is_ok())))
         };
-        match outcome {
-            Ok(receipt) if !receipt.existed() => self.ledger.note_undo(call),
-            Ok(_) | Err(Error::AlreadyExists { .. }) => {}
+        let typed = try_join_all(typists.into_iter().map(type_word)).await?;
+
+        for (app, edit, card, is_saved) in typed.into_iter().flatten() {
+            self.ledger.note_edit(self.call(call.step, app), &card, edit);
+            self.ledger.note_change(call, id);
+            if !is_saved {
+                self.ledger.note_erasure(edit);
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove(&mut self, call: Call, db: &Netabase<Card>, id: u64) -> Result<()> {
+        let Some(taken) = db.take_record::<Card>((TEAM, id)).await? else { return Ok(()) };
+        self.ledger.note_removal(call, taken.record().clone());
+        self.taken.insert(call.app, taken);
+        Ok(())
+    }
+
+    async fn move_card(&mut self, call: Call, db: &Netabase<Card>, id: u64) -> Result<()> {
+        let moved = db.move_record::<Card>((TEAM, id), move |card| card.id = FIRST_MOVED + call.step).await?;
+        let Some((_, moved)) = moved else { return Ok(()) };
+
+        // Among three peers, the write of one can arrive before that of another on which it builds.
+        if moved.edits.is_empty() && !self.world.has_one_node() {
+            self.ledger.note_early_move(moved.id);
+        }
+        for edit in moved.edits.iter().filter(|edit| moved.has_word(**edit)) {
+            self.ledger.note_edit(call, &moved, *edit);
+        }
+        self.ledger.note_removal(call, Card { id, ..moved });
+        self.taken.remove(&call.app);
+        Ok(())
+    }
+
+    async fn undo(&mut self, call: Call, db: &Netabase<Card>) -> Result<()> {
+        let Some(taken) = self.taken.remove(&call.app).filter(|_| self.ledger.is_undoable(call.app)) else {
+            return Ok(());
+        };
+        note(format_args!("  it restores {taken:?}"));
+        self.ledger.note_stored_again(taken.record().id);
+        match db.restore_record(&taken).await {
+            Ok(_) => self.ledger.note_undo(call),
+            Err(Error::AlreadyExists { .. }) => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -343,7 +328,11 @@ impl Run {
         for write in self.refused(app).await? {
             note(format_args!("  app {app} retries {write:?}"));
             self.ledger.note_stored_again(write.key.id);
-            self.world.apps[app].db.retry_refused_write(write.id).await?;
+            match self.world.apps[app].db.retry_refused_write(write.id).await {
+                // The key has another record, so the app keeps this one.
+                Ok(()) | Err(Error::InvalidCall { call: "retry_refused_write", .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }
@@ -362,6 +351,6 @@ impl Run {
         for app in 0..self.world.apps.len() {
             self.retry(app).await?;
         }
-        self.ledger.check(&self.world.settle().await?, &[])
+        self.check().await.map(drop)
     }
 }

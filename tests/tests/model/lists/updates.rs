@@ -1,4 +1,4 @@
-//! An update stores the record that it returns. It fails only if it has assigned a new value that would not be the stored one.
+//! An update stores the record that it returns. It fails only if it has assigned a value that does not follow from the stored one.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ type Edit = Box<dyn Fn(&mut Item) + Send + Sync>;
 struct Model {
     tags: BTreeSet<u64>,
     views: i64,
-    text_bytes: usize,
+    text: String,
 }
 
 enum Expected {
@@ -26,6 +26,10 @@ enum Expected {
 }
 
 impl Model {
+    fn has(&self, item: &Item) -> bool {
+        item.tags.iter().eq(&self.tags) && item.views.value() == self.views && item.text == *self.text
+    }
+
     /// Draws an edit, and applies it to the model. `earlier` is the result of an earlier read.
     fn draw(&mut self, earlier: Item, random: &mut Random) -> Expected {
         let tags: BTreeSet<u64> = (0..4).filter(|_| random.happens(600)).collect();
@@ -67,17 +71,22 @@ impl Model {
             6 => {
                 self.tags.insert(0);
                 self.views += 1;
-                // The same edit of the same read would count as a repetition.
-                let word = format!(" {:03}", self.text_bytes);
-                self.text_bytes += word.len();
-                Box::new(move |item| {
-                    item.clone_from(&earlier);
+                self.text.push('a');
+                Box::new(|item| {
                     item.tags.insert(0);
                     item.views.add(1);
-                    item.text.push_str(&word);
+                    item.text.push_str("a");
                 })
             }
-            _ => Box::new(move |item| *item = serde_json::from_value(json!(earlier)).expect("it is an item")),
+            _ => {
+                let is_current = self.has(&earlier);
+                let edit: Edit =
+                    Box::new(move |item| *item = serde_json::from_value(json!(earlier)).expect("it is an item"));
+                if !is_current {
+                    return Expected::Refused(edit);
+                }
+                edit
+            }
         })
     }
 }
@@ -106,9 +115,7 @@ async fn update(random: &mut Random) -> Result<()> {
             }
 
             let item = stored(&db, id).await?;
-            assert!(item.tags.iter().eq(&model.tags), "{item:?} {model:?}");
-            assert_eq!(item.views.value(), model.views);
-            assert_eq!(item.text.len(), model.text_bytes);
+            assert!(model.has(&item), "{item:?} {model:?}");
             reads.push(item);
         }
     }
@@ -130,11 +137,12 @@ async fn a_set_keeps_the_concurrent_changes_to_other_elements() -> Result<()> {
     ];
     for (id, (edit, expected)) in (0..).zip(cases) {
         db.put_record(Item { id, tags: Set::from_iter([1, 2, 3]), ..Item::default() }).await?;
-        let mut read = stored(&db, id).await?;
+        let read = stored(&db, id).await?;
         db.update_record::<Item>(id, |item| item.tags.set([2, 3, 9])).await?;
 
-        edit(&mut read);
-        db.put_record(read).await?;
+        let mut edited = read.clone();
+        edit(&mut edited);
+        db.save_changes(&read, &edited).await?;
         assert_eq!(stored(&db, id).await?.tags.iter().copied().collect::<Vec<_>>(), expected);
     }
     Ok(())

@@ -102,7 +102,7 @@ impl<'m> Judge<'m> {
 
     fn on_device(&mut self, caller: Caller, call: &Call, outcome: &Outcome) -> Checked {
         let mut effect = self.model.effect(caller, call);
-        // With `merge_fields`, a write that changes no field leaves nothing to upload, and so nothing to refuse.
+        // A write that changes no field leaves nothing to upload, and so nothing to refuse.
         let is_unchanged = effect.changes.iter().all(|(id, after)| self.model.get(id.0, &id.1) == after.as_ref());
         if is_unchanged && !outcome.is_refused() {
             effect.refusals.retain(|refusal| *refusal != Refusal::NotAllowed);

@@ -45,9 +45,12 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
     let user = caller.user;
     let visible = |key: &[u64]| model.get(table, key).filter(|row| model.may_read(user, table, row));
     match &call.op {
-        Op::Put(row) if caller.uses_json => put(model, user, table, completed(model, caller, table, row)),
-        Op::Put(row) | Op::PutChanged(row) => {
-            put(model, user, table, merged(model, table, completed(model, caller, table, row)))
+        Op::Put(row) => {
+            let row = completed(model, caller, table, row);
+            let replaces_other = model.get(table, &table.key_of(&row)).is_some_and(|stored| *stored != row);
+            let mut effect = put(model, user, table, row);
+            effect.refuse_if(table == Table::Note && replaces_other, Refusal::InvalidRequest);
+            effect
         }
         Op::Insert(row) => {
             let mut effect = Effect { may_have_existed: false, ..put(model, user, table, row.clone()) };
@@ -85,6 +88,17 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
         Op::Undo(key) => match visible(key) {
             Some(row) => Effect { value: row.clone(), ..put(model, user, table, row.clone()) },
             None => Effect::default(),
+        },
+        Op::Move(key, id) => match visible(key) {
+            Some(row) => {
+                let moved = Edit::Set("id".to_owned(), json!(id)).apply(row.clone());
+                let mut effect = Effect { value: json!(true), ..put(model, user, table, moved) };
+                effect.changes.insert((table, key.clone()), None);
+                let is_barred = row.get(BARRED).is_some_and(|barred| !barred.is_null());
+                effect.refuse_if(is_barred && caller.new_field == NewField::Lacking, Refusal::InvalidRequest);
+                effect
+            }
+            None => Effect { value: json!(false), ..Effect::default() },
         },
         Op::ImportMissing(row) => {
             let insert = put(model, user, table, row.clone());
@@ -125,16 +139,6 @@ fn completed(model: &Model, caller: Caller, table: Table, row: &Row) -> Row {
     let stored = model.get(table, &table.key_of(&row)).and_then(|stored| stored.get(BARRED));
     if let Some(barred) = stored.filter(|_| caller.new_field == NewField::Lacking) {
         row[BARRED] = barred.clone();
-    }
-    row
-}
-
-/// Adds the stored values of the merged fields.
-fn merged(model: &Model, table: Table, mut row: Row) -> Row {
-    if let Some(stored) = model.get(table, &table.key_of(&row)).filter(|_| table == Table::Note) {
-        let readers = elements(&stored["readers"]).iter().chain(elements(&row["readers"]));
-        row["readers"] = json!(readers.map(number).collect::<BTreeSet<_>>());
-        row["likes"] = json!(number(&stored["likes"]) + number(&row["likes"]));
     }
     row
 }

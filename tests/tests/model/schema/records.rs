@@ -83,7 +83,7 @@ macro_rules! records {
         }
 
         #[derive(Clone, Serialize, Deserialize, NetabaseSchema)]
-        #[netabase(consistency = "eventual", check = check_task)]
+        #[netabase(consistency = "eventual", merge_fields = false, check = check_task)]
         pub(crate) struct Task {
             #[netabase(key)]
             id: u64,

@@ -247,19 +247,9 @@ macro_rules! conversions {
                 }
             }
 
-            /// A merged field that serde has read would store no change.
-            fn from_row(row: &Row) -> Self {
-                let mut note = Note::deserialize(row).expect("the row has all fields");
-                note.likes = Counter::from(note.likes.value());
-                note.readers = Set::default();
-                for reader in elements(&row["readers"]) {
-                    note.readers.insert(number(reader));
-                }
-                note
-            }
-
             fn edit(&mut self, edit: &Edit) {
                 let edited = Note::from_row(&edit.apply(json!(self)));
+                self.id = edited.id;
                 self.owner = edited.owner;
                 self.priority = edited.priority;
                 $(self.$barred = edited.$barred;)?

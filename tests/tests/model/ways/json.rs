@@ -4,9 +4,9 @@ use netabase::{JsonQuery, JsonRecords, Result};
 use serde_json::{Value, json};
 
 use super::{Way, direction, has_fingerprint, plan_outcome};
-use crate::call::{BARRED, Bounds, Call, Edit, Op, Outcome, Select, Selection, Table, plain};
+use crate::call::{Bounds, Call, Edit, Op, Outcome, Select, Selection, plain};
 use crate::coverage::covered;
-use crate::reference::{NewField, is_expired};
+use crate::reference::is_expired;
 
 pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outcome> {
     let place = way.place;
@@ -53,20 +53,6 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
 
         Op::SkipNumbers(last) => Outcome::of(covered!(place, db.skip_numbers(name, *last)).await.map(|()| last)?),
         Op::Put(row) => Outcome::of(covered!(place, db.put_record(name, row)).await?.existed()),
-        Op::PutChanged(row) => {
-            let mut before = row.clone();
-            if call.table == Table::Note {
-                // With `merge_fields`, only the fields that differ are stored.
-                before["owner"] = Value::Null;
-                before["priority"] = Value::Null;
-                before["likes"] = json!(0);
-                before["readers"] = json!([]);
-                if way.caller.new_field == NewField::Usable {
-                    before[BARRED] = json!(u64::MAX);
-                }
-            }
-            Outcome::of(covered!(place, db.put_changed_record(name, &before, row)).await?.existed())
-        }
         Op::Insert(row) => Outcome::of(covered!(place, db.insert_record(name, row)).await?.existed()),
         Op::Create(row) => {
             let row = covered!(place, db.with_new_key(name, row.clone())).await?;
@@ -90,6 +76,9 @@ pub(super) async fn run(way: &Way, db: &JsonRecords, call: &Call) -> Result<Outc
                 covered!(place, db.restore_record(removed)).await?;
             }
             Outcome::of(removed.as_ref().map(|removed| removed.record()))
+        }
+        Op::Move(key, id) => {
+            Outcome::of(covered!(place, db.move_record(name, &json_key(key), &json!({"id": id}))).await?.is_some())
         }
         Op::ImportMissing(row) => Outcome::of(covered!(place, db.import_records(name, vec![row.clone()])).await?),
         Op::UpdateAll(select, Edit::Set(field, value)) => {

@@ -151,7 +151,7 @@ pub(super) async fn on_handle(place: Place, handle: &Handle, call: &Call) -> Res
                 let (_, keys) = covered!(place, db.create_records(records)).await?;
                 Ok(with_ids(rows, keys.iter().map(|key| key.0)))
             }),
-            op @ (Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_)) => {
+            op @ (Op::SaveChanges(..) | Op::Take(_) | Op::Undo(_) | Op::ImportMissing(_) | Op::Move(..)) => {
                 with_type!(call.table, [Task, Note], Box::pin(eventual_on_handle::<_, R>(place, db, op)).await)
             }
             op => {
@@ -183,6 +183,10 @@ async fn eventual_on_handle<S: Schema, R: Typed + Clone + RecordOf<S> + Eventual
                 covered!(place, db.restore_record(removed)).await?;
             }
             Outcome::of(removed.as_ref().map(|removed| removed.record()))
+        }
+        Op::Move(key, id) => {
+            let new_id = change(&Edit::Set("id".to_owned(), (*id).into()));
+            Outcome::of(covered!(place, db.move_record::<R>(R::key_from(key), new_id)).await?.is_some())
         }
         Op::ImportMissing(row) => Outcome::of(covered!(place, db.import_records([R::from_row(row)])).await?),
         op => unreachable!("{op:?} is also for agreed records"),

@@ -65,9 +65,7 @@ fn old_and_new_apps_keep_the_changes_of_each_other() {
 
         for (db, before) in [(&old, "a++"), (&cluster.client_with::<OldPost>().await?, "a++b")] {
             until_old_app_shows(db, before).await;
-            let mut post = db.get_record::<OldPost>(KEY).await?.expect("it is shown");
-            post.body.push_str("b");
-            db.put_record(post).await?;
+            db.update_record::<OldPost>(KEY, |post| post.body.push_str("b")).await?;
         }
         old.shutdown().await?;
         for db in [&node, &new, &cluster.start_device_with::<Post>(&phone, "").await?] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device, Simulation};
-use netabase::{Netabase, Result, WriteRefusal};
+use netabase::{Netabase, RemovedRecord, Result, WriteRefusal};
 use netabase_tests::boards::{Boards, Card, content};
 use tokio::time::sleep;
 
@@ -39,12 +39,18 @@ async fn assert_erased(cluster: &Cluster<Boards>) -> Result<()> {
     Ok(())
 }
 
-/// Types into a card as an editor does, and returns the result.
-async fn save(db: &Netabase<Boards>, id: u64) -> Result<Card> {
-    let mut shown = stored(db, id).await?;
-    shown.text.push_str(" Call her.");
-    db.put_record(shown).await?;
-    stored(db, id).await
+/// Changes a merged and a plain field.
+async fn save(db: &Netabase<Boards>, id: u64) -> Result<()> {
+    let edit = |card: &mut Card| {
+        card.text.push_str(" Call her.");
+        card.rank += 1;
+    };
+    db.update_record((TEAM, id), edit).await?.expect("it exists");
+    Ok(())
+}
+
+async fn take(db: &Netabase<Boards>, id: u64) -> Result<RemovedRecord<Card>> {
+    Ok(db.take_record((TEAM, id)).await?.expect("it exists"))
 }
 
 #[test]
@@ -57,11 +63,11 @@ fn a_node_that_was_down_brings_nothing_back_and_live_records_stay() {
         cluster.stop(2).await?;
 
         let removed = stored(&db, 1).await?;
-        let undone = stored(&db, 3).await?;
-        for id in 1..=3 {
+        for id in 1..=2 {
             db.remove_record::<Card>((TEAM, id)).await?;
         }
-        db.put_records([card(2, "again"), undone]).await?;
+        db.put_record(card(2, "again")).await?;
+        db.restore_record(&take(&db, 3).await?).await?;
         let live = content(&db, TEAM).await?;
         assert!(has_secret(&db).await?);
 
@@ -100,9 +106,7 @@ fn a_device_gets_its_changes_to_an_erased_record_back() {
         for id in 0..2 {
             save(&db, id).await?;
             db.update_record::<Card>((TEAM, 2 + id), |card| card.mark(7)).await?;
-            let read = stored(&db, 4 + id).await?;
-            db.remove_record::<Card>((TEAM, 4 + id)).await?;
-            db.put_record(read).await?;
+            db.restore_record(&take(&db, 4 + id).await?).await?;
         }
         let shown = content(&db, TEAM).await?;
         cluster.heal();
@@ -129,15 +133,14 @@ fn a_record_that_a_separated_node_has_stored_again_stays_whole() {
         let away = cluster.node(2);
         db.put_records([card(1, SECRET), card(2, SECRET)]).await?;
         away.put_record(card(3, SECRET)).await?;
-        let read = stored(&db, 1).await?;
-        db.remove_record::<Card>((TEAM, 1)).await?;
+        let removed = take(&db, 1).await?;
         sleep(SYNC).await;
 
         cluster.partition([&[0, 1], &[2]]);
         db.remove_record::<Card>((TEAM, 2)).await?;
         db.remove_record::<Card>((TEAM, 3)).await?;
         sleep(SYNC).await;
-        away.put_record(read).await?;
+        away.restore_record(&removed).await?;
         save(&away, 2).await?;
         save(&away, 3).await?;
         let shown = content(&away, TEAM).await?;

@@ -275,16 +275,17 @@ fn an_undo_after_a_restore_brings_back_what_only_its_device_has_had() {
         synced(&other, &cluster.node(0), 30).await?;
 
         restore(&mut cluster, backup).await?;
-        let read = stored(&db, 1).await?;
-        db.remove_record::<Card>((TEAM, 1)).await?;
+        let removed = db.take_record::<Card>((TEAM, 1)).await?.expect("the device has it");
         sleep(Duration::from_secs(400)).await;
-        db.put_record(read.clone()).await?;
+        db.restore_record(&removed).await?;
+        synced(&db, &cluster.node(0), 60).await?;
+        synced(&other, &cluster.node(0), 60).await?;
         for write in other.refused_writes::<Card>().await? {
             other.retry_refused_write(write.id).await?;
         }
         synced(&other, &cluster.node(0), 60).await?;
         synced(&db, &cluster.node(0), 60).await?;
-        assert_eq!(stored(&db, 1).await?, read);
+        assert_eq!(stored(&db, 1).await?, *removed.record());
         Ok(())
     });
 }

@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};
-use netabase::{Netabase, Record as _, Result};
+use netabase::{Error, Netabase, Record as _, Result};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::{HandleKind, test_in_simulation, wait_until};
+use serde_json::json;
 use tokio::time::sleep;
 
-use super::removals::{append, while_apart};
-use super::{TEAM, card, simulate, start, stored};
+use super::removals::append;
+use super::{TEAM, card, simulate, start, stored, synced};
 
-test_in_simulation!(node and client: a_move_keeps_what_an_offline_copy_has_typed);
+test_in_simulation!(node and client: a_move_keeps_what_an_offline_copy_has_typed, a_refused_move_changes_nothing);
 
 async fn fill(db: &Netabase<Boards>) -> Result<()> {
     db.put_records((1..=4).map(|id| card(id, "agenda"))).await.map(drop)
@@ -19,12 +20,11 @@ async fn fill(db: &Netabase<Boards>) -> Result<()> {
 
 /// The cards 1 to 3 move, and card 4 is only removed. Nobody edits card 3.
 async fn move_and_edit(mover: &Netabase<Boards>, editor: &Netabase<Boards>) -> Result<()> {
-    let cards = mover.query(Card::all()).await?;
-    mover.remove_record::<Card>((TEAM, 1)).await?;
-    mover.put_records(cards.into_iter().take(3).map(|card| Card { id: card.id + 10, ..card })).await?;
-    for id in 2..=4 {
-        mover.remove_record::<Card>((TEAM, id)).await?;
+    mover.json()?.move_record("card", &json!([TEAM, 1]), &json!({"id": 11})).await?;
+    for id in 2..=3 {
+        mover.move_record::<Card>((TEAM, id), |card| card.id += 10).await?;
     }
+    mover.remove_record::<Card>((TEAM, 4)).await?;
 
     for id in [1, 2, 4] {
         append(editor, id, " minutes").await?;
@@ -88,8 +88,7 @@ fn forgetting_the_history_erases_the_plain_fields_of_a_moved_record() {
         let cluster = Cluster::<Boards>::start(1).await?;
         let node = cluster.node(0);
         node.put_record(Card { title: "a removed title".into(), ..Card::of(TEAM, 1) }).await?;
-        node.put_record(Card { id: 2, title: "a live title".into(), ..stored(&node, 1).await? }).await?;
-        node.remove_record::<Card>((TEAM, 1)).await?;
+        node.move_record::<Card>((TEAM, 1), |card| (card.id, card.title) = (2, "a live title".into())).await?;
         node.forget_history().await?;
 
         let (_, backup) = node.backup_to(Vec::new()).await?;
@@ -99,19 +98,44 @@ fn forgetting_the_history_erases_the_plain_fields_of_a_moved_record() {
     });
 }
 
-#[test]
-fn a_record_that_moves_back_continues_with_its_editors() {
-    let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
-        let mut kept = stored(device, 1).await?;
-        for (from, to, word) in [(1, 2, "away "), (2, 1, "back ")] {
-            device.put_record(Card { id: to, ..stored(device, from).await? }).await?;
-            device.remove_record::<Card>((TEAM, from)).await?;
-            append(device, to, word).await?;
-        }
+async fn a_refused_move_changes_nothing(kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<Boards>::start(1).await?;
+    let db = kind.of(&cluster).await?;
+    db.put_records([card(1, "one"), card(2, "two")]).await?;
+    let move_to = async |from, to| db.move_record::<Card>((TEAM, from), move |card| card.id = to).await;
 
-        kept.text.push_str("kept ");
-        device.put_record(kept).await?;
-        append(node, 1, "there ").await
-    };
-    while_apart(calls, 1, &["agenda", "away", "back", "kept", "there"], 5);
+    assert!(move_to(7, 8).await?.is_none());
+    assert!(matches!(move_to(1, 1).await, Err(Error::InvalidCall { call: "move_record", .. })));
+    assert!(matches!(move_to(1, 2).await, Err(Error::AlreadyExists { .. })));
+
+    // An unchanged record may return to its key.
+    for (from, to) in [(1, 3), (3, 1), (1, 4)] {
+        assert_eq!(move_to(from, to).await?.map(|(_, card)| card), Some(card(to, "one")));
+    }
+    append(&db, 4, "!").await?;
+    assert!(matches!(move_to(4, 1).await, Err(Error::InvalidCall { reason, .. }) if reason.contains("unused key")));
+    assert_eq!(db.query(Card::all()).await?, [card(2, "two"), card(4, "one!")]);
+    Ok(())
+}
+
+#[test]
+fn equal_moves_of_two_copies_count_once() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let node = cluster.node(0);
+        node.put_record(card(1, "agenda")).await?;
+        let phone = Device::default();
+        let device = start(&cluster, &phone).await?;
+        device.synced().await?;
+
+        cluster.take_offline(&phone);
+        for db in [&node, &device] {
+            db.move_record::<Card>((TEAM, 1), |card| card.id = 2).await?;
+        }
+        cluster.heal();
+        synced(&device, &node, 30).await?;
+        assert_eq!(node.count(Card::all()).await?, 1);
+        assert_eq!(stored(&node, 2).await?, card(2, "agenda"));
+        Ok(())
+    });
 }

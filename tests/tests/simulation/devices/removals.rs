@@ -3,30 +3,15 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};
-use netabase::{ClientRules, Netabase, NetabaseSchema, Record as _, Result, ScopeAccess, Text};
+use netabase::{ClientRules, Netabase, RemovedRecord, Result, ScopeAccess};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::wait_until;
-use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{TEAM, card, simulate, start, stored, synced};
 
-#[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
-pub(super) struct Memo {
-    #[netabase(key)]
-    pub(super) id: u64,
-    pub(super) is_public: bool,
-    #[netabase(merge)]
-    pub(super) text: Text,
-}
-
-pub(super) fn memo_rules() -> ClientRules<Memo, ()> {
-    ClientRules::new(|_: &str| Some(())).allow_reads_by_key::<Memo>(|(), _| true).allow_writes::<Memo>(|(), _, _| true)
-}
-
 /// Makes calls on a device and on a node that are apart. Both begin with card 1. Then checks the card `id`.
-pub(super) fn while_apart(
+fn while_apart(
     calls: impl AsyncFn(&Netabase<Boards>, &Netabase<Boards>) -> Result<()>,
     id: u64,
     words: &[&str],
@@ -63,25 +48,109 @@ pub(super) async fn replace(db: &Netabase<Boards>, card: Card) -> Result<()> {
     db.put_record(card).await.map(drop)
 }
 
+async fn take(db: &Netabase<Boards>) -> Result<RemovedRecord<Card>> {
+    Ok(db.take_record((TEAM, 1)).await?.expect("the card exists"))
+}
+
 #[test]
-fn an_undo_keeps_what_was_typed_since_its_read() {
+fn a_restore_keeps_what_others_have_typed() {
     let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
-        let read = stored(device, 1).await?;
         append(device, 1, "here ").await?;
-        replace(device, read).await?;
+        device.restore_record(&take(device).await?).await?;
         append(node, 1, "there ").await
     };
     while_apart(calls, 1, &["agenda", "here", "there"], 5);
 }
 
 #[test]
-fn an_undo_brings_no_deleted_words_back() {
-    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
-        let read = stored(node, 1).await?;
-        node.update_record::<Card>((TEAM, 1), |card| card.text.set("minutes ")).await?;
-        replace(node, read).await
+fn a_removal_ends_only_what_its_copy_has_seen_whatever_the_clocks_say() {
+    let changes: [fn(&mut Card); 4] = [
+        |card| card.count.add(1),
+        |card| _ = card.marks.insert(3),
+        |card| card.text.remove(0..1),
+        |card| card.rank = 1,
+    ];
+    for change in changes {
+        for (is_scoped, removes_first) in [(true, true), (true, false), (false, true), (false, false)] {
+            simulate(async |_| {
+                let mut cluster = Cluster::<Boards>::start(1).await?;
+                let node = cluster.node(0);
+                node.put_record(card(1, "agenda")).await?;
+                let phone = Device::default();
+                let remover =
+                    if is_scoped { start(&cluster, &phone).await? } else { cluster.start_copy(&phone).await? };
+                remover.synced().await?;
+
+                cluster.take_offline(&phone);
+                for is_removal in [removes_first, !removes_first] {
+                    sleep(Duration::from_secs(1)).await;
+                    match is_removal {
+                        true => drop(take(&remover).await?),
+                        false => drop(node.update_record((TEAM, 1), change).await?),
+                    }
+                }
+                cluster.heal();
+                sleep(Duration::from_secs(60)).await;
+
+                let mut expected = card(1, "agenda");
+                change(&mut expected);
+                for db in [&node, &remover] {
+                    assert_eq!(
+                        db.get_record((TEAM, 1)).await?.as_ref(),
+                        Some(&expected),
+                        "{is_scoped} {removes_first}"
+                    );
+                }
+                Ok(())
+            });
+        }
+    }
+}
+
+#[test]
+fn a_member_undoes_the_removal_for_an_editor_that_has_left() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let node = cluster.node(0);
+        node.put_record(card(1, "agenda")).await?;
+        let phone = Device::default();
+        let remover = start(&cluster, &phone).await?;
+        let editor = start(&cluster, &Device::default()).await?;
+        synced(&remover, &node, 30).await?;
+
+        cluster.take_offline(&phone);
+        remover.remove_record::<Card>((TEAM, 1)).await?;
+        lengthen(&editor).await?;
+        synced(&editor, &node, 30).await?;
+        editor.shutdown().await?;
+
+        cluster.heal();
+        synced(&remover, &node, 30).await?;
+        assert_eq!(stored(&node, 1).await?, Card { rank: 1, ..card(1, "agendas") });
+        Ok(())
+    });
+}
+
+async fn lengthen(db: &Netabase<Boards>) -> Result<()> {
+    sleep(Duration::from_secs(1)).await;
+    let edit = |card: &mut Card| {
+        card.text.insert("agenda".len(), "s");
+        card.rank = 1;
     };
-    while_apart(calls, 1, &["minutes"], 5);
+    db.update_record((TEAM, 1), edit).await.map(drop)
+}
+
+#[test]
+fn an_update_that_wins_against_a_removal_brings_the_whole_record_back() {
+    for edits_on_device in [true, false] {
+        let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
+            let (editor, remover) = if edits_on_device { (device, node) } else { (node, device) };
+            append(remover, 1, "unseen").await?;
+            remover.remove_record::<Card>((TEAM, 1)).await?;
+            lengthen(editor).await
+        };
+        while_apart(calls, 1, &["agendas", "unseen"], 5);
+    }
 }
 
 #[test]
@@ -117,25 +186,15 @@ fn two_creations_after_two_removals_merge() {
 }
 
 #[test]
-fn an_undo_finds_its_record_among_those_of_the_key() {
-    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
-        let read = stored(node, 1).await?;
-        append(node, 1, "more ").await?;
-        replace(node, card(1, "other ")).await?;
-        replace(node, read).await
-    };
-    while_apart(calls, 1, &["agenda", "more"], 5);
-}
-
-#[test]
-fn an_undo_finds_its_record_after_many_others() {
+fn a_restore_finds_its_record_after_many_others() {
     let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
         append(node, 1, "a ").await?;
-        let read = stored(node, 1).await?;
-        for _ in 0..8 {
-            replace(node, card(1, "agenda ")).await?;
+        let removed = take(node).await?;
+        for _ in 0..9 {
+            node.insert_record(card(1, "agenda ")).await?;
+            take(node).await?;
         }
-        replace(node, read).await
+        node.restore_record(&removed).await.map(drop)
     };
     while_apart(calls, 1, &["a", "agenda"], 5);
 }
@@ -160,31 +219,18 @@ fn an_undo_brings_back_no_forbidden_text() {
             }
             append(&db, 1, "spam").await?;
             sleep(Duration::from_secs(5)).await;
-            db.remove_record::<Card>((TEAM, 1)).await?;
+            let removed = take(&db).await?;
             cluster.heal();
             synced(&db, &node, 30).await?;
 
-            let undoer = if is_offline { &node } else { &db };
-            undoer.put_record(read.clone()).await?;
+            match is_offline {
+                true => drop(node.import_records([read.clone()]).await?),
+                false => drop(db.restore_record(&removed).await?),
+            }
             synced(&db, &node, 30).await?;
             assert_eq!(stored(&node, 1).await?, read);
             Ok(())
         });
-    }
-}
-
-#[test]
-fn a_save_undoes_an_earlier_removal_that_arrives_later() {
-    for saves_on_device in [true, false] {
-        let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
-            let (editor, remover) = if saves_on_device { (device, node) } else { (node, device) };
-            remover.remove_record::<Card>((TEAM, 1)).await?;
-            sleep(Duration::from_secs(1)).await;
-            let mut shown = stored(editor, 1).await?;
-            shown.text.push_str("minutes");
-            editor.put_record(shown).await.map(drop)
-        };
-        while_apart(calls, 1, &["agenda", "minutes"], 5);
     }
 }
 
@@ -224,27 +270,6 @@ fn a_forbidden_removal_that_loses_against_a_later_write_ends_nothing() {
     });
 }
 
-#[test]
-fn under_a_read_rule_an_undo_with_other_plain_fields_adds_no_text() {
-    simulate(async |_| {
-        let cluster = Cluster::<Memo>::start(1).client_rules(memo_rules()).await?;
-        let node = cluster.node(0);
-        let user = cluster.client().await?;
-        node.put_record(Memo { id: 1, is_public: true, text: "public".into() }).await?;
-        let read = user.get_record::<Memo>(1).await?.expect("it is public");
-
-        let hide = |memo: &mut Memo| {
-            memo.is_public = false;
-            memo.text.push_str(" secret");
-        };
-        node.update_record(1, hide).await?;
-        node.remove_record::<Memo>(1).await?;
-        user.put_record(read).await?;
-        assert_eq!(user.get_record::<Memo>(1).await?.expect("it is back").text, "public");
-        Ok(())
-    });
-}
-
 /// Regression test: the member discards a record that arrives together with its removal. Its answer erased the text of the undo.
 #[test]
 fn an_undo_overtakes_the_answer_to_its_removal() {
@@ -257,7 +282,7 @@ fn an_undo_overtakes_the_answer_to_its_removal() {
         let read = stored(&db, 1).await?;
         // This record shows when the upload has arrived.
         db.put_record(card(2, "")).await?;
-        db.remove_record::<Card>((TEAM, 1)).await?;
+        let removed = take(&db).await?;
 
         let has_arrived = async |cluster: &Cluster<Boards>| {
             cluster.node(0).get_record::<Card>((TEAM, 2)).await.is_ok_and(|it| it.is_some())
@@ -266,72 +291,10 @@ fn an_undo_overtakes_the_answer_to_its_removal() {
         cluster.delay_messages(Duration::from_secs(1)..Duration::from_secs(1));
         cluster.reorder_messages(1_000);
         wait_until(|| has_arrived(&cluster)).await;
-        db.put_record(read.clone()).await?;
+        db.restore_record(&removed).await?;
 
         synced(&db, &cluster.node(0), 60).await?;
         assert_eq!(stored(&db, 1).await?, read);
-        Ok(())
-    });
-}
-
-#[test]
-fn a_key_with_new_readers_shows_nothing_of_its_removed_record() {
-    simulate(async |_| {
-        let mut cluster = Cluster::<Memo>::start(3).client_rules(memo_rules()).await?;
-        let [node, apart] = [0, 2].map(|host| cluster.node(host));
-        let secret = |id| Memo { id, is_public: false, text: "secret".into() };
-        node.put_records([0, 1, 2].map(secret)).await?;
-        wait_until(async || apart.count(Memo::all()).await.is_ok_and(|count| count == 3)).await;
-
-        cluster.partition([&[0, 1], &[2]]);
-        apart.update_record::<Memo>(0, |memo| memo.text.push_str(" edit")).await?;
-        for again in [apart.get_record::<Memo>(1).await?.expect("it has arrived"), secret(2)] {
-            node.remove_record::<Memo>(again.id).await?;
-            sleep(Duration::from_secs(1)).await;
-            apart.remove_record::<Memo>(again.id).await?;
-            apart.put_record(again).await?;
-        }
-        sleep(Duration::from_secs(1)).await;
-        node.remove_record::<Memo>(0).await?;
-        node.put_records([0, 1, 2].map(|id| Memo { id, is_public: true, text: "public".into() })).await?;
-
-        cluster.heal();
-        wait_until(async || apart.query(Memo::all()).await.is_ok_and(|all| all.iter().all(|it| it.is_public))).await;
-        for id in 0..3 {
-            assert_eq!(apart.get_record::<Memo>(id).await?.expect("it exists").text, "public", "memo {id}");
-        }
-        Ok(())
-    });
-}
-
-#[test]
-fn a_late_save_brings_no_earlier_record_back() {
-    let calls = async |_: &Netabase<Boards>, node: &Netabase<Boards>| {
-        append(node, 1, "secret ").await?;
-        replace(node, card(1, "agenda ")).await?;
-        let read = stored(node, 1).await?;
-        node.update_record::<Card>((TEAM, 1), |card| card.text.set("plot")).await?;
-        node.put_record(read).await.map(drop)
-    };
-    while_apart(calls, 1, &["plot"], 5);
-}
-
-#[test]
-fn under_a_read_rule_an_undo_revives_only_the_record_with_its_plain_fields() {
-    simulate(async |_| {
-        let cluster = Cluster::<Memo>::start(1).client_rules(memo_rules()).await?;
-        let node = cluster.node(0);
-        for (id, db) in [(1, node.clone()), (2, cluster.client().await?)] {
-            node.put_record(Memo { id, is_public: false, text: "Untitled secret".into() }).await?;
-            node.remove_record::<Memo>(id).await?;
-            node.put_record(Memo { id, is_public: true, text: "Untitled".into() }).await?;
-
-            let read = db.get_record::<Memo>(id).await?.expect("it is public");
-            node.update_record::<Memo>(id, |memo| memo.text.set("Untitle")).await?;
-            db.remove_record::<Memo>(id).await?;
-            db.put_record(read).await?;
-            assert_eq!(db.get_record::<Memo>(id).await?.expect("it is back").text, "Untitle");
-        }
         Ok(())
     });
 }

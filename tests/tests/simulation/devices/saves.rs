@@ -1,176 +1,152 @@
-//! A put stores what its record shows, or fails with the name of the right call.
+//! A write keeps what others have changed, or fails with the name of the right call.
 
-use futures::FutureExt as _;
 use netabase::testing::{Cluster, Device};
-use netabase::{Error, Netabase, Result};
+use netabase::{Error, Record as _, Result, WriteRefusal};
 use netabase_tests::boards::{Boards, Card, FORBIDDEN, Grant, rules};
 use netabase_tests::{HandleKind, test_in_simulation};
 use serde_json::json;
 
+use super::removals::{append, replace};
 use super::{TEAM, card, simulate, start, stored, synced};
 
 test_in_simulation!(node and client:
-    an_editor_saves_its_record_after_each_change,
-    saves_that_overlap_end_with_the_last_one,
-    clones_keep_the_changes_of_each_other,
-    an_assigned_text_is_refused,
-    an_edit_after_a_dropped_save_is_refused,
-    a_saved_word_stays_out_of_other_words,
+    a_put_only_creates_a_record_with_merged_fields,
+    an_assigned_value_is_refused,
+    a_save_stores_a_difference_but_no_text,
+    a_patch_takes_operations_for_merged_fields,
+    no_write_brings_a_removed_record_back,
 );
 
 #[track_caller]
-fn assert_names<T>(result: Result<T>, call: &str) {
+fn assert_names<T>(result: Result<T>, remedy: &str) {
     let result = result.map(drop);
-    assert!(matches!(&result, Err(Error::InvalidCall { reason, .. }) if reason.contains(call)), "{result:?}");
+    assert!(result.as_ref().is_err_and(|error| error.to_string().contains(remedy)), "{result:?}");
 }
 
-async fn an_editor_saves_its_record_after_each_change(kind: HandleKind) -> Result<()> {
+async fn a_put_only_creates_a_record_with_merged_fields(kind: HandleKind) -> Result<()> {
     let cluster = Cluster::<Boards>::start(1).await?;
     let db = kind.of(&cluster).await?;
-    db.put_record(card(1, "Hi,")).await?;
+    let json = db.json()?;
+    assert!(!db.put_record(card(1, "one")).await?.existed());
     let read = stored(&db, 1).await?;
 
-    for mut shown in [read.clone(), card(2, ""), Card { id: 3, ..read }] {
-        for typed in ["Hi, until Mnday", "Hi, until Monday", "Hi, until Friday", "Hi,"] {
-            shown.text.set(typed);
-            shown.count.add(1);
-            db.put_record(shown.clone()).await?;
-            db.put_records([shown.clone()]).await?;
-            assert_eq!(stored(&db, shown.id).await?, shown);
-        }
+    for equal in [card(1, "one"), read.clone()] {
+        assert!(json.put_record("card", &json!(equal)).await?.existed());
+        assert!(db.put_record(equal).await?.existed());
+    }
+    for other in [card(1, "two"), Card { count: 6.into(), ..read.clone() }, Card { rank: 1, ..read }] {
+        assert_names(json.put_record("card", &json!(other)).await, "`update_record`");
+        assert_names(db.put_records([other.clone()]).await, "`update_record`");
+        assert_names(db.put_record(other).await, "`update_record`");
+    }
+    assert_eq!(stored(&db, 1).await?, card(1, "one"));
+    Ok(())
+}
+
+async fn an_assigned_value_is_refused(kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<Boards>::start(1).await?;
+    let db = kind.of(&cluster).await?;
+    db.put_record(card(1, "one")).await?;
+    let earlier = stored(&db, 1).await?;
+    db.update_record::<Card>((TEAM, 1), |card| card.mark(3)).await?;
+    let expected = stored(&db, 1).await?;
+
+    let assignments: [fn(&mut Card, Card); 5] = [
+        |card, _| card.text = "two".into(),
+        |card, _| card.text = Default::default(),
+        |card, earlier| card.text = earlier.text,
+        |card, earlier| card.count = earlier.count,
+        |card, earlier| card.marks = earlier.marks,
+    ];
+    for assign in assignments {
+        let earlier = earlier.clone();
+        assert_names(db.update_record((TEAM, 1), move |card| assign(card, earlier.clone())).await, "`replace_range`");
+    }
+    assert_eq!(stored(&db, 1).await?, expected);
+    Ok(())
+}
+
+async fn a_save_stores_a_difference_but_no_text(kind: HandleKind) -> Result<()> {
+    let cluster = Cluster::<Boards>::start(1).await?;
+    let db = kind.of(&cluster).await?;
+    for (id, in_json) in [(1, false), (2, true)] {
+        let save = async |before: &Card, after: &Card| match in_json {
+            true => db.json()?.save_changes("card", &json!(before), &json!(after)).await,
+            false => db.save_changes(before, after).await,
+        };
+        db.put_record(card(id, "one")).await?;
+        let opened = stored(&db, id).await?;
+        let others = |card: &mut Card| {
+            card.mark(3);
+            card.rank = 7;
+        };
+        db.update_record((TEAM, id), others).await?;
+
+        let edited =
+            Card { title: "Plan".into(), count: 15.into(), marks: [2, 4].into_iter().collect(), ..opened.clone() };
+        assert_names(save(&opened, &Card { text: "two".into(), ..edited.clone() }).await, "do not show where");
+        assert_names(save(&opened, &Card { id: 9, ..edited.clone() }).await, "`move_record`");
+        save(&opened, &edited).await?;
+
+        let marks = [2, 3, 4].into_iter().collect();
+        assert_eq!(stored(&db, id).await?, Card { rank: 7, count: 16.into(), marks, text: "xone".into(), ..edited });
     }
     Ok(())
 }
 
-async fn saves_that_overlap_end_with_the_last_one(kind: HandleKind) -> Result<()> {
+async fn a_patch_takes_operations_for_merged_fields(kind: HandleKind) -> Result<()> {
     let cluster = Cluster::<Boards>::start(1).await?;
     let db = kind.of(&cluster).await?;
-    let mut shown = card(1, "");
-    let mut saves = Vec::new();
-    for mark in 0..6 {
-        shown.mark(mark);
-        saves.push(db.put_record(shown.clone()));
+    let json = db.json()?;
+    db.put_record(card(1, "tea, tea, rum")).await?;
+    let patch = async |patch| json.update_record("card", &json!([TEAM, 1]), &patch).await;
+
+    for (refused, remedy) in [
+        (json!({"count": 6}), r#"{"add": 1}"#),
+        (json!({"marks": [3]}), r#"{"insert""#),
+        (json!({"marks": [[3], [1]]}), r#"{"insert""#),
+        (json!({"text": "milk"}), r#"{"append""#),
+        (json!({"text": null}), r#"{"append""#),
+        (json!({"text": {"replace": "tea", "with": "milk"}}), "several times"),
+        (json!({"text": {"replace": "gin", "with": "milk"}}), "read it again"),
+    ] {
+        assert_names(patch(refused).await, remedy);
     }
+    patch(json!({"rank": 7, "count": {"add": -2}, "marks": {"insert": [3], "remove": [1]}, "text": {"append": "!"}}))
+        .await?;
+    patch(json!({"marks": {"insert": [4]}, "text": {"replace": "tea, r", "with": "R"}})).await?;
 
-    saves.swap(2, 5);
-    futures::future::try_join_all(saves).await?;
-    assert_eq!(stored(&db, 1).await?, shown);
+    let marks = [2, 3, 4].into_iter().collect();
+    assert_eq!(stored(&db, 1).await?, Card { rank: 7, count: 3.into(), marks, ..card(1, "tea, Rum!") });
     Ok(())
 }
 
-async fn an_assigned_text_is_refused(kind: HandleKind) -> Result<()> {
+async fn no_write_brings_a_removed_record_back(kind: HandleKind) -> Result<()> {
     let cluster = Cluster::<Boards>::start(1).await?;
     let db = kind.of(&cluster).await?;
-    db.put_records([card(1, "one"), card(2, "two")]).await?;
-    let through_json = |card: Card| serde_json::from_value::<Card>(json!(card)).expect("it is a card");
+    db.put_record(card(1, "agenda")).await?;
+    let opened = stored(&db, 1).await?;
+    append(&db, 1, " secret").await?;
+    db.remove_record::<Card>((TEAM, 1)).await?;
 
-    assert_names(db.put_record(Card { text: stored(&db, 2).await?.text, ..stored(&db, 1).await? }).await, "`set`");
-    assert_names(db.update_record::<Card>((TEAM, 1), |card| card.text = "two".into()).await, "`set`");
-    assert_names(db.update_record::<Card>((TEAM, 1), |card| card.text = Default::default()).await, "`set`");
-    assert_names(db.put_record(through_json(card(1, "two"))).await, "`put_changed_record`");
-    db.put_record(through_json(Card { count: 4.into(), ..card(1, "on") })).await?;
-    assert_eq!(stored(&db, 1).await?, card(1, "one"), "the values may be merely stale");
+    let mut edited = opened.clone();
+    edited.marks.insert(3);
+    assert!(db.update_record::<Card>((TEAM, 1), |card| card.rank = 1).await?.is_none());
+    assert_names(db.save_changes(&opened, &edited).await, "was removed");
+    assert_names(db.json()?.save_changes("card", &json!(opened), &json!(edited)).await, "was removed");
+    assert_eq!(db.count(Card::all()).await?, 0);
 
-    db.update_record::<Card>((TEAM, 1), |card| card.text.set("two")).await?;
-    assert_eq!(stored(&db, 1).await?, card(1, "two"));
+    db.put_record(opened.clone()).await?;
+    assert_eq!(stored(&db, 1).await?, opened);
+
+    replace(&db, card(1, "other")).await?;
+    db.save_changes(&opened, &edited).await?;
+    assert_eq!(stored(&db, 1).await?.text, "other");
     Ok(())
-}
-
-async fn an_edit_after_a_dropped_save_is_refused(kind: HandleKind) -> Result<()> {
-    let cluster = Cluster::<Boards>::start(1).await?;
-    let db = kind.of(&cluster).await?;
-    let mut shown = card(1, "Mnday");
-    assert!(db.put_record(shown.clone()).now_or_never().is_none());
-
-    shown.text.set("Monday");
-    assert_names(db.put_record(shown).await, "read it again");
-    Ok(())
-}
-
-async fn a_saved_word_stays_out_of_other_words(kind: HandleKind) -> Result<()> {
-    let mut cluster = Cluster::<Boards>::start(1).await?;
-    let db = kind.of(&cluster).await?;
-    let mut shown = card(1, "red tea ");
-    db.put_record(shown.clone()).await?;
-    db.update_record::<Card>((TEAM, 1), |card| card.text.set("rum ")).await?;
-    // A restart loses the earlier versions of the text.
-    cluster.stop(0).await?;
-    cluster.restart(0).await?;
-    let db = kind.of(&cluster).await?;
-
-    shown.text.insert(4, "hot ");
-    db.put_record(shown).await?;
-    assert_eq!(stored(&db, 1).await?.text, "rum hot ");
-    Ok(())
-}
-
-async fn clones_keep_the_changes_of_each_other(kind: HandleKind) -> Result<()> {
-    let cluster = Cluster::<Boards>::start(1).await?;
-    let db = kind.of(&cluster).await?;
-    let first = card(1, "-");
-    db.put_record(first.clone()).await?;
-    for mark in [3, 4] {
-        let mut clone = first.clone();
-        clone.mark(mark);
-        db.put_record(clone).await?;
-    }
-    db.put_record(first).await?;
-
-    assert_eq!(stored(&db, 1).await?, Card { count: 7.into(), marks: (1..=4).collect(), ..card(1, "xx-") });
-    Ok(())
-}
-
-/// A device saves "one two" as `refused`, and dismisses the refusal. `calls` gets the device, the node, and the record of the editor.
-fn after_refusal(
-    refused: &str,
-    calls: impl AsyncFn(&Netabase<Boards>, &Netabase<Boards>, Card) -> Result<()>,
-    expected: &str,
-) {
-    simulate(async |_| {
-        let cluster = Cluster::<Boards>::start(1).client_rules(rules()).await?;
-        let node = cluster.node(0);
-        node.put_record(Grant::of("ada", TEAM, true)).await?;
-        node.put_record(card(1, "one two")).await?;
-        let db = start(&cluster, &Device::default()).await?;
-        synced(&db, &node, 30).await?;
-
-        let mut shown = stored(&db, 1).await?;
-        shown.text.set(refused);
-        db.put_record(Card { title: FORBIDDEN.into(), ..shown.clone() }).await?;
-        synced(&db, &node, 30).await?;
-        db.dismiss_refused_write(db.refused_writes::<Card>().await?[0].id).await?;
-
-        calls(&db, &node, shown).await?;
-        synced(&db, &node, 30).await?;
-        assert_eq!(stored(&node, 1).await?, card(1, expected));
-        Ok(())
-    });
-}
-
-async fn exclaim(db: &Netabase<Boards>, mut shown: Card) -> Result<()> {
-    shown.text.push_str("!");
-    db.put_record(shown).await.map(drop)
 }
 
 #[test]
-fn an_editor_corrects_a_save_that_was_refused() {
-    after_refusal("one two three", async |db, _, shown| exclaim(db, shown).await, "one two three!");
-    after_refusal("two", async |db, _, shown| exclaim(db, shown).await, "two!");
-}
-
-#[test]
-fn a_later_read_does_not_publish_a_dismissed_text() {
-    let calls = async |db: &Netabase<Boards>, node: &Netabase<Boards>, _| {
-        let read = stored(db, 1).await?;
-        node.update_record::<Card>((TEAM, 1), |card| card.text.set("two")).await?;
-        synced(db, node, 30).await?;
-        exclaim(db, read).await
-    };
-    after_refusal("x one two", calls, "two!");
-}
-
-#[test]
-fn a_save_is_refused_until_its_record_is_back_after_a_new_subscription() {
+fn a_restore_is_refused_until_its_scope_is_back_after_a_new_subscription() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         let node = cluster.node(0);
@@ -178,31 +154,75 @@ fn a_save_is_refused_until_its_record_is_back_after_a_new_subscription() {
         let phone = Device::default();
         let db = start(&cluster, &phone).await?;
         synced(&db, &node, 30).await?;
-        let shown = stored(&db, 1).await?;
+        let removed = db.take_record::<Card>((TEAM, 1)).await?.expect("it exists");
+        synced(&db, &node, 30).await?;
 
         cluster.take_offline(&phone);
         db.unsubscribe(TEAM).await?;
         db.subscribe(TEAM).await?;
-        assert_names(exclaim(&db, shown.clone()).await, "`Synced`");
+        assert_names(db.restore_record(&removed).await, "`Synced`");
 
         cluster.heal();
         synced(&db, &node, 30).await?;
-        exclaim(&db, shown).await?;
-        assert_eq!(stored(&db, 1).await?, card(1, "one!"));
+        db.restore_record(&removed).await?;
+        assert_eq!(stored(&db, 1).await?, card(1, "one"));
         Ok(())
     });
 }
 
 #[test]
-fn a_corrected_refused_record_keeps_the_later_changes_of_others() {
-    let calls = async |db: &Netabase<Boards>, node: &Netabase<Boards>, shown| {
-        exclaim(db, Card { title: FORBIDDEN.into(), ..shown }).await?;
-        synced(db, node, 30).await?;
-        node.update_record::<Card>((TEAM, 1), |card| card.text.insert(0, "zero ")).await?;
-        synced(db, node, 30).await?;
+fn a_refused_record_shows_the_later_changes_of_others() {
+    simulate(async |_| {
+        let cluster = Cluster::<Boards>::start(1).client_rules(rules()).await?;
+        let node = cluster.node(0);
+        node.put_record(Grant::of("ada", TEAM, true)).await?;
+        node.put_record(card(1, "one")).await?;
+        let db = start(&cluster, &Device::default()).await?;
+        synced(&db, &node, 30).await?;
 
-        let refused = db.refused_writes::<Card>().await?.remove(0).record.expect("it is a put");
-        db.put_record(Card { title: String::new(), ..refused }).await.map(drop)
-    };
-    after_refusal("one two", calls, "zero one two!");
+        let forbidden = |card: &mut Card| {
+            card.title = FORBIDDEN.into();
+            card.text.push_str("!");
+        };
+        db.update_record((TEAM, 1), forbidden).await?;
+        synced(&db, &node, 30).await?;
+        node.update_record::<Card>((TEAM, 1), |card| card.text.insert(0, "zero ")).await?;
+        synced(&db, &node, 30).await?;
+
+        let refused = db.refused_writes::<Card>().await?.remove(0).record;
+        assert_eq!(refused, Some(Card { title: FORBIDDEN.into(), ..card(1, "zero one!") }));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_device_gets_its_edit_back_if_the_key_has_a_new_record() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(1).await?;
+        let node = cluster.node(0);
+        node.put_record(card(1, "agenda")).await?;
+        let phone = Device::default();
+        let db = start(&cluster, &phone).await?;
+        synced(&db, &node, 30).await?;
+
+        cluster.take_offline(&phone);
+        replace(&node, card(1, "other")).await?;
+        append(&db, 1, "s").await?;
+        cluster.heal();
+        synced(&db, &node, 30).await?;
+
+        let [refused] = &db.refused_writes::<Card>().await?[..] else { panic!("there must be one refused write") };
+        assert_eq!(refused.reason, WriteRefusal::Removed);
+        assert!(refused.record.as_ref().is_some_and(|card| card.text == "agendas"), "{refused:?}");
+        let retried = db.retry_refused_write(refused.id).await;
+        assert!(matches!(retried, Err(Error::InvalidCall { call: "retry_refused_write", .. })), "{retried:?}");
+        synced(&db, &node, 30).await?;
+        assert_eq!(stored(&node, 1).await?, card(1, "other"));
+
+        db.remove_record::<Card>((TEAM, 1)).await?;
+        db.retry_refused_write(refused.id).await?;
+        synced(&db, &node, 30).await?;
+        assert_eq!(stored(&node, 1).await?, card(1, "agendas"));
+        Ok(())
+    });
 }

@@ -63,7 +63,7 @@ fn a_removal_that_two_devices_undo_doubles_nothing() {
 }
 
 #[test]
-fn a_refused_write_is_stored_as_it_is_shown_by_a_retry_or_a_put() {
+fn a_retry_stores_a_refused_write_as_it_is_shown() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(1).client_rules(rules()).await?;
         let (node, device) = (cluster.node(0), Device::default());
@@ -91,10 +91,7 @@ fn a_refused_write_is_stored_as_it_is_shown_by_a_retry_or_a_put() {
         node.put_record(Grant::of("ada", TEAM, true)).await?;
         synced(&db, &node, 30).await?;
         for refused in db.refused_writes::<Card>().await? {
-            match refused.record.filter(|card| card.id == 2) {
-                Some(card) => db.put_record(card).await.and(db.dismiss_refused_write(refused.id).await)?,
-                None => _ = tokio::try_join!(db.retry_refused_write(refused.id), db.retry_refused_write(refused.id))?,
-            }
+            tokio::try_join!(db.retry_refused_write(refused.id), db.retry_refused_write(refused.id))?;
             db.retry_refused_write(refused.id).await?;
         }
         synced(&db, &node, 30).await?;
@@ -206,9 +203,8 @@ fn the_changes_of_many_offline_starts_are_sent_in_parts_and_refused_once() {
         db.remove_record::<Card>((TEAM, 2)).await?;
         db.put_record(Card { title: FORBIDDEN.into(), ..Card::of(TEAM, 2) }).await?;
         for letter in ["a", "b", "c"] {
-            let text = letter.repeat(1_500_000);
             for id in [1, 2] {
-                db.put_record(Card { text: text.as_str().into(), ..stored(&db, id).await? }).await?;
+                db.update_record::<Card>((TEAM, id), move |card| card.text.push_str(&letter.repeat(1_500_000))).await?;
             }
             db.shutdown().await?;
             db = start(&cluster, &device).await?;

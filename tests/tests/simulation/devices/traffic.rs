@@ -70,7 +70,8 @@ fn keystrokes_are_sent_as_patches_between_devices_and_members() {
         dbs[0].put_record(card(1, &letters(10_000, &mut random))).await?;
         synced(&dbs[0], &cluster.node(0), 10).await?;
         synced(&dbs[1], &cluster.node(0), 10).await?;
-        dbs[1].put_record(card(1, &letters(10_000, &mut random))).await?;
+        let more = letters(10_000, &mut random);
+        dbs[1].update_record::<Card>((TEAM, 1), move |card| card.text.push_str(&more)).await?;
         sleep(Duration::from_secs(3)).await;
         set_round_trip(&cluster, ROUND_TRIP);
 

@@ -86,7 +86,7 @@ fn nobody_sees_the_removal_of_a_device_that_has_missed_text_for_40_days() {
 }
 
 #[test]
-fn a_like_and_a_deletion_end_with_their_record() {
+fn a_removal_that_has_missed_a_like_and_a_deletion_is_undone() {
     simulate(async |_| {
         let cluster = cluster_with("Agenda.").await?;
         let bob = start(&cluster, Kind::Device, &Device::default()).await?;
@@ -97,7 +97,9 @@ fn a_like_and_a_deletion_end_with_their_record() {
         cluster.node(0).update_record::<Note>(KEY, |note| note.body.remove(0..1)).await?;
         bob.resume_sync()?;
         pause().await;
-        assert_eq!((body(&cluster.node(0)).await?, body(&bob).await?), (None, None));
+        for db in [&cluster.node(0), &bob] {
+            assert_eq!(body(db).await?.as_deref(), Some("genda."));
+        }
         Ok(())
     });
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use netabase::prelude::*;
 use netabase::testing::{Cluster, Device, Simulation, limit_batches};
-use netabase::{Change, Changes, Counter, Error, Record, Result};
+use netabase::{Change, Changes, Counter, Error, Eventual, Record, RecordOf, Result, Schema};
 use netabase_tests::{Random, deploy, impl_from, next_change, record};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -13,7 +13,7 @@ use super::{single_node, soon};
 
 /// Runs random calls of both programs against a map, for record types with these additional fields.
 macro_rules! share_records {
-    ($module:ident, $($field:tt)*) => {
+    ($module:ident, is_merged: $is_merged:literal, $($field:tt)*) => {
         mod $module {
             use super::*;
 
@@ -109,9 +109,8 @@ macro_rules! share_records {
                     let fields = model.get_mut(&id).expect("no record is removed yet");
                     match random.index(7) {
                         0 => {
-                            let mut task = old.get_record::<old::Task>(id).await?.expect("it exists");
-                            task.list = number;
-                            old.put_record(task).await?;
+                            let task = old.get_record::<old::Task>(id).await?.expect("it exists");
+                            store(&old, &task, old::Task { list: number, ..task.clone() }, $is_merged).await?;
                             fields.board = number;
                         }
                         1 => {
@@ -125,9 +124,8 @@ macro_rules! share_records {
                             fields.steps.rotate_left(1);
                         }
                         2 => {
-                            let mut task = db.query(Task::range(id..=id)).await?.remove(0);
-                            task.board = number;
-                            db.put_record(task).await?;
+                            let task = db.query(Task::range(id..=id)).await?.remove(0);
+                            store(db, &task, Task { board: number, ..task.clone() }, $is_merged).await?;
                             fields.board = number;
                         }
                         3 => {
@@ -136,9 +134,14 @@ macro_rules! share_records {
                         }
                         4 => {
                             let json = &json[random.index(3)];
-                            let mut task = json.get_record("task", &json!(id)).await?.expect("it exists");
+                            let read = json.get_record("task", &json!(id)).await?.expect("it exists");
+                            let mut task = read.clone();
                             task["board"] = json!(number);
-                            json.put_record("task", &task).await?;
+                            if $is_merged {
+                                json.save_changes("task", &read, &task).await?;
+                            } else {
+                                json.put_record("task", &task).await?;
+                            }
                             fields.board = number;
                         }
                         _ => {
@@ -227,8 +230,18 @@ async fn follow<R: Record>(watch: &mut Changes<R>, ids: &mut Vec<u64>, read: imp
     Ok(())
 }
 
-share_records!(with_a_map, pub(crate) labels: HashMap<u64, u64>,);
-share_records!(with_a_merged_field, #[netabase(merge)] pub(crate) edits: Counter,);
+/// A put only creates a record with merged fields.
+async fn store<R: Schema + RecordOf<R> + Eventual>(
+    db: &Netabase<R>,
+    read: &R,
+    edited: R,
+    is_merged: bool,
+) -> Result<()> {
+    if is_merged { db.save_changes(read, &edited).await } else { db.put_record(edited).await }.map(drop)
+}
+
+share_records!(with_a_map, is_merged: false, pub(crate) labels: HashMap<u64, u64>,);
+share_records!(with_a_merged_field, is_merged: true, #[netabase(merge)] pub(crate) edits: Counter,);
 
 impl with_a_map::old::Task {
     /// The map gives each conversion other bytes.

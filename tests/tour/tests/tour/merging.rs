@@ -9,16 +9,12 @@ use netabase_tests::{test_in_simulation, wait_until};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-test_in_simulation!(
-    a_text_that_was_read_earlier_changes_only_what_it_had,
-    a_forgotten_text_is_in_no_backup,
-    an_edit_an_undo_and_an_import_keep_a_rename
-);
+test_in_simulation!(a_forgotten_text_is_in_no_backup, an_edit_an_undo_and_an_import_keep_a_rename);
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual", merge_fields)]
+#[netabase(consistency = "eventual")]
 struct Task {
     #[netabase(key)]
     id: u64,
@@ -63,52 +59,11 @@ async fn a_rename_remains_when_another_device_ticks_the_task() -> Result {
     b.shutdown().await?;
     let b = start("b").await?;
     a.update_record::<Task>(1, |task| task.title = "new".into()).await?;
-    b.json()?.put_record("task", &json!({"id": 1, "title": "old", "done": true})).await?;
+    b.json()?.update_record("task", &json!(1), &json!({"done": true})).await?;
     meet(&b, &a).await?;
     assert_eq!(a.query(Task::by_done(true)).await?, [Task { id: 1, title: "new".into(), done: true }]);
     b.shutdown().await?;
     Ok(a.shutdown().await?)
-}
-
-/// Regression: the node compared strings to find what had changed since a text was read. It dropped an equal insertion, and
-/// removed characters that another person had just typed.
-async fn a_text_that_was_read_earlier_changes_only_what_it_had() -> Result {
-    let cluster = Cluster::<Note>::start(2).await?;
-    let (node, other_node, client) = (cluster.node(0), cluster.node(1), cluster.client().await?);
-    type Edit = fn(&mut Text);
-    let replace: Edit = |text| {
-        text.remove(0..text.len());
-        text.push_str("Pay the rent today.");
-    };
-    let cases: [(&str, Edit, Edit, &str); 3] = [
-        ("Votes:", |text| text.push_str(" +1"), |text| text.push_str(" +1"), "Votes: +1 +1"),
-        ("Guests:", |text| text.push_str(" Ann"), |text| text.push_str(" Anna"), "Guests: Ann Anna"),
-        ("Call the plumber today.", replace, |text| text.remove(0..text.len()), "Pay the rent today."),
-    ];
-    let mut ids = 0..;
-    for (editor, other) in [(&node, &node), (&node, &other_node), (&client, &client)] {
-        for ((first, others_edit, edit, expected), id) in cases.into_iter().zip(&mut ids) {
-            let read = async |db: &Netabase<Note>, body: &str| -> Result<Note> {
-                wait_until(|| async {
-                    db.get_record::<Note>(id).await.is_ok_and(|it| it.is_some_and(|it| it.body == body))
-                })
-                .await;
-                Ok(db.get_record::<Note>(id).await?.ok_or("the note exists")?)
-            };
-            editor.put_record(note(id, first)).await?;
-            let (mut stale, mut others) = (read(editor, first).await?, read(other, first).await?);
-            others_edit(&mut others.body);
-            other.put_record(others.clone()).await?;
-            read(editor, &others.body).await?;
-            edit(&mut stale.body);
-            editor.put_record(stale).await?;
-            let body = editor.get_record::<Note>(id).await?.ok_or("the note exists")?.body;
-            // The insertions of two nodes at one place have the order of their writers, as after an offline edit.
-            let is_swapped = std::ptr::eq(other, &other_node) && body == "Guests: Anna Ann";
-            assert!(body == expected || is_swapped, "{body:?} instead of {expected:?}");
-        }
-    }
-    Ok(cluster.shutdown().await?)
 }
 
 /// Regression test: each keystroke of a web page stored the title again, and so undid an earlier rename by another device.
@@ -123,30 +78,11 @@ async fn typing_in_json_keeps_the_rename_of_another_device() -> Result {
     a.update_record::<Note>(1, |note| note.title = "Letter".into()).await?;
 
     let b = start("b").await?;
-    let as_json = |body: &str| json!({"id": 1, "title": "", "body": body});
-    b.json()?.put_changed_record("note", &as_json("Dear"), &as_json("Dear Ada")).await?;
+    b.json()?.update_record("note", &json!(1), &json!({"body": {"append": " Ada"}})).await?;
     meet(&b, &a).await?;
     assert_eq!(a.query(Note::all()).await?, [Note { title: "Letter".into(), ..note(1, "Dear Ada") }]);
     a.shutdown().await?;
     Ok(b.shutdown().await?)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_editor_that_saves_its_text_again_inserts_nothing_twice() -> Result {
-    let (directory, key) = (tempfile::tempdir()?, NetworkKey::generate()?);
-    let db = device::<Note>(directory.path(), "a", &key).await?;
-    db.put_records([note(1, "Dear"), note(2, "Dear")]).await?;
-    db.put_record(note(1, "Dear")).await?;
-    let opened = db.get_record::<Note>(1).await?.ok_or("the note exists")?;
-    let as_json = |body: &str| json!({"id": 2, "title": "", "body": body});
-    for typed in ["Dear Ada", "Dear Ada", "Dear Ada, hello"] {
-        let mut saved = opened.clone();
-        saved.body.set(typed);
-        db.put_record(saved).await?;
-        db.json()?.put_changed_record("note", &as_json("Dear"), &as_json(typed)).await?;
-        assert_eq!(db.query(Note::all()).await?, [note(1, typed), note(2, typed)]);
-    }
-    Ok(db.shutdown().await?)
 }
 
 /// Regression: above 8 MiB of removed text, the changes of some starts were ignored.
@@ -155,11 +91,13 @@ async fn each_start_can_replace_a_large_text() -> Result {
     let (directory, key) = (tempfile::tempdir()?, NetworkKey::generate()?);
     for start in 1..=6 {
         let (db, text) = (device::<Note>(directory.path(), "a", &key).await?, start.to_string().repeat(2 << 20));
-        let mut saved = db.get_record::<Note>(0).await?.unwrap_or_default();
-        saved.body.remove(0..saved.body.len());
-        saved.body.push_str(&text);
-        saved.saves.add(1);
-        db.put_record(saved).await?;
+        db.import_records([Note::default()]).await?;
+        let typed = text.clone();
+        let replace = move |note: &mut Note| {
+            note.body.replace_range(0..note.body.len(), &typed);
+            note.saves.add(1);
+        };
+        db.update_record(0, replace).await?;
         let found = db.get_record::<Note>(0).await?.ok_or("the note exists")?;
         assert!(found.body == text.as_str() && found.saves.value() == start, "start {start}");
         db.shutdown().await?;
@@ -197,9 +135,9 @@ async fn removed_texts_are_dropped_unless_a_device_that_was_away_undoes_a_remova
     assert!(link.bytes() < 20_000 && !String::from_utf8_lossy(&file).contains("a removed"), "{} bytes", link.bytes());
 
     let phone = start("phone").await?;
-    let read = phone.get_record::<Note>(3).await?.expect("the removal has not arrived");
-    phone.remove_record::<Note>(3).await?;
-    phone.put_record(Note { title: "needed".into(), ..read }).await?;
+    let removed = phone.take_record::<Note>(3).await?.expect("the removal has not arrived");
+    phone.restore_record(&removed).await?;
+    phone.update_record::<Note>(3, |note| note.title = "needed".into()).await?;
     meet(&phone, &desk).await?;
     let revived = Some(Note { title: "needed".into(), ..note(3, &text) });
     wait_until(|| async { new.get_record::<Note>(3).await.is_ok_and(|found| found == revived) }).await;
@@ -231,7 +169,7 @@ async fn an_edit_an_undo_and_an_import_keep_a_rename() -> Result {
     db.update_record::<Note>(1, |note| note.title = "Letter".into()).await?;
 
     let mut edited = opened.clone();
-    edited.body.push_str(" Ada");
+    edited.saves.add(1);
     db.save_changes(&opened, &edited).await?;
     let removed = db.take_record::<Note>(1).await?.ok_or("the note exists")?;
     assert_eq!(db.count(Note::all()).await?, 0);
@@ -240,7 +178,7 @@ async fn an_edit_an_undo_and_an_import_keep_a_rename() -> Result {
 
     assert_eq!(
         db.query(Note::all()).await?,
-        [Note { title: "Letter".into(), ..note(1, "Dear Ada") }, note(2, "Hello")]
+        [Note { title: "Letter".into(), saves: 1.into(), ..note(1, "Dear") }, note(2, "Hello")]
     );
     Ok(cluster.shutdown().await?)
 }

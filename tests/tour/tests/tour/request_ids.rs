@@ -210,7 +210,7 @@ async fn calls_in_json_are_compared(handle_kind: HandleKind) -> Result<()> {
         let receipts = [
             first_receipt(put.put_record(record_type, &record(1, 2)).await),
             first_receipt(put.insert_record(record_type, &record(2, 1)).await),
-            first_receipt(put.put_changed_record(record_type, &record(1, 1), &record(1, 2)).await),
+            first_receipt(put.update_record(record_type, &json!(1), &record(1, 2)).await),
             first_receipt(put.remove_record(record_type, &json!(1)).await),
         ];
         assert_eq!(receipts, [Some(first); 4], "{record_type}");

@@ -24,6 +24,7 @@ mod json_schema;
 mod key;
 mod losses;
 mod omissions;
+mod operations;
 mod parse;
 mod patch;
 mod place;
@@ -180,17 +181,6 @@ impl VersionDescriptor {
             Ok(Bytes::from(writer.finish()))
         });
         merge::join_fields(&plain, &encoded.collect::<Result<Vec<Bytes>, String>>()?)
-    }
-
-    /// Returns a stored value with this text, and its edits, in a merged field.
-    pub fn with_text(&self, value: &[u8], field: &str, text: &merge::Text) -> Result<Vec<u8>, String> {
-        let (plain, mut fields) = merge::split_fields(value).ok_or("the value has no merged fields")?;
-        let mut named = self.json_shape().merged_fields().zip(&mut fields);
-        let found = named.find(|((name, merged), _)| *name == field && matches!(merged.kind, MergedKind::Text));
-        let (_, encoded) = found.ok_or_else(|| format!("`{field}` is no `Text`"))?;
-
-        *encoded = super::codec::encode(text).map_err(|error| error.to_string())?.into();
-        merge::join_fields(plain, &fields)
     }
 
     /// Whether the result of `to_value` lacks keys, so that the Rust type must complete it (`Question::Complete`).

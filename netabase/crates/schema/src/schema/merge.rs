@@ -13,16 +13,12 @@
 
 mod changes;
 mod counter;
-mod edited_fields;
 mod joined;
 mod joined_texts;
 mod parts;
-mod provenance;
-mod save;
 mod separate;
 mod set;
 mod shown;
-mod stamp;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -37,28 +33,23 @@ use serde::de::DeserializeOwned;
 
 pub use self::changes::Changes;
 pub use self::counter::Counter;
-pub use self::edited_fields::EditedFields;
 pub use self::joined::Joined;
 use self::joined::{Encoded, JoinedField};
 pub use self::joined::{JoinedFields, OwnWrite};
-pub use self::joined_texts::{TextContributed, has_texts, typed_characters};
+pub use self::joined_texts::{TextContributed, has_texts};
 pub(super) use self::parts::split;
-pub use self::parts::value_hash;
-pub use self::parts::{changes_later_fields, has_later_fields, plain};
+pub use self::parts::{changes_later_fields, has_later_fields, plain, record_hash, value_hash, without_stamp};
 use self::parts::{decode_field, encode};
-use self::provenance::Provenance;
-pub use self::save::{Save, check_assigned, mark_stored, mark_unstored, mark_updated, stamp_of_copy};
 pub use self::separate::separate;
 pub use self::set::Set;
-pub use self::shown::{as_changes, edits_missing_part, fills_later_fields, has_missing_text, has_read_part, read_part};
-pub use self::stamp::{IfMissing, Mark, Stamp, StampChange, StampSource, UnstampedRead, record_hash, without_stamp};
+pub use self::shown::{as_changes, fills_later_fields, has_changes, shown_fields};
 #[cfg(feature = "testing")]
 pub use self::text::fuzz;
 pub use self::text::{
     AnchoredEdits, Character, Draft, Edit as TextEdit, IdentifiedText, KnownCharacters, Text, line_breaks,
 };
 pub(super) use self::value::check_places;
-pub use self::value::{Update, to_write, update};
+pub use self::value::{Update, forget_changes, update};
 pub use self::value::{decode_merged, encode_merged, with_merged_fields};
 
 #[cfg(feature = "json")]
@@ -81,12 +72,6 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     #[doc(hidden)]
     type Joined: Joined<Self>;
 
-    #[doc(hidden)]
-    const __IS_TEXT: bool = false;
-
-    #[doc(hidden)]
-    fn __provenance(&mut self) -> &mut Provenance;
-
     /// Whether the value was changed since it was read.
     #[doc(hidden)]
     fn __is_changed(&self) -> bool;
@@ -94,35 +79,17 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     #[doc(hidden)]
     fn __forget_changes(&mut self);
 
-    /// Returns the value before its changes.
-    #[doc(hidden)]
-    fn __read_part(&self) -> Self;
-
-    /// Returns how many bytes of a text the other one lacks. Zero for other types.
-    #[doc(hidden)]
-    fn __missing_in(&self, _other: &Self) -> usize {
-        0
-    }
-
-    /// Returns whether a change refers to a part of the read that the stored value lacks.
-    #[doc(hidden)]
-    fn __edits_missing_part(&self, _stored: &Self) -> bool {
-        false
-    }
-
     /// Returns whether the changes of this value turn the stored one into this one.
     #[doc(hidden)]
-    fn __follows_from(&self, stored: &Self) -> bool {
-        encode(&self.__read_part()) == encode(stored)
-    }
+    fn __follows_from(&self, stored: &Self) -> bool;
 
-    /// Makes the changes after which this value equals the other one.
+    /// Returns an equal value whose changes begin at the default one.
     #[doc(hidden)]
-    fn __change_to(&mut self, shown: &Self);
+    fn __as_new(&self) -> Self;
 
-    /// Called once for each write, on the copy that is encoded.
+    /// Makes the changes that lead from `before` to `after`, if these two values show them.
     #[doc(hidden)]
-    fn __begin_write(&mut self) {}
+    fn __add_difference(&mut self, before: &Self, after: &Self) -> Difference;
 
     // Generated code uses the type of a field only in calls of these two functions, with the same span. So the compiler
     // reports an unsuitable type once.
@@ -137,29 +104,24 @@ pub trait Merge: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 
     }
 }
 
+/// What two versions of a merged field show of the changes between them.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    None,
+    Known,
+    /// Many edits lead from one text to another one.
+    Unknown,
+}
+
 /// A merged field, for code that does not know its type.
 #[doc(hidden)]
 pub trait MergedField: Send {
-    fn is_text(&self) -> bool;
-
-    fn provenance(&mut self) -> &mut Provenance;
-
-    /// Returns the encoded value, as if it had just been read.
-    fn shown(&self) -> Result<Bytes, String>;
-
-    /// Returns the encoded value before its changes.
-    fn read_part(&self) -> Result<Bytes, String>;
-
-    fn missing_in(&self, other: &[u8]) -> Result<usize, String>;
-
     fn follows_from(&self, stored: &[u8]) -> Result<bool, String>;
 
-    /// Replaces the changes by those since the value `saved`. If it `may_repeat`, an earlier write had the same ones.
-    fn rebase(&mut self, saved: &[u8], may_repeat: bool) -> Result<(), String>;
+    fn add_difference(&mut self, before: &[u8], after: &[u8]) -> Result<Difference, String>;
 
     fn forget_changes(&mut self);
-
-    fn begin_write(&mut self);
 
     /// Returns the encoded value with its changes, and leaves the default value.
     fn take(&mut self) -> Result<Bytes, String>;
@@ -168,47 +130,16 @@ pub trait MergedField: Send {
 }
 
 impl<F: Merge> MergedField for F {
-    fn is_text(&self) -> bool {
-        F::__IS_TEXT
-    }
-
-    fn provenance(&mut self) -> &mut Provenance {
-        self.__provenance()
-    }
-
-    fn shown(&self) -> Result<Bytes, String> {
-        let mut shown = self.clone();
-        shown.__forget_changes();
-        encode(&shown)
-    }
-
-    fn read_part(&self) -> Result<Bytes, String> {
-        encode(&self.__read_part())
-    }
-
-    fn missing_in(&self, other: &[u8]) -> Result<usize, String> {
-        Ok(self.__missing_in(&decode_field(other)?))
-    }
-
     fn follows_from(&self, stored: &[u8]) -> Result<bool, String> {
         Ok(self.__follows_from(&decode_field(stored)?))
     }
 
-    fn rebase(&mut self, saved: &[u8], may_repeat: bool) -> Result<(), String> {
-        let shown = std::mem::replace(self, decode_field(saved)?);
-        self.__change_to(&shown);
-        if may_repeat {
-            self.__begin_write();
-        }
-        Ok(())
+    fn add_difference(&mut self, before: &[u8], after: &[u8]) -> Result<Difference, String> {
+        Ok(self.__add_difference(&decode_field(before)?, &decode_field(after)?))
     }
 
     fn forget_changes(&mut self) {
         self.__forget_changes();
-    }
-
-    fn begin_write(&mut self) {
-        self.__begin_write();
     }
 
     fn take(&mut self) -> Result<Bytes, String> {

@@ -222,7 +222,7 @@ pub trait Record: Send + Sync + Unpin + Sized + 'static {
         Vec::new()
     }
 
-    /// Exchanges a field of two records with `merge_fields`, by its position in [`SeparateFields`].
+    /// Exchanges a field of two records, by its position in [`SeparateFields`].
     #[doc(hidden)]
     fn __swap_field(&mut self, _other: &mut Self, _field: usize) {}
 
@@ -293,7 +293,7 @@ pub struct RecordVtable {
     pub marked_fields: &'static [super::MarkedField],
     /// Creates the fields with `merge`. `None` if there are none.
     pub merged: Option<NewMergedFields>,
-    /// The plain fields, if the record type is declared `merge_fields`.
+    /// The plain fields, if they merge separately.
     pub separate: Option<SeparateFields>,
     /// The first key field, if it is declared `scope`.
     pub scope: Option<ScopeVtable>,
@@ -436,7 +436,7 @@ pub fn apply_change<R: Record>(mut record: R, change: impl FnOnce(&mut R)) -> Re
         return Err(Error::InvalidCall {
             call: "update_record",
             reason: format!(
-                "the closure changed the key of the `{}`: remove the record and insert another one",
+                "the closure changed the key of the `{}`: remove the record and insert another one, or call `move_record` for an eventually consistent one",
                 R::NAME
             ),
         });

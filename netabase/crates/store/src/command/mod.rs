@@ -6,6 +6,7 @@
 //! The sender of a command encodes it once. The leader copies the bytes of its own and of forwarded commands into the
 //! body of an entry, without encoding them again.
 
+mod loss;
 mod outcome;
 mod prepare;
 mod write;
@@ -37,6 +38,7 @@ pub use self::computed::Computed;
 pub use self::conversion::{Conversion, ConvertedValue};
 pub use self::encoded::EncodedCommand;
 pub use self::entry::{Entry, EntryId, EntryIds};
+pub use self::loss::LossOfChanges;
 pub use self::membership::{
     ADDRESS_BYTES_MAX, ADDRESSES_MAX, InviteHash, KEPT_CLIENTS_MAX, KeptClient, MemberId, MemberRole, MembershipChange,
     Seal, VOTERS_MAX, VoteLogId,

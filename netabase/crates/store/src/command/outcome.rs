@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{RESULTS_MIB_MAX, Write};
+use super::{LossOfChanges, RESULTS_MIB_MAX, Write};
 use crate::error::Overload;
 use crate::receipt::Receipt;
 use crate::schema::{IndexId, RecordId};
@@ -123,8 +123,8 @@ pub enum Refusal {
     OtherCall,
     /// The write would have to wait for a step that has failed. Its key and reason are not for clients. From protocol level 5 on.
     MigrationFailed { step: String },
-    /// The write builds on changes to merged fields that the copy lacks. Only a stamp causes this, so from protocol level 5 on.
-    UnknownRead { record: RecordId },
+    /// A copy of eventually consistent records refuses the write. From protocol level 7 on.
+    WouldLose { record: RecordId, loss: LossOfChanges },
     /// The check of the app refuses the value. A member or a copy decides this, not the log. From protocol level 6 on.
     CheckFailed { record: RecordId, reason: String },
     /// Another call under the request id has succeeded. From protocol level 7 on.
@@ -234,14 +234,9 @@ impl Refusal {
                 reason: "this write must follow it, and so was refused. `netabase doctor` or `status().migrations` of a node \
                          names the cause".to_owned(),
             },
-            Refusal::UnknownRead { record } => Error::InvalidCall {
-                call: "write",
-                reason: format!(
-                    "the node lacks changes that this `{}` already had, so nothing was written: after a failover, keep your \
-                     version and retry later. If a restore has lost them, read the record again, or store yours under a new key",
-                    name(record)
-                ),
-            },
+            Refusal::WouldLose { record, loss } => {
+                Error::InvalidCall { call: loss.call(), reason: format!("this `{}` was not stored, since {loss}", name(record)) }
+            }
             Refusal::MembershipChange(refusal) => refusal.into_error(),
             Refusal::NotAllowed { record } => Error::NotAuthorized {
                 reason: format!("the rules of the cluster do not allow this client to write this `{}`", name(record)).into(),

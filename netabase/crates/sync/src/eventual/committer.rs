@@ -2,7 +2,6 @@
 //! (`committer/thread.rs`). [`Committer`] starts and ends that thread.
 
 mod pruner;
-mod read_wait;
 mod texts;
 mod thread;
 mod unsent;
@@ -15,21 +14,20 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::pruner::{FreeBytes, Pruner};
-pub(super) use self::read_wait::OtherNodes;
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 pub(super) use self::unsent::Unsent;
-use super::basis::Basis;
+use super::basis::{Basis, RecordFacts, RecordIdentity};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
 use super::layout::{self, WriteKind};
-use super::local_copy::{Batch, FormCheck, LocalCopy, PushOutcome, Received, Rights, load_unread};
+use super::local_copy::{Batch, FormCheck, LocalCopy, MoveSource, PushOutcome, Received, Rights, load_unread};
 use super::message::Page;
 use super::row::{Row, Vector};
 use super::scopes::EarlierForms;
 use super::scopes::{Served, Waiters};
 use super::upgrades::Upgrades;
 use super::write_pauses::WritePauses;
-use crate::command::{Applied, Outcome, Refusal, Write, WriteRequest};
+use crate::command::{Applied, Outcome, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::event::Hub;
 use crate::machine::ArchiveSource;
@@ -38,7 +36,7 @@ use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable, ValueVersion};
 use crate::storage::{Engine, Rows, View, Views};
-use crate::tasks::{self, Thread, time};
+use crate::tasks::{self, Thread};
 use crate::timing::Histogram;
 
 const LOG_TARGET: &str = "netabase::eventual::committer";
@@ -63,8 +61,6 @@ pub struct EventualRecords {
     /// The requests of devices that wait for durable writes.
     pub(super) waiters: Arc<Waiters>,
     pub(super) served: Arc<Served>,
-    /// `None` without an exchange.
-    pub(super) other_nodes: Option<OtherNodes>,
     pub(super) pauses: Arc<WritePauses>,
     /// The durations of the writes of this node and of its clients.
     pub writes: Arc<Histogram>,
@@ -130,23 +126,13 @@ impl EventualRecords {
         author: Author,
         request: Option<WriteRequest>,
         basis: Basis,
-        mut write: Write,
+        write: Write,
     ) -> Result<Outcome> {
-        let began = time::now();
-        loop {
-            let outcome = self.try_write(author.clone(), request, basis.clone(), write.clone(), None).await?;
-            if !matches!(outcome, Err(Refusal::UnknownRead { .. })) {
-                return Ok(outcome);
-            }
-            match read_wait::next_attempt(write, began, self.other_nodes.as_ref()).await {
-                Some(next) => write = next,
-                None => return Ok(outcome),
-            }
-        }
+        self.write_or_retry(author, request, basis, write, None).await
     }
 
-    /// Makes one attempt. `retried` is the id of the refused write that this one repeats.
-    pub(super) async fn try_write(
+    /// `retried` is the id of the refused write that this one repeats.
+    pub(super) async fn write_or_retry(
         &self,
         author: Author,
         request: Option<WriteRequest>,
@@ -160,19 +146,14 @@ impl EventualRecords {
             Ok(converted) => author.older_version.map(Writer::OlderProgram).or(converted.flatten()),
             Err(refusal) => return Ok(Err(refusal)),
         };
-        if basis != Basis::Nothing {
+        if basis.has_read() {
             writer = writer.or_else(|| Writer::of_update(vtable?, write.value()?));
         }
 
         let kind = if write.value().is_none() { RequestKind::Removal } else { RequestKind::Write };
         let pauses = Arc::clone(&self.pauses);
         let make = move |batch: &mut Batch<'_>| {
-            if let Some(error) = batch.scope_error(&write)? {
-                return Ok(Err(error));
-            }
-            if basis.may_undo_removal()
-                && let Some(error) = batch.early_save_error(&write)?
-            {
+            if let Some(error) = batch.scope_error(&basis, &write)? {
                 return Ok(Err(error));
             }
             let write_kind = WriteKind::of(&write);
@@ -182,32 +163,38 @@ impl EventualRecords {
                 return Ok(earlier.flatten().ok_or(error));
             }
 
-            let store = |batch: &mut Batch<'_>, write: &Write| match writer {
-                Some(writer) => batch.write_in_part(writer, &basis, write),
-                None => batch.write(&basis, write),
+            let store = |batch: &mut Batch<'_>, basis: &Basis, write: &Write| match writer {
+                Some(writer) => batch.write_in_part(writer, basis, write),
+                None => batch.write(basis, write),
             };
-            let apply = |batch: &mut Batch<'_>| match retried {
-                Some(id) => batch.retry_refused(id, write, store),
-                None => store(batch, &write),
+            let apply = |batch: &mut Batch<'_>| match (retried, &basis) {
+                (Some(id), _) => batch.retry_refused(id, write, store),
+                (None, Basis::Move { key, stored }) => {
+                    let source =
+                        MoveSource { record: write.record(), key, stored, older_version: author.older_version };
+                    batch.move_record(&source, |batch| store(batch, &basis, &write))
+                }
+                (None, _) => store(batch, &basis, &write),
             };
             if let Some(request) = request { batch.once(request, write_kind, apply) } else { apply(batch) }.map(Ok)
         };
         self.result(self.queue(kind, |batch| batch.with_rights(author.rights, make)).await?).await?
     }
 
-    /// Returns the plain fields of a record, if a program with a later version has written them.
-    pub fn later_fields(&self, record: RecordId, key: &[u8]) -> Result<Option<Bytes>> {
-        let Some(vtable) = self.catalog.record(record) else { return Ok(None) };
+    /// Returns the facts of a record for a program with this version of its type. `None` if the key has never had one.
+    pub fn facts(&self, record: RecordId, key: &[u8], version: u8) -> Result<Option<RecordFacts>> {
         let row = Rows::get(&self.view(), &layout::timestamp_key(record, key))?;
-        let written = row.and_then(|row| layout::split_timestamp_value(&row)?.original);
-        Ok(written.filter(|written| ValueVersion::of(written) > vtable.version))
+        Ok(row.and_then(|row| layout::split_timestamp_value(&row)).map(|write| RecordFacts {
+            identity: RecordIdentity { version, generation: write.generation },
+            later_fields: write.original.filter(|written| ValueVersion::of(written) > version),
+        }))
     }
 
     /// Stores a removed record again. This program shows the value of the write, and other nodes get its `later` fields.
     pub async fn write_with_later_fields(&self, basis: Basis, write: Write, later: Bytes) -> Result<Applied> {
         let _timer = self.writes.start();
         let make = move |batch: &mut Batch<'_>| {
-            if let Some(error) = batch.scope_error(&write)?.or(batch.early_save_error(&write)?) {
+            if let Some(error) = batch.scope_error(&basis, &write)? {
                 return Ok(Err(error));
             }
             let outcome = batch.write(&basis, &write)?;
@@ -460,7 +447,6 @@ impl Committer {
             waiters,
             served: Arc::new(Served::new(&memory)),
             memory,
-            other_nodes: None,
             pauses: Arc::default(),
             writes: Arc::default(),
         };

@@ -1,7 +1,6 @@
-//! When each plain field of a record with `merge_fields` was last changed, and which program has edited a record of a newer one.
+//! When each plain field of a record was last changed, and which program has edited a record of a newer one.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,13 +13,15 @@ pub(super) struct FieldId([u8; 4]);
 impl FieldId {
     /// Has a record version in the place of its time. That is earlier than any write.
     const PROGRAM: FieldId = FieldId([0; 4]);
+    /// The first entry in the times of a tombstone. A move of 0.1.x has a hash of its new key there.
+    const REMOVAL: FieldId = FieldId([0, 0, 0, 1]);
 
     pub(super) fn named(name: &str) -> Self {
         let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
         FieldId([a, b, c, d])
     }
 
-    /// Returns an id that does not sort before `first`, since the first entry of a tombstone names its new key. Two fields rarely get the same one.
+    /// Returns an id that does not sort before `first`, which must stay the first entry of a tombstone. Two fields rarely get the same one.
     fn after(self, first: FieldId) -> Self {
         FieldId(std::array::from_fn(|index| self.0[index] | first.0[index]))
     }
@@ -39,12 +40,12 @@ impl FieldTimes {
         FieldTimes { rest: time, changed: BTreeMap::new() }
     }
 
-    /// For the tombstone of a move. Its first entry has the first bytes of the `record_hash` of the new key. The other entries and `rest`
-    /// are the times of the record that the mover has `seen`. 0.1.5 writes none of them.
-    pub(super) fn of_move(destination: u64, seen: &FieldTimes) -> Self {
-        let [a, b, c, d, ..] = destination.to_be_bytes();
-        let first = FieldId([a, b, c, d]);
+    /// Returns the times for a tombstone, whose writer has `seen` a record with these.
+    pub(super) fn of_removal(seen: &FieldTimes) -> Self {
+        FieldTimes::marked(FieldId::REMOVAL, seen)
+    }
 
+    fn marked(first: FieldId, seen: &FieldTimes) -> Self {
         let mut times = FieldTimes { rest: seen.rest, changed: [(first, HybridTime::default())].into() };
         for field in seen.changed.keys().filter(|field| seen.is_changed(**field)) {
             times.set(field.after(first), seen.of(*field));
@@ -52,30 +53,29 @@ impl FieldTimes {
         times
     }
 
-    /// Returns the times of the tombstone of a move, without those of fields that have none of these names.
-    pub(super) fn of_move_within(&self, names: &[&str]) -> Option<FieldTimes> {
+    /// Returns the times of a tombstone, without those of fields that have none of these names.
+    pub(super) fn of_removal_within(&self, names: &[&str]) -> Option<FieldTimes> {
         let first = *self.changed.keys().next()?;
         let mut seen = FieldTimes::all(self.rest);
         for field in names.iter().map(|name| FieldId::named(name)) {
             seen.set(field, self.of(field.after(first)));
         }
-        Some(FieldTimes::of_move(*self.destination()?.start(), &seen))
+        Some(FieldTimes::marked(first, &seen))
     }
 
-    /// Returns whether the move with this tombstone is known to have missed a change with these times.
+    /// Returns whether the removal with this tombstone is known to have missed a change with these times.
     pub(super) fn has_missed(&self, times: &FieldTimes) -> bool {
         let Some(first) = self.changed.keys().next() else { return false };
         let is_unseen = |field: &FieldId| times.of(*field) > self.of(field.after(*first));
         self.rest != HybridTime::default() && (times.rest > self.rest || times.changed.keys().any(is_unseen))
     }
 
-    /// Returns the hashes that the new key may have, if these are the times of a tombstone.
-    pub(super) fn destination(&self) -> Option<RangeInclusive<u64>> {
-        let first = u64::from(u32::from_be_bytes(self.changed.keys().next()?.0)) << 32;
-        Some(first..=first | u64::from(u32::MAX))
+    /// Returns whether these are the times of a tombstone with which 0.1.x has ended a move.
+    pub(super) fn is_earlier_move(&self) -> bool {
+        self.changed.keys().next() != Some(&FieldId::REMOVAL)
     }
 
-    /// Returns when all fields were last set together. With `merge_fields`, that is the creation of the record.
+    /// Returns when all fields were last set together: by the creation of the record, or by a put.
     pub(super) fn rest(&self) -> HybridTime {
         self.rest
     }
@@ -85,7 +85,7 @@ impl FieldTimes {
     }
 
     /// Returns whether a field was changed after the last write that has set all of them.
-    pub(super) fn is_changed(&self, field: FieldId) -> bool {
+    fn is_changed(&self, field: FieldId) -> bool {
         self.of(field) > self.rest
     }
 
@@ -144,24 +144,27 @@ mod tests {
     use super::*;
     use crate::schema::codec;
 
-    /// The fixture of such a tombstone.
+    /// The fixture of a tombstone of 0.1.5.
     #[test]
     fn stored_destinations_stay_valid() {
         let times: FieldTimes = codec::decode(&[0, 1, 0, 0, 0, 7, 0]).expect("field times");
-        assert_eq!(times.destination(), Some(0x7_0000_0000..=0x7_ffff_ffff));
+        assert!(times.is_earlier_move());
         assert!(!times.has_missed(&FieldTimes::all(HybridTime(9))));
     }
 
-    /// The fixture of such a tombstone with the times that its writer has seen.
+    /// The fixtures of tombstones with the times that their writers have seen.
     #[test]
     fn stored_seen_times_stay_valid() {
-        let field = FieldId([0, 0, 0, 1]);
+        let field = FieldId([0, 0, 0, 3]);
         let changed_at = |time| FieldTimes { rest: HybridTime(3), changed: [(field, HybridTime(time))].into() };
-        let times: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 6, 0, 0, 0, 0, 7, 5]).expect("field times");
+        let of_move: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 6, 0, 0, 0, 0, 7, 5]).expect("field times");
+        let removal: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 1, 0, 0, 0, 0, 3, 5]).expect("field times");
 
-        assert_eq!(times, FieldTimes::of_move(0x6_0000_0009, &changed_at(5)));
-        assert_eq!(times.destination(), Some(0x6_0000_0000..=0x6_ffff_ffff));
-        assert_eq!([4, 5, 6].map(|time| times.has_missed(&changed_at(time))), [false, false, true]);
+        assert_eq!(removal, FieldTimes::of_removal(&changed_at(5)));
+        assert!(of_move.is_earlier_move() && !removal.is_earlier_move());
+        for times in [of_move, removal] {
+            assert_eq!([4, 5, 6].map(|time| times.has_missed(&changed_at(time))), [false, false, true]);
+        }
     }
 
     /// The fixture of this entry.

@@ -12,7 +12,7 @@ use super::fetch_error::FetchError;
 use super::local_copy::rows_without_form;
 use super::message::{Answer, Request};
 use super::row::Row;
-use super::scopes::{EarlierForms, earlier_forms, mark_whole_forms};
+use super::scopes::{EarlierForms, earlier_forms};
 use crate::schema::ValueVersion;
 
 impl ExchangeParts {
@@ -23,10 +23,8 @@ impl ExchangeParts {
     }
 
     pub(super) fn answer_forms(&self, rows: &[(Row, u8)]) -> Answer {
-        let catalog = self.records.catalog();
-        let mut forms = earlier_forms(catalog, rows.iter().map(|(row, reader)| (row, *reader)), |_| None);
-        mark_whole_forms(catalog, rows, &mut forms);
-        Answer::Forms(forms)
+        let with_reader = rows.iter().map(|(row, reader)| (row, *reader));
+        Answer::Forms(earlier_forms(self.records.catalog(), with_reader, |_| None))
     }
 
     /// Returns the forms that a peer has for these rows.

@@ -16,7 +16,7 @@
 //! finish       [0x12]                                -> codec(Finish)               the session that is being finished
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
 //!                                                       [RecordId BE4][1: a removal][codec(CallHashes), if it has one]
-//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           with `merge_fields`, or after an old edit
+//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           of an update, a removal or an old edit
 //! returned     [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
 //! relay        [0x17][RecordId BE4][key][author BE8] -> [writer BE8][sequence BE8]  the write of a relayed contribution
@@ -34,10 +34,10 @@
 //! kept times   [0x21][id BE8][0]                     -> codec(KeptTimes)            its field times
 //! kept edits   [0x21][id BE8][1]                     -> codec(Set<FieldId>)         the plain fields that it has edited
 //! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/merged/late_saves.rs`
-//! erased       [0x23][number BE8]                    -> [codec(Erased)]             see `local_copy/device/erased.rs`
-//! moved        [0x24][RecordId BE4][key]             -> [hash BE8][codec(Moved)]    see `local_copy/merged/guess/moves.rs`
+//! erased       [0x23][number BE8]                    -> [codec(Erased)]             only from 0.1.x: a start drops it
+//! own removal  [0x24][RecordId BE4][key]             -> [unused 8][codec(Seen)]     see `local_copy/merged/own_removals.rs`
 //! remains      [0x25][hash BE8]                      -> [codec(Remains)]            see `local_copy/merged/remains.rs`
-//! seen text    [0x26][RecordId BE4][key]             -> codec(SeenText)             see `local_copy/merged/own_removals.rs`
+//! seen text    [0x26][RecordId BE4][key]             -> codec(OwnRemoval), …        only from 0.1.6: a start replaces it
 //! edited       [0x27][hash BE8]                      -> codec(Set<FieldId>)         see `local_copy/device/edited.rs`
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
@@ -77,7 +77,7 @@ const SPACE_DOUBT: u8 = 0x20;
 const SPACE_KEPT: u8 = 0x21;
 const SPACE_SAVED: u8 = 0x22;
 const SPACE_ERASED: u8 = 0x23;
-const SPACE_MOVED: u8 = 0x24;
+const SPACE_OWN_REMOVAL: u8 = 0x24;
 const SPACE_REMAINS: u8 = 0x25;
 const SPACE_SEEN_TEXT: u8 = 0x26;
 const SPACE_EDITED: u8 = 0x27;
@@ -414,21 +414,17 @@ pub(super) fn saved_key(record: RecordId, key: &[u8]) -> Bytes {
     row_key(SPACE_SAVED, record, &[key])
 }
 
-pub(super) fn moved_key(record: RecordId, key: &[u8]) -> Bytes {
-    row_key(SPACE_MOVED, record, &[key])
+pub(super) fn own_removal_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_OWN_REMOVAL, record, &[key])
 }
 
-pub(super) fn seen_text_key(record: RecordId, key: &[u8]) -> Bytes {
-    row_key(SPACE_SEEN_TEXT, record, &[key])
+pub(super) fn own_removal_prefix() -> [u8; 1] {
+    [SPACE_OWN_REMOVAL]
 }
 
-/// Returns the rows in which a copy keeps a record that it has removed.
-pub(super) fn own_removal_keys(record: RecordId, key: &[u8]) -> [Bytes; 2] {
-    [moved_key(record, key), seen_text_key(record, key)]
-}
-
-pub(super) fn own_removal_prefixes() -> [[u8; 1]; 2] {
-    [[SPACE_MOVED], [SPACE_SEEN_TEXT]]
+/// The keys of these rows split like those of timestamp rows.
+pub(super) fn seen_text_prefix() -> [u8; 1] {
+    [SPACE_SEEN_TEXT]
 }
 
 pub(super) fn edited_key(hash: u64) -> Bytes {
@@ -453,10 +449,6 @@ pub(super) fn kept_key(id: u64) -> Bytes {
 
 pub(super) fn kept_times_key(id: u64) -> Bytes {
     [&kept_key(id)[..], &[0]].concat().into()
-}
-
-pub(super) fn erased_key(id: u64) -> Bytes {
-    [&[SPACE_ERASED][..], &id.to_be_bytes()].concat().into()
 }
 
 pub(super) fn erased_prefix() -> [u8; 1] {

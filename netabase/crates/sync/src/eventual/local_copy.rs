@@ -30,6 +30,7 @@ mod in_order;
 #[cfg(any(test, feature = "testing"))]
 mod lost;
 mod merged;
+mod moves;
 mod own_writers;
 mod own_writes;
 mod parts;
@@ -62,8 +63,9 @@ use self::draft::{CopyDraft, Rounds};
 #[cfg(any(test, feature = "testing"))]
 pub use self::lost::lose_records;
 pub use self::merged::MERGED_BYTES_MAX;
-pub(super) use self::merged::returned_records;
-use self::merged::{ChangedRecords, Merges};
+use self::merged::{ChangedRecords, Merges, replace_earlier_rows};
+pub(super) use self::merged::{record_version, returned_records};
+pub(super) use self::moves::MoveSource;
 use self::own_writers::OwnWriters;
 use self::parts::Parts;
 use self::program::Program;
@@ -79,7 +81,7 @@ pub use self::rights::{Rights, UserRights};
 pub(crate) use self::scopes::CopyRole;
 pub use self::scopes::UploadRules;
 pub(super) use self::scopes::{scope_names, scope_page, scope_vector};
-pub(super) use self::stored::{stored_contribution, stored_value};
+pub(super) use self::stored::stored_contribution;
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
@@ -97,7 +99,7 @@ use crate::error::Result;
 use crate::machine::{RoundSource, Versions, bind_schema};
 use crate::memory::Memory;
 use crate::network::ClusterId;
-use crate::schema::{Catalog, RecordId};
+use crate::schema::Catalog;
 use crate::storage::{
     Engine, Flush, FlushDone, PatchedEngine, ScratchFolder, Store, StoreError, View, Views, layout as store_layout,
 };
@@ -161,7 +163,7 @@ impl LocalCopy {
             program: Program::new(catalog, record_bytes_max),
             rounds: Rounds::after(store.applied()),
             writes: Writes::load(&store, writer)?,
-            merges: Merges::load(&view)?,
+            merges: Merges::default(),
             own: OwnWriters::new(writer),
             fetching: Fetching::load(&view)?,
             subscriber: Subscriber::load(&view)?,
@@ -170,6 +172,7 @@ impl LocalCopy {
         copy.convert(&stored_versions)?;
         copy.retry_stuck()?;
         copy.apply_fates()?;
+        copy.step(|parts| replace_earlier_rows(&mut parts.draft))?;
         Ok(copy)
     }
 
@@ -273,11 +276,6 @@ impl LocalCopy {
         self.merges.set_memory(memory);
         self.writes.scopes_mut().waiting_mut().set_memory(memory);
         self
-    }
-
-    /// Sets the record types that have a rule for reads.
-    pub(super) fn with_read_rules(self, records: BTreeSet<RecordId>) -> Self {
-        LocalCopy { program: self.program.with_read_rules(records), ..self }
     }
 
     /// Returns the random id of this copy.

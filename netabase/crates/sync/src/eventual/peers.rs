@@ -144,13 +144,6 @@ impl Peers {
         lock(&self.fetched).get(&peer).copied()
     }
 
-    /// Returns a time up to which this member has the writes of all other nodes of its cluster, connected or not.
-    pub(super) fn all_fetched_at(&self, own_id: PeerId) -> Option<Instant> {
-        let nodes = self.cluster.iter().flat_map(|cluster| cluster.list());
-        let mut others = nodes.filter(|node| *node != own_id);
-        others.try_fold(Instant::now(), |earliest, node| Some(earliest.min(self.fetched_at(node)?)))
-    }
-
     pub(super) fn are_fetched(&self, since: Instant, network: &Network) -> bool {
         self.connected(network).iter().all(|peer| lock(&self.fetched).get(peer) >= Some(&since))
     }

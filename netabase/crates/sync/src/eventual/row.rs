@@ -88,7 +88,7 @@ pub struct Row {
     /// The number of the write among those of its writer, from 1.
     pub sequence: u64,
     pub content: Content,
-    /// Only with `merge_fields`, or for an undo, a move or the edit of an old copy. Audits do not get them.
+    /// Only for an update, an undo, a removal or the edit of an old copy. Audits do not get them.
     pub field_times: Option<FieldTimes>,
     /// Only for a contribution that a node has *relayed* as a write of its own: the write that made it. Its writer is
     /// that of a device, or a further author of this node (`local_copy/merged/authors.rs`).

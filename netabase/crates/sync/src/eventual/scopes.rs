@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 pub use self::device::ScopeState;
 pub use self::device::{Device, Refused};
 pub(super) use self::device::{States, report};
-pub(super) use self::earlier_forms::{earlier_forms, gap_in, is_whole, mark_whole_forms};
+pub(super) use self::earlier_forms::{earlier_forms, gap_in, is_whole};
 pub(super) use self::follow::follow;
 pub(super) use self::goal::DeviceGoal;
 pub use self::member::MemberLink;

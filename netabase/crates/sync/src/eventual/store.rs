@@ -4,7 +4,7 @@
 //! open ─▶ running ── stop ─▶ readable ── release ─▶ closed
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use libp2p::PeerId;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::audit::{Audit, AuditQueue, AuditedReturns};
-use super::committer::{Committer, EventualRecords, OtherNodes, Unsent};
+use super::committer::{Committer, EventualRecords, Unsent};
 use super::exchange::{Exchange, ExchangeParts};
 use super::local_copy::{CopyRole, LocalCopy, load_vector, returned_records};
 use super::peers::Peers;
@@ -27,7 +27,7 @@ use crate::event::Hub;
 use crate::eventual::SyncEvents;
 use crate::memory::Memory;
 use crate::network::{ClusterId, Network};
-use crate::schema::{Catalog, RecordId, RecordVtable};
+use crate::schema::{Catalog, RecordVtable};
 #[cfg(feature = "native")]
 use crate::storage::DiskFullPolicy;
 use crate::storage::{Engine, PruningRule, SharedRoom, View};
@@ -44,8 +44,6 @@ pub struct EventualParts {
     pub catalog: Catalog,
     /// The largest record of a peer that fits into the messages of this node. Its own writes may have a lower limit.
     pub record_bytes_max: usize,
-    /// The record types that have a read rule for clients.
-    pub read_rules: BTreeSet<RecordId>,
     pub engine: Arc<dyn Engine>,
     pub history: PruningRule,
     pub history_room: SharedRoom,
@@ -199,7 +197,7 @@ impl EventualStore {
             mpsc::Receiver<oneshot::Sender<Audit>>,
         ) -> Result<Exchange>,
     ) -> Result<Arc<Self>> {
-        let EventualParts { catalog, record_bytes_max, read_rules, engine, history, peers, .. } = parts;
+        let EventualParts { catalog, record_bytes_max, engine, history, peers, .. } = parts;
         #[cfg(feature = "native")]
         let disk_full_policy = parts.disk.disk_full_policy();
         #[cfg(feature = "native")]
@@ -220,7 +218,7 @@ impl EventualStore {
         // The next request waits until the running audit ends.
         let (audits, audit_requests) = mpsc::channel(1);
         let copy = LocalCopy::open(engine, &catalog, record_bytes_max)?.with_memory(&parts.memory, scratch_folder);
-        let mut copy = copy.with_role(role).with_read_rules(read_rules);
+        let mut copy = copy.with_role(role);
         copy.store().set_history_rule(history);
         copy.store().set_history_room(parts.history_room);
         copy.store().set_observer(parts.observer);
@@ -236,8 +234,7 @@ impl EventualStore {
         };
         let committer = Committer::open(copy, refusal, free_bytes, unsent, catalog)?;
 
-        let mut records = committer.records().clone();
-        records.other_nodes = Some(OtherNodes { peers: Arc::downgrade(&peers), own_id: parts.network.peer_id() });
+        let records = committer.records().clone();
         let mut exchanged = ExchangedRecords {
             records,
             peers,

@@ -17,7 +17,7 @@ pub struct TextField {
     pub position: u32,
 }
 
-/// The `value_hash` of a stored record.
+/// A hash of a stored record and its generation.
 pub type RecordVersion = u64;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +54,8 @@ pub enum TextSaved {
         first: Character,
         before: RecordVersion,
         after: RecordVersion,
+        /// The `value_hash` of the stored text. If others have replaced characters by equal ones, only this shows it.
+        text_hash: u64,
     },
     /// An earlier call with the same request id has stored the edits.
     Repeated,

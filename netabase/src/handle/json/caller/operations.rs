@@ -245,9 +245,6 @@ impl Caller {
                 let applied = self.records.update_eventual(self, *record_type, key, patch).await?;
                 applied.map(drop).ok_or_else(|| Error::abort(Rejection::Missing(0)))
             }
-            (OperationKind::Put { record, .. }, _) if record_type.newest()?.has_merged_fields() => {
-                self.records.put_merged(self, *record_type, key, record).await.map(drop)
-            }
             (_, Some(write)) => self.write_on(Basis::Nothing, write.clone()).await.map(drop),
             (_, None) => Ok(()),
         }

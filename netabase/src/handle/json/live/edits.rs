@@ -17,8 +17,6 @@ pub struct JsonLiveEdits {
     live: JsonLive,
     /// The stored values of the last result. `None` before the first one.
     last: Option<Vec<Bytes>>,
-    /// The age of the kept stamps when all those values were last handed out.
-    stamp_age: u64,
 }
 
 /// A result.
@@ -44,7 +42,7 @@ enum Part {
 
 impl JsonLiveEdits {
     pub fn new(live: JsonLive) -> Self {
-        JsonLiveEdits { live, last: None, stamp_age: 0 }
+        JsonLiveEdits { live, last: None }
     }
 
     /// Is ready when the result may have changed. `None` after a shutdown.
@@ -77,19 +75,13 @@ impl JsonLiveEdits {
         let record_type = records.record_type(&self.live.query.record_type)?;
         let known = if is_whole { &[] } else { self.last.as_deref().unwrap_or_default() };
         let positions: HashMap<&Bytes, usize> = known.iter().zip(0..).collect();
-        // The page may still save any record of its list, which needs the stamp.
-        let stamp_age = records.stamps(record_type).age();
-        let renews_stamps = std::mem::replace(&mut self.stamp_age, stamp_age) != stamp_age;
 
         let mut parts = Vec::new();
         for value in &values {
             let Some(&position) = positions.get(value) else {
-                parts.push(Part::New { record: records.hand_out(record_type, value) });
+                parts.push(Part::New { record: record_type.to_json(value) });
                 continue;
             };
-            if renews_stamps {
-                records.hand_out(record_type, value);
-            }
             match parts.last_mut() {
                 Some(Part::Kept { end, .. }) if *end == position => *end += 1,
                 _ => parts.push(Part::Kept { start: position, end: position + 1 }),

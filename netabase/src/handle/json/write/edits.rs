@@ -1,32 +1,26 @@
-//! The calls with which an app states what a write means: an edit, an undo or an import.
+//! The calls with which an app states what a write means: an edit, a move, an undo or an import.
 
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::check::Checked;
 use super::placeholder::only_placeholder;
-use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
 use crate::command::Write;
 use crate::error::{Error, Result};
-use crate::eventual::Basis;
 use crate::handle::import::insert_missing;
 use crate::handle::json::{JsonRecords, RecordType, invalid};
-use crate::handle::save::{Change, explain_replaced, save};
+use crate::handle::save::{Change, key_is_kept, nothing_to_save, save};
 use crate::handle::undo::{Token, read_with_token, restore, take};
 use crate::handle::{Receipt, RemovedRecord};
 use crate::read::StoredType;
-use crate::schema::merge::{EditedFields, Merge as _, Text};
 
 impl JsonRecords {
     /// Stores what has changed from `before` to `after`, as [`Netabase::save_changes`] does. The other fields keep their stored
-    /// values, also without `merge_fields`.
+    /// values, also with `merge_fields = false`.
     ///
     /// Each call counts, so pass the version of your last save as `before`, and repeat a call only under a
-    /// [request id](Self::request_id). If the key has got a new record since, that
-    /// one gets the changes. Under a read rule, the call [fails instead](crate::docs::other_calls#removals) if the type has merged fields.
-    /// If `before` was read through another node or client, it then also fails after a mere rename.
+    /// [request id](Self::request_id).
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -36,38 +30,66 @@ impl JsonRecords {
     pub async fn save_changes(&self, record_type: &str, before: &Value, after: &Value) -> Result<Receipt> {
         self.origin("save_changes")?;
         let record_type = self.record_type(record_type)?;
+        let name = record_type.vtable.name;
+        let refusal = |reason| Error::InvalidCall { call: "save_changes", reason };
         if !record_type.vtable.eventual {
-            let name = record_type.vtable.name;
-            let reason = format!("`{name}` is not eventually consistent: change its fields in an update");
-            return Err(Error::InvalidCall { call: "save_changes", reason });
+            return Err(refusal(format!("`{name}` is not eventually consistent: change its fields in an update")));
         }
-        let (key, whole) = self.checked(record_type, after, Some(before)).await?;
-        let (read_key, read) = self.checked(record_type, before, Some(before)).await?;
-        if read_key != key {
-            let reason =
-                "the two versions have different keys: to move a record, put the new one and remove the old one";
-            return Err(invalid(reason.to_owned()));
+        let is_changed = |text: &&str| after.get(*text).is_some_and(|after| before.get(*text) != Some(after));
+        if let Some(text) = record_type.newest()?.text_names().find(is_changed) {
+            return Err(refusal(format!(
+                "the two versions differ in the text `{text}`, but do not show where it was edited: edit it in an editor, or with \
+                 `append` or `replace` in a patch"
+            )));
+        }
+        let (key, _) = self.checked(record_type, after, Some(before)).await?;
+        if self.checked(record_type, before, Some(before)).await?.0 != key {
+            return Err(invalid(
+                "the two versions have different keys: call `move_record` to give a record another key".to_owned(),
+            ));
         }
         let named = self.for_call("save_changes", &[before, after])?;
         if before == after {
             return Ok(Receipt::nothing());
         }
-        self.check_placeholder(record_type, &key).await?;
 
-        let facts = ReadFacts::of(self, record_type, &key, before, after).await;
-        let edited = |value| with_edits(record_type, value, before, after);
-        let change = async |stored: Option<Bytes>| {
-            let Some(stored) = stored else {
-                let basis = Basis::Edit(EditedFields::between(record_type.vtable, &read, &whole));
-                return Ok(Change::Put(basis, facts.attach_to_save(edited(whole.clone())?, None).await?));
-            };
+        let change = async |stored: Bytes| {
             let mut changed = with_changes(record_type.to_json(&stored), before, after);
             record_type.newest()?.take_merged_fields(&mut changed, after);
-            let (_, value) = self.checked(record_type, &changed, Some(before)).await?;
-            Ok(Change::Replace(facts.attach_to_save(edited(value)?, Some(&stored)).await?))
+            Ok(Change::Replace(self.checked(record_type, &changed, Some(before)).await?.1))
         };
-        let applied = save(&*named, record_type.stored_type(), &key, &change).await.map_err(explain_replaced)?;
-        Ok(applied.map_or_else(Receipt::nothing, |applied| facts.on_saved(applied)))
+        let applied = save(&*named, record_type.stored_type(), &key, &change).await?;
+        applied.map(Receipt::local).ok_or_else(|| nothing_to_save(name))
+    }
+
+    /// Gives a record the key that a [patch](Self::update_record) sets, as [`Netabase::move_record`] does. Returns `None` if there is no record.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the move may still happen.
+    ///
+    /// # Errors
+    /// [`Error::InvalidCall`] if the type is agreed, or if the patch names a merged field. Otherwise those of [`Netabase::move_record`].
+    pub async fn move_record(&self, record_type: &str, key: &Value, patch: &Value) -> Result<Option<Receipt>> {
+        self.refuse_request_id("move_record")?;
+        self.origin("move_record")?;
+        let record_type = self.record_type(record_type)?;
+        let name = record_type.vtable.name;
+        let refusal = |reason| Error::InvalidCall { call: "move_record", reason };
+        if !record_type.vtable.eventual {
+            return Err(refusal(format!(
+                "`{name}` is not eventually consistent: insert and remove it in a transaction"
+            )));
+        }
+        if let Some(merged) = record_type.newest()?.merged_names().find(|merged| patch.get(*merged).is_some()) {
+            return Err(refusal(format!("a move keeps the merged field `{merged}`: change that in an update")));
+        }
+
+        let key = record_type.key(key)?;
+        let change = async |stored: Bytes| match self.with_patch(record_type, &stored, patch).await? {
+            (new_key, _) if new_key == key => Err(key_is_kept(name)),
+            (_, value) => Ok(Change::Move(value)),
+        };
+        Ok(save(self, record_type.stored_type(), &key, &change).await?.map(Receipt::local))
     }
 
     /// Removes a record, and returns a token for its undo, as [`Netabase::take_record`] does.
@@ -122,26 +144,12 @@ impl JsonRecords {
         let origin = self.origin("import_records")?;
         let record_type = self.record_type(record_type)?;
         let RecordType { id: record, vtable, .. } = record_type;
-        let checked = self.check_as_copies(record_type, &records).await?;
+        let checked = self.check_all(record_type, &records, None).await?;
         only_placeholder(record_type, &checked)?;
 
         let insert = move |(key, value): (Vec<u8>, Bytes)| (key, value.len(), Write::Insert { record, value });
         let inserts = Box::new(checked.into_iter().map(move |checked| checked.map(insert)));
         insert_missing(origin, StoredType { id: record, vtable }, inserts).await
-    }
-
-    /// Encodes merged values as an earlier read, like those of a deserialized record. As new changes, they would add up with the
-    /// import of another copy, and with the original that a device retries.
-    async fn check_as_copies(&self, record_type: RecordType<'_>, records: &[Value]) -> Result<Vec<Result<Checked>>> {
-        if !record_type.newest()?.has_merged_fields() {
-            return self.check_all(record_type, records, None).await;
-        }
-
-        let mut checked = Vec::with_capacity(records.len());
-        for record in records {
-            checked.extend(self.check_all(record_type, std::slice::from_ref(record), Some(record)).await?);
-        }
-        Ok(checked)
     }
 
     pub(super) async fn restore(&self, token: Token) -> Result<Receipt> {
@@ -152,7 +160,7 @@ impl JsonRecords {
 }
 
 /// Gives the stored record those fields of `after` that differ from `before`.
-pub(super) fn with_changes(stored: Value, before: &Value, after: &Value) -> Value {
+fn with_changes(stored: Value, before: &Value, after: &Value) -> Value {
     let (Value::Object(mut fields), Value::Object(old), Value::Object(new)) = (stored, before, after) else {
         return after.clone();
     };
@@ -163,18 +171,4 @@ pub(super) fn with_changes(stored: Value, before: &Value, after: &Value) -> Valu
         };
     }
     Value::Object(fields)
-}
-
-/// Marks the edits of each text as new ones. The node would otherwise take the equal edit of another user for a repetition.
-fn with_edits(record_type: RecordType<'_>, mut value: Bytes, before: &Value, after: &Value) -> Result<Bytes> {
-    let version = record_type.newest()?;
-    for name in version.text_names().filter(|name| before[name] != after[name]) {
-        let Some((old, new)) = before[name].as_str().zip(after[name].as_str()) else { continue };
-        let mut text = Text::from(old);
-        text.__forget_changes();
-        text.set(new);
-        text.__begin_write();
-        value = version.with_text(&value, name, &text).map_err(|reason| record_type.codec_error(reason))?.into();
-    }
-    Ok(value)
 }

@@ -25,8 +25,6 @@ pub struct CheckedRecord {
     json_key: Value,
     has_placeholder: bool,
     value: Bytes,
-    /// Only merged fields are encoded again, when their current values are known. Without any, this is `null`.
-    record: Value,
 }
 
 impl CheckedRecord {
@@ -96,16 +94,15 @@ impl JsonRecords {
     /// For each record, [`Error::Codec`], [`Error::CheckFailed`] or [`Error::RecordTooLarge`]. For the call, those of [`example`](Self::example).
     pub async fn check_records(&self, record_type: &str, records: &[Value]) -> Result<Vec<Result<CheckedRecord>>> {
         let record_type = self.record_type(record_type)?;
-        let is_merged = record_type.newest()?.has_merged_fields();
         let is_generated = has_generated_key(record_type)?;
         let mut checked = self.check_all(record_type, records, None).await?;
         self.run_check(record_type, &mut checked).await?;
 
-        let checked = checked.into_iter().zip(records).map(|(checked, record)| {
-            let ((key, value), record) = (checked?, if is_merged { record.clone() } else { Value::Null });
+        let checked = checked.into_iter().map(|checked| {
+            let (key, value) = checked?;
             let json_key = record_type.key_to_json(&key)?;
             let has_placeholder = is_generated && is_placeholder(&key);
-            Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, has_placeholder, value, record })
+            Ok(CheckedRecord { record_type: record_type.vtable.name, key, json_key, has_placeholder, value })
         });
         Ok(checked.collect())
     }
@@ -152,9 +149,13 @@ impl JsonRecords {
             }
         };
 
-        let plain_type = self.only_plain_type(&records)?;
+        let only_type = records
+            .first()
+            .map(|first| first.record_type)
+            .filter(|name| records.iter().all(|it| it.record_type == *name));
+        let only_type = only_type.map(|name| self.record_type(name)).transpose()?;
         let records = records.into_iter().take_while(|_| !has_ended.load(Ordering::Relaxed));
-        if let Some(RecordType { id: record, vtable, .. }) = plain_type {
+        if let Some(RecordType { id: record, vtable, .. }) = only_type {
             let puts =
                 records.map(|CheckedRecord { key, value, .. }| Ok((key, value.len(), Write::Put { record, value })));
             write_all(origin, vtable, Box::new(puts), note).await?;
@@ -162,10 +163,13 @@ impl JsonRecords {
             let writes = records.enumerate();
             let writes =
                 writes.map(|(position, checked)| Ok((checked.key.clone(), checked.value.len(), (position, checked))));
-            let put = |(position, CheckedRecord { record_type, key, value, record, .. })| {
+            let put = |(position, CheckedRecord { record_type, value, .. })| {
                 let records = self.clone();
                 let note = note.clone();
-                async move { note(position, records.put(records.record_type(record_type)?, &record, key, value).await) }
+                async move {
+                    let record_type = records.record_type(record_type)?;
+                    note(position, records.submit(record_type, Write::Put { record: record_type.id, value }).await)
+                }
             };
             run_all(writes, IN_FLIGHT_MAX, origin.window(), put).await?;
         }
@@ -173,14 +177,6 @@ impl JsonRecords {
         let mut outcomes = std::mem::take(&mut *lock(&outcomes));
         outcomes.sort_unstable_by_key(|(position, _): &(usize, _)| *position);
         Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
-    }
-
-    /// Returns the type of these records, if they have only one, and that has no merged fields.
-    fn only_plain_type(&self, records: &[CheckedRecord]) -> Result<Option<RecordType<'_>>> {
-        let Some(first) = records.first() else { return Ok(None) };
-        let record_type = self.record_type(first.record_type)?;
-        let is_only = records.iter().all(|other| other.record_type == first.record_type);
-        Ok((is_only && !record_type.newest()?.has_merged_fields()).then_some(record_type))
     }
 
     /// Stores checked records of an agreed type in their order, all or none. The command line keeps them in a file until it has
@@ -207,21 +203,35 @@ impl JsonRecords {
 
 #[cfg(feature = "console")]
 impl JsonRecords {
-    /// Stores a record if the one under its key meets a condition, and returns whether it has. For an agreed record, that is one step.
+    /// Stores a record if the one under its key meets a condition, in one step, and returns whether it has.
     pub(crate) async fn put_checked_if(
         &self,
-        CheckedRecord { record_type, key, value, record, .. }: CheckedRecord,
+        CheckedRecord { record_type, key, value, .. }: CheckedRecord,
         condition: impl Fn(Option<Value>) -> bool + Sync,
     ) -> Result<bool> {
+        use crate::handle::save::{Change, save};
         use crate::handle::transaction::{Run, TransactOptions, transact};
 
         let record_type = self.record_type(record_type)?;
         let is_met = |stored: Option<Bytes>| condition(stored.map(|stored| record_type.to_json(&stored)));
         if record_type.vtable.eventual {
-            if !is_met(self.stored(record_type, key.clone()).await?) {
-                return Ok(false);
+            if is_met(None) {
+                return match self.submit(record_type, Write::Insert { record: record_type.id, value }).await {
+                    Err(Error::AlreadyExists { .. }) => Ok(false),
+                    inserted => inserted.map(|_| true),
+                };
             }
-            return self.put(record_type, &record, key, value).await.map(|_| true);
+            let change = async |stored: Bytes| {
+                if !is_met(Some(stored.clone())) {
+                    return Ok(Change::None);
+                }
+                if !record_type.newest()?.has_merged_fields() {
+                    return Ok(Change::Replace(value.clone()));
+                }
+                let (before, after) = (record_type.to_json(&stored), record_type.to_json(&value));
+                Ok(Change::Replace(self.checked(record_type, &after, Some(&before)).await?.1))
+            };
+            return Ok(save(self, record_type.stored_type(), &key, &change).await?.is_some());
         }
 
         let (key, value, is_met) = (&key, &value, &is_met);

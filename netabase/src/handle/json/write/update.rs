@@ -3,18 +3,16 @@
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::check::Checked;
 use super::earlier_fields::{in_newest_version, with_current_names};
-use super::read_facts::ReadFacts;
 #[cfg(doc)]
 use crate::Netabase;
 use crate::command::{Applied, Write};
 use crate::error::Result;
-use crate::eventual::Basis;
 use crate::handle::Receipt;
 use crate::handle::bulk_update::Update;
 use crate::handle::json::{JsonQuery, JsonRecords, RecordType, invalid};
-use crate::handle::save::{Change, Target, explain_replaced, save};
-use crate::schema::merge::{EditedFields, Stamp, has_read_part, record_hash};
+use crate::handle::save::{Change, Target, save};
 use crate::schema::{Question, evolution, unreadable_value};
 
 impl JsonRecords {
@@ -22,6 +20,14 @@ impl JsonRecords {
     ///
     /// The patch is a JSON merge patch (RFC 7396): objects merge, and any other value replaces the stored one. `null` removes an entry of
     /// a map, sets an `Option` to `None`, and gives a field with `#[serde(default)]` its default. Another variant of an enum replaces the current one.
+    ///
+    /// A merged field takes an operation instead of a value:
+    ///
+    /// | Type | Operation |
+    /// | --- | --- |
+    /// | `Counter` | `{"add": 1}` |
+    /// | `Set` | `{"insert": ["new"], "remove": ["old"]}`, or one of both |
+    /// | `Text` | `{"append": "…"}`, or `{"replace": "…", "with": "…"}` for a passage that occurs once |
     ///
     /// ```
     /// # use netabase::prelude::*;
@@ -115,8 +121,7 @@ impl JsonRecords {
         key: &[u8],
         patch: &Value,
     ) -> Result<Option<Applied>> {
-        let change = async |stored: Option<Bytes>| {
-            let Some(stored) = stored else { return Ok(Change::None) };
+        let change = async |stored: Bytes| {
             Ok(Change::Replace(self.patched(record_type, key, &stored, patch).await?.payload().clone()))
         };
         save(target, record_type.stored_type(), key, &change).await
@@ -130,6 +135,24 @@ impl JsonRecords {
         stored: &[u8],
         patch: &Value,
     ) -> Result<Write> {
+        let (new_key, value) = self.with_patch(record_type, stored, patch).await?;
+        if new_key != key {
+            let remedy = if record_type.vtable.eventual {
+                "call `move_record`"
+            } else {
+                "store a new record, and remove this one"
+            };
+            return Err(invalid(format!("a patch cannot change the key: {remedy}")));
+        }
+        Ok(Write::Put { record: record_type.id, value })
+    }
+
+    pub(super) async fn with_patch(
+        &self,
+        record_type: RecordType<'_>,
+        stored: &[u8],
+        patch: &Value,
+    ) -> Result<Checked> {
         if !patch.is_object() {
             return Err(invalid("a patch must be an object with the fields to change".to_owned()));
         }
@@ -143,16 +166,18 @@ impl JsonRecords {
             base = in_newest_version(record_type, version, stored, patch)?;
             version = record_type.newest()?;
         }
-        let after = version.patched(base, &with_current_names(record_type, version, std::slice::from_ref(patch))[0]);
-        let after = after.map_err(|reason| record_type.codec_error(reason))?;
+        let mut plain_patch = with_current_names(record_type, version, std::slice::from_ref(patch))[0].clone();
+        let operations = version.take_operations(&mut plain_patch);
+        let after = version.patched(base, &plain_patch).map_err(|reason| record_type.codec_error(reason))?;
         // Such an object stands for raw bytes, which a user of the rules must not write.
         if unreadable_value(&before).or(unreadable_value(&after)).is_some() {
             return Err(record_type.codec_error("an unreadable record cannot be patched: replace it".to_owned()));
         }
 
-        let (new_key, mut value) = self.checked(record_type, &after, Some(&before)).await?;
-        if new_key != key {
-            return Err(invalid("a patch cannot change the key: store a new record, and remove this one".to_owned()));
+        let (key, mut value) = self.checked(record_type, &after, Some(&after)).await?;
+        if !operations.is_empty() {
+            value =
+                version.with_operations(&value, &operations).map_err(|reason| record_type.codec_error(reason))?.into();
         }
 
         // A patch that clears a dropped field must not get the stored value back.
@@ -160,70 +185,6 @@ impl JsonRecords {
         if is_converted && !record_type.descriptor.former_fields(version).iter().any(sets_dropped) {
             value = self.within_limit(record_type, evolution::complete_update(record_type.vtable, value, stored))?;
         }
-        Ok(Write::Put { record: record_type.id, value })
-    }
-
-    /// Returns the hash of the key of `before`, if a put under `key` copies its merged fields. A removal of that key then ends a move.
-    async fn other_key(&self, record_type: RecordType<'_>, key: &[u8], before: &Value) -> Option<u64> {
-        record_type.vtable.merged?;
-        // `before` may be a template without a key.
-        let (source, _) = self.checked(record_type, before, Some(before)).await.ok()?;
-        (source != key).then(|| record_hash(record_type.vtable.name, &source))
-    }
-
-    /// Returns the edit with which a put of `value` undoes a removal. `None` if `before` may be a template for a new record.
-    async fn edit_of(&self, record_type: RecordType<'_>, key: &[u8], before: &Value, value: &[u8]) -> Option<Basis> {
-        let vtable = record_type.vtable;
-        let (read_key, read) = self.checked(record_type, before, Some(before)).await.ok()?;
-        let was_read = match vtable.merged {
-            Some(fields) => has_read_part(fields, &read) == Ok(true),
-            None => vtable.separate.is_some(),
-        };
-        (was_read && read_key == key).then(|| Basis::Edit(EditedFields::between(vtable, &read, value)))
-    }
-
-    /// Stores a record as an update, so that a change to merged fields alone replaces no concurrent write to the others. With
-    /// `merge_fields`, the plain fields that are as in `before` keep their stored values.
-    pub(super) async fn put_changed_fields(
-        &self,
-        record_type: RecordType<'_>,
-        key: &[u8],
-        before: &Value,
-        record: &Value,
-    ) -> Result<Receipt> {
-        let version = self.written_version(record_type)?;
-        let mut plain = version.field_names();
-        plain.retain(|name| version.merged_names().all(|merged| merged != name));
-        let is_unchanged = |name| record_type.vtable.separate.is_some() && before.get(name) == record.get(name);
-        let unchanged: Vec<_> = plain.iter().filter(|name| is_unchanged(*name)).collect();
-
-        let facts = ReadFacts::of(self, record_type, key, before, record).await;
-        let change = async |stored: Option<Bytes>| {
-            let mut record = record.clone();
-            if let Some(mut current) = stored.as_ref().map(|stored| record_type.to_json(stored)) {
-                for name in &unchanged {
-                    current.get_mut(name).into_iter().for_each(|value| record[name] = value.take());
-                }
-                let (_, value) = self.checked(record_type, &record, Some(before)).await?;
-                return Ok(Change::Replace(facts.attach_to_put(value, stored.as_ref()).await?));
-            }
-            if unchanged.len() == plain.len() {
-                return Ok(Change::None);
-            }
-
-            let (_, value) = self.checked(record_type, &record, Some(before)).await?;
-            let basis = self.edit_of(record_type, key, before, &value).await.unwrap_or(Basis::Nothing);
-            Ok(match self.other_key(record_type, key, before).await {
-                Some(source) => Change::Put(basis, Stamp::of_copy(Some(source)).attach(&value)),
-                None => Change::Put(basis, facts.attach_to_put(value, None).await?),
-            })
-        };
-
-        let put = async || save(self, record_type.stored_type(), key, &change).await.map_err(explain_replaced);
-        let mut applied = put().await?;
-        if applied.is_none() && facts.wait_for_record().await? {
-            applied = put().await?;
-        }
-        Ok(applied.map_or_else(Receipt::nothing, |applied| facts.on_put(applied)))
+        Ok((key, value))
     }
 }

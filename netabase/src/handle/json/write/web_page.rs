@@ -20,12 +20,11 @@ impl JsonRecords {
         record_type.vtable.eventual && self.source(record_type).local().is_some()
     }
 
-    /// Stores records without merged fields in few commits. No session limits the writes to a copy.
+    /// Stores records in few commits. No session limits the writes to a copy.
     pub(super) async fn put_all_in_copy(&self, record: RecordId, checked: Vec<Result<Checked>>) -> Result<Receipt> {
         let origin = self.origin("write")?;
         let writes = checked.into_iter().map(|checked| checked.map(|(key, value)| (key, value.len(), value)));
 
-        // The future of `Self::put` has several kilobytes, and the memory of WebAssembly never shrinks.
         let put = |value| {
             let origin = origin.clone();
             async move { origin.write_on(Basis::Nothing, Write::Put { record, value }).await.map(Receipt::local) }
@@ -70,53 +69,6 @@ impl JsonRecords {
     /// Returns whether a field has `merge`.
     pub fn is_merged(&self, record_type: &str, field: &str) -> Result<bool> {
         Ok(self.written_version(self.record_type(record_type)?)?.merged_names().any(|name| name == field))
-    }
-
-    /// Prepares `before` for a `put_changed_record` of `record`, after one of `saved`. The merged fields then change only by the
-    /// difference between those two, and a plain field can return to its first value.
-    pub async fn skip_saved_changes(
-        &self,
-        record_type: &str,
-        before: &mut Value,
-        saved: &Value,
-        record: &Value,
-    ) -> Result<()> {
-        let Some(before) = before.as_object_mut() else { return Ok(()) };
-        // One `before` can be the template of several records.
-        if self.key_of(record_type, saved).await? != self.key_of(record_type, record).await? {
-            return Ok(());
-        }
-
-        for name in self.written_version(self.record_type(record_type)?)?.field_names() {
-            let is_merged = self.is_merged(record_type, &name)?;
-            let looks_unchanged = !is_merged && before.get(&name) == record.get(&name);
-            match saved.get(&name) {
-                Some(value) if is_merged || looks_unchanged => before.insert(name, value.clone()),
-                None if looks_unchanged => before.remove(&name),
-                _ => None,
-            };
-        }
-        Ok(())
-    }
-
-    /// Returns one of these fields that differs from the stored one, and that `put_changed_record` skips if `before` equals the record.
-    pub async fn field_needing_before(
-        &self,
-        record_type: &str,
-        record: &Value,
-        mut fields: Vec<String>,
-    ) -> Result<Option<String>> {
-        let record_type = self.record_type(record_type)?;
-        let version = self.written_version(record_type)?;
-        fields.retain(|name| record_type.vtable.separate.is_some() || version.merged_names().any(|it| it == name));
-        if fields.is_empty() {
-            return Ok(None);
-        }
-
-        let (key, value) = self.checked(record_type, record, Some(record)).await?;
-        let Some(stored) = self.stored(record_type, key).await? else { return Ok(None) };
-        let [shown, stored] = [value, stored].map(|value| record_type.to_json(&value));
-        Ok(fields.into_iter().find(|name| shown[name] != stored[name]))
     }
 }
 

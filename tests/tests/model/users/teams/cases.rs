@@ -98,7 +98,14 @@ async fn a_failing_login_loses_nothing() -> Result<()> {
         logins.are_failing.store(false, Ordering::Relaxed);
         Ok(())
     };
-    tokio::try_join!(biased; fail, next_change(&mut changes))?;
+    let watch = async {
+        // Without a login, the client cannot confirm that its watch is current.
+        match next_change(&mut changes).await {
+            Err(Error::NoQuorum) => next_change(&mut changes).await,
+            change => change,
+        }
+    };
+    tokio::try_join!(biased; fail, watch)?;
 
     device.synced().await?;
     assert_eq!(ada.query(Note::all()).await?, [Note::of(TEAM, 1, "kept")]);

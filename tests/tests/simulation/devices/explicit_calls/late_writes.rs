@@ -12,7 +12,7 @@ use super::comebacks::{Item, Page, old_apps, phone, spread};
 use super::{KEY, Note, note, read, simulate};
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "task", consistency = "eventual")]
+#[netabase(name = "task", consistency = "eventual", merge_fields = false)]
 struct OldTask {
     #[netabase(key, scope)]
     id: u64,
@@ -20,7 +20,7 @@ struct OldTask {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(consistency = "eventual")]
+#[netabase(consistency = "eventual", merge_fields = false)]
 struct Task {
     #[netabase(key, scope)]
     id: u64,
@@ -30,7 +30,7 @@ struct Task {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(name = "note", consistency = "eventual")]
+#[netabase(name = "note", consistency = "eventual", merge_fields = false)]
 struct RatedPage {
     #[netabase(key, scope)]
     id: u64,
@@ -59,7 +59,7 @@ async fn check_retry<S: netabase::Schema>(record: serde_json::Value) -> Result<(
     phone.pause_sync()?;
     let mut edited = record.clone();
     edited["body"] = json!("tea, milk");
-    phone.json()?.save_changes("note", &record, &edited).await?;
+    phone.json()?.update_record("note", key, &json!({"body": {"append": ", milk"}})).await?;
     node.update_record("note", key, &json!({"owner": "bob"})).await?;
     node.remove_record("note", key).await?;
     phone.resume_sync()?;
@@ -100,7 +100,6 @@ fn an_old_app_brings_a_plain_record_back_with_its_new_field() {
                 assert_eq!(stored, Some(Task { id: 1, title: title.into(), due }), "{kind}");
             };
             node.put_record(Task { id: 1, title: "read".into(), due: Some(7) }).await?;
-            node.remove_record::<Task>(1).await?;
             spread().await;
             old.save_changes(&old_task("read"), &old_task("saved")).await?;
             expect("saved", Some(7)).await;
@@ -132,7 +131,7 @@ fn an_old_app_brings_a_plain_record_back_with_its_new_field() {
 
 /// Regression: the member refused the insert because of its mark.
 #[test]
-fn a_client_restores_a_record_with_only_merge_fields() {
+fn a_client_restores_a_record_without_merged_fields() {
     simulate(async |_| {
         let cluster = Cluster::<Item>::start(1).await?;
         let client = cluster.client().await?;
@@ -179,9 +178,8 @@ fn an_old_copy_moves_a_record_whose_new_field_has_its_default() {
             cluster.node(0).put_record(RatedPage { id, owner: "ada".into(), body: "tea".into(), stars }).await?;
             spread().await;
 
-            let page = |id| json!({"id": id, "owner": "ada", "body": "tea"});
-            old.put_changed_record("note", &page(id), &page(id + 1)).await?;
-            assert_eq!(old.remove_record("note", &json!(id)).await.is_ok(), stars == 3, "{stars} stars");
+            let moved = old.move_record("note", &json!(id), &json!({"id": id + 1})).await;
+            assert_eq!(moved.is_ok(), stars == 3, "{stars} stars");
         }
         Ok(())
     });

@@ -47,7 +47,6 @@ async fn no_put_creates_a_record_under_the_placeholder(kind: HandleKind) -> Resu
 
     let (records, new) = (db.json()?, json!(titled("a")));
     assert_refused(records.put_record("issue", &new).await, "without a key");
-    assert_refused(records.put_changed_record("issue", &new, &new).await, "without a key");
     assert_refused(records.put_records("issue", vec![json!(issue(7, 1)), new.clone()]).await, "without a key");
     assert_refused(records.import_records("issue", vec![new.clone(), new]).await, "several records");
     assert_eq!(db.count(Issue::all()).await?, 0);

@@ -24,7 +24,7 @@ pub enum Writer {
     /// [invisible](super::for_reader) to that program.
     OlderProgram(u8),
     /// The same, but the program has already stored the write in its own copy. So the last write wins, even over an invisible
-    /// record. With `merge_fields`, only the fields that make the record invisible are left as written, and their times decide.
+    /// record. If the plain fields merge, only the fields that make the record invisible are left as written, and their times decide.
     OlderCopy(u8),
     /// A put or an update of an eventual type that [`for_writing`](super::for_writing) has converted from this version. It is usually
     /// JSON, which cannot name the fields that this version has retired or dropped. They keep their stored values.

@@ -53,9 +53,7 @@ fn apply(place: Place<'_>, target: &mut Value, patch: &Value) -> Result<(), Stri
 /// A removed field gets its default. An unknown one stays, so that the write refuses it.
 fn null_removes(place: Place<'_>, name: &str) -> bool {
     match place.node {
-        Node::Object(object) => {
-            object.member(name).is_some_and(|member| !matches!(member.node, Node::Option { .. } | Node::Merged(_)))
-        }
+        Node::Object(object) => object.member(name).is_some_and(|member| !matches!(member.node, Node::Option { .. })),
         Node::Option { .. } | Node::Enum(_) => false,
         _ => true,
     }

@@ -256,17 +256,20 @@ fn merged_fields_change_from_the_old_to_the_new_json() -> Result<(), String> {
     let mut fields = JoinedFields::new(fields);
     for (sequence, json) in [
         (1, json!({"id": 7, "likes": 5, "tags": ["a", "b"], "text": "Hello"})),
-        (2, json!({"id": 7, "likes": 3, "tags": ["b", "c"], "text": "Hello, world"})),
+        (2, json!({"id": 7, "likes": 3, "tags": ["b", "c"], "text": "Hello"})),
     ] {
         let value = version.to_value(&json, stored.as_ref())?;
-        fields.contribute(&value, OwnWrite::put(1, sequence))?.expect("it has changes");
+        fields.contribute(&value, OwnWrite { writer: 1, sequence })?.expect("it has changes");
         let joined = fields.value(merge::split_fields(&value).expect("it has merged fields").0)?;
         assert_eq!(descriptor.to_json(&joined), json);
         stored = Some(json);
     }
+    let other_text = version.to_value(&json!({"id": 7, "text": "Hello, world"}), stored.as_ref());
+    assert!(other_text.is_err_and(|reason| reason.contains("by position")));
+
     // A merged field keeps its value if the JSON lacks the field.
     let value = version.to_value(&json!({"id": 7}), stored.as_ref())?;
-    assert_eq!(fields.contribute(&value, OwnWrite::put(1, 3))?, None);
+    assert_eq!(fields.contribute(&value, OwnWrite { writer: 1, sequence: 3 })?, None);
     Ok(())
 }
 

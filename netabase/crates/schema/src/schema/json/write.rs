@@ -187,9 +187,13 @@ impl<'w> Writer<'w> {
                     Value::String(text) => Ok(text.clone()),
                     _ => Err(expected("a string", json)),
                 };
-                let mut changed = Text::unchanged(text(before)?);
-                changed.set(&text(json)?);
-                self.encode(&changed)
+                match (text(before)?, text(json)?) {
+                    (before, text) if before == text => self.encode(&Text::unchanged(text)),
+                    (before, text) if before.is_empty() => self.encode(&Text::from(text)),
+                    _ => Err(WrongValue::new(
+                        "a `Text` changes only by position: edit it in an editor, or with `append` or `replace` in a patch",
+                    )),
+                }
             }
             MergedKind::Set => self.set(&merged.value, json, before),
         }

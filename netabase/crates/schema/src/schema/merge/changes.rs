@@ -2,126 +2,101 @@
 
 use bytes::Bytes;
 
-use super::edited_fields::EditedFields;
-use super::save::Save;
+use super::Difference;
 use crate::error::{Error, Result};
 use crate::schema::Key as _;
 use crate::schema::record::Record;
 use crate::schema::value::codec_error;
 
-/// Which fields differ between two versions.
-pub struct Changes {
+pub struct Changes<R> {
+    /// Its merged fields are empty.
+    after: R,
     plain: PlainChanges,
+    merged: Vec<Versions>,
     has_merged: bool,
 }
 
 enum PlainChanges {
     None,
-    /// The positions of the changed fields, with `merge_fields`.
+    /// The positions of the changed fields.
     Separate(Vec<usize>),
+    /// With `merge_fields = false`.
     All,
 }
 
-impl Changes {
-    /// Leaves only those changes in the merged fields of `after` that lead there from `before`, and that no clone has stored.
-    pub async fn begin<R: Record>(before: &mut R, after: &mut R) -> Result<(Changes, Save)> {
+/// The encoded values of one merged field.
+struct Versions {
+    before: Bytes,
+    after: Bytes,
+}
+
+impl<R: Record> Changes<R> {
+    pub fn between(mut before: R, mut after: R) -> Result<Self> {
         if before.key().to_bytes() != after.key().to_bytes() {
-            return Err(refusal::<R>("have different keys: to move a record, put the new one and remove the old one"));
+            return Err(refusal::<R>("have different keys: call `move_record` to give a record another key"));
         }
-        let plain = plain_changes(before, after)?;
-        let provenances: Vec<_> = after.__merged_fields().into_iter().map(|field| field.provenance().clone()).collect();
-        let mut save = Save::begin(after).await?;
-        save.build_on(before);
 
         let codec_error = |reason| codec_error(R::NAME, reason);
+        let mut merged = Vec::new();
         let mut has_merged = false;
-        for ((old, new), provenance) in
-            before.__merged_fields().into_iter().zip(after.__merged_fields()).zip(provenances)
-        {
-            let old_value = old.shown().map_err(codec_error)?;
-            let new_value = new.shown().map_err(codec_error)?;
-            // The clones have recorded the older value as stored, so the next edit of either one would have a wrong base.
-            if old_value != new_value && old.provenance().is_later_than(&provenance) {
-                return Err(refusal::<R>(
-                    "are in the wrong order: pass the earlier one first. To return to an earlier text, `set` it in the newest version",
-                ));
+        for (old, new) in before.__merged_fields().into_iter().zip(after.__merged_fields()) {
+            let versions =
+                Versions { before: old.take().map_err(codec_error)?, after: new.take().map_err(codec_error)? };
+            match old.add_difference(&versions.before, &versions.after).map_err(codec_error)? {
+                Difference::None => {}
+                Difference::Known => has_merged = true,
+                Difference::Unknown => {
+                    return Err(refusal::<R>(
+                        "differ in a `Text`, but do not show where it was edited: edit it with `open_text`, or by position in \
+                         `update_record`",
+                    ));
+                }
             }
-
-            // The value was assigned or deserialized, or `before` has some of its changes.
-            if !provenance.was_stored() && new.read_part().map_err(codec_error)? != old_value {
-                new.rebase(&old_value, false).map_err(codec_error)?;
-            }
-            has_merged |= new.read_part().map_err(codec_error)? != new_value;
+            old.take().map_err(codec_error)?;
+            merged.push(versions);
         }
-        Ok((Changes { plain, has_merged }, save))
-    }
 
-    /// Returns whether one of these versions has the plain fields of the stored record.
-    pub fn knows_plain_fields<R: Record>(versions: [&R; 2], stored: &Bytes) -> Result<bool> {
-        let stored = without_merged_fields(&R::__decode(stored)?)?;
-        for version in versions {
-            if R::__VTABLE.is_same_record(&without_merged_fields(version)?, &stored) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    pub fn edited_fields(&self, version: u8) -> EditedFields {
-        match &self.plain {
-            PlainChanges::None => EditedFields::none(version),
-            PlainChanges::Separate(positions) => EditedFields::at(version, positions),
-            PlainChanges::All => EditedFields::all(version),
-        }
+        let plain = plain_changes(&before, &after)?;
+        Ok(Changes { after, plain, merged, has_merged })
     }
 
     pub fn is_empty(&self) -> bool {
         !self.has_merged && matches!(self.plain, PlainChanges::None)
     }
 
-    /// Returns `value`, which is `after` encoded, with the stored values of the unchanged plain fields.
-    pub fn apply<R: Record>(
-        &self,
-        after: &R,
-        value: &Bytes,
-        stored: &Bytes,
-        encode: impl FnOnce(&R) -> Result<Bytes>,
-    ) -> Result<Bytes> {
-        let vtable = &R::__VTABLE;
-        let source = match &self.plain {
-            PlainChanges::All => return Ok(value.clone()),
-            PlainChanges::None => stored.clone(),
-            PlainChanges::Separate(changed) => {
-                let mut combined = after.__clone();
-                let mut stored = R::__decode(stored)?;
-                let fields = 0..vtable.separate.map_or(0, |fields| fields.names.len());
-                for field in fields.filter(|field| !changed.contains(field)) {
-                    combined.__swap_field(&mut stored, field);
-                }
-                encode(&combined)?
+    /// Makes these changes in the stored record.
+    pub fn apply(&self, mut record: R) -> Result<R> {
+        let codec_error = |reason| codec_error(R::NAME, reason);
+        match &self.plain {
+            PlainChanges::None => {}
+            PlainChanges::Separate(positions) => {
+                let mut after = self.after.__clone();
+                positions.iter().for_each(|position| record.__swap_field(&mut after, *position));
             }
-        };
-        Ok(vtable.with_plain(value, vtable.plain(&source)))
+            PlainChanges::All => {
+                let mut stored = std::mem::replace(&mut record, self.after.__clone());
+                for (field, stored) in record.__merged_fields().into_iter().zip(stored.__merged_fields()) {
+                    stored.take().and_then(|value| field.decode(&value)).map_err(codec_error)?;
+                }
+            }
+        }
+
+        for (field, Versions { before, after }) in record.__merged_fields().into_iter().zip(&self.merged) {
+            field.add_difference(before, after).map_err(codec_error)?;
+        }
+        Ok(record)
     }
 }
 
 fn plain_changes<R: Record>(before: &R, after: &R) -> Result<PlainChanges> {
-    let before = without_merged_fields(before)?;
-    let after = without_merged_fields(after)?;
+    let before = before.__encode()?;
+    let after = after.__encode()?;
     if R::__VTABLE.is_same_record(&before, &after) {
         return Ok(PlainChanges::None);
     }
 
     let Some(fields) = R::__VTABLE.separate else { return Ok(PlainChanges::All) };
     (fields.changed)(&before, &after).map(PlainChanges::Separate).map_err(|reason| codec_error(R::NAME, reason))
-}
-
-fn without_merged_fields<R: Record>(record: &R) -> Result<Vec<u8>> {
-    let mut plain = record.__clone();
-    for field in plain.__merged_fields() {
-        field.take().map_err(|reason| codec_error(R::NAME, reason))?;
-    }
-    plain.__encode()
 }
 
 fn refusal<R: Record>(reason: &str) -> Error {

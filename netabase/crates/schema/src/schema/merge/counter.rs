@@ -5,8 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::provenance::{Origin, Provenance};
-use super::{Joined, Merge, OwnWrite};
+use super::{Difference, Joined, Merge, OwnWrite};
 
 /// A number to which all nodes can add at the same time, in a record with `consistency = "eventual"`.
 ///
@@ -29,32 +28,27 @@ use super::{Joined, Merge, OwnWrite};
 /// # async fn main() -> netabase::Result<()> {
 /// # let directory = tempfile::tempdir().expect("a temporary directory");
 /// # let db = Netabase::<Post>::start().data_dir(directory.path()).await?;
-/// db.put_record(Post { id: 7, text: "Hello".into(), likes: Counter::default() }).await?;
+/// db.insert_record(Post { id: 7, text: "Hello".into(), likes: Counter::default() }).await?;
 /// db.update_record::<Post>(7, |post| post.likes.add(1)).await?;
 /// assert_eq!(db.get_record::<Post>(7).await?.map(|post| post.likes.value()), Some(1));
 /// # db.shutdown().await
 /// # }
 /// ```
 ///
-/// A write stores what was added since the record was read, not the value. So a put with `Counter::default()` adds
-/// nothing and resets nothing. If you store clones of a changed record, each addition counts once.
-/// An update fails if it assigns a new counter to one that is not zero. To reset it, call `likes.add(-likes.value())`.
-/// A write to a key without a record stores the whole value.
-///
-/// In JSON and other text formats, a counter is its value. A counter that is read from there adds nothing to a stored one, so
-/// that a record can be sent to a browser and back. If the values differ, the write logs a warning.
+/// An update stores what was added, not the value. It fails if it assigns another counter: to reset one, call `likes.add(-likes.value())`.
 /// To start with a value, use `Counter::from(5)`.
+///
+/// In JSON and other text formats, a counter is its value.
 #[derive(Clone, Default)]
 pub struct Counter {
     value: i64,
     /// The part of the value that was added since the record was read.
     added: i64,
-    provenance: Provenance,
 }
 
 impl Counter {
     fn new(value: i64, added: i64) -> Self {
-        Counter { value, added, provenance: Provenance::default() }
+        Counter { value, added }
     }
 
     /// Returns the sum of what all nodes have added, as far as this node has received it.
@@ -65,7 +59,6 @@ impl Counter {
 
     /// Adds an amount, which may be negative. The value stays within the range of an `i64`.
     pub fn add(&mut self, amount: i64) {
-        self.provenance.note_edit();
         self.value = self.value.saturating_add(amount);
         self.added = self.added.saturating_add(amount);
     }
@@ -90,16 +83,17 @@ impl Merge for Counter {
         self.added = 0;
     }
 
-    fn __provenance(&mut self) -> &mut Provenance {
-        &mut self.provenance
+    fn __follows_from(&self, stored: &Self) -> bool {
+        stored.value.saturating_add(self.added) == self.value
     }
 
-    fn __read_part(&self) -> Self {
-        Counter::new(self.value.saturating_sub(self.added), 0)
+    fn __as_new(&self) -> Self {
+        Counter::from(self.value)
     }
 
-    fn __change_to(&mut self, shown: &Self) {
-        self.add(shown.value.saturating_sub(self.value));
+    fn __add_difference(&mut self, before: &Self, after: &Self) -> Difference {
+        self.add(after.value.saturating_sub(before.value));
+        if before == after { Difference::None } else { Difference::Known }
     }
 }
 
@@ -177,7 +171,7 @@ struct Binary {
 
 impl Serialize for Counter {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Counter { value, added, .. } = *self;
+        let Counter { value, added } = *self;
         if serializer.is_human_readable() {
             value.serialize(serializer)
         } else {
@@ -189,11 +183,7 @@ impl Serialize for Counter {
 impl<'de> Deserialize<'de> for Counter {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return Ok(Counter {
-                value: i64::deserialize(deserializer)?,
-                added: 0,
-                provenance: Provenance::of(Origin::TextFormat),
-            });
+            return Ok(Counter::new(i64::deserialize(deserializer)?, 0));
         }
         let Binary { value, added } = Binary::deserialize(deserializer)?;
         Ok(Counter::new(value, added))

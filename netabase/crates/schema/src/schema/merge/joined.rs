@@ -20,8 +20,6 @@ pub struct OwnWrite {
     pub writer: u64,
     /// Each write of a writer has a greater one.
     pub sequence: u64,
-    /// Whether the write fails if the stored value has changed since it was read.
-    pub is_update: bool,
 }
 
 /// Returns the sequence of the contribution of a writer, or 0 if it has none.
@@ -51,7 +49,12 @@ pub trait Joined<F>: Default + Send + 'static {
         self.receive(writer, Self::Contribution::default());
     }
 
-    /// Returns the contribution of a writer with the changes in `written`. The caller must pass it to `receive`.
+    /// Returns whether the changes in `written` can be made in the joined value. A client may send any.
+    fn fits(&mut self, _written: &F) -> bool {
+        true
+    }
+
+    /// Returns the contribution of a writer with the changes in `written`, which must fit. The caller must pass it to `receive`.
     fn contribute(&mut self, written: &F, write: OwnWrite) -> Self::Contribution;
 
     /// Returns whether the contribution of a writer refers to a change that another one has not made yet. It would take effect
@@ -60,16 +63,8 @@ pub trait Joined<F>: Default + Send + 'static {
         false
     }
 
-    /// Returns whether no selection of these changes gives the value that the writer has read. No contribution may be folded.
-    fn excludes_read(&mut self, _written: &F) -> bool {
-        false
-    }
-
     /// Returns the value to which all contributions add up.
     fn value(&mut self) -> F;
-
-    /// Takes over what an earlier join of the same field has recorded about its readers.
-    fn continue_history(&mut self, _earlier: Self) {}
 
     /// Folds all contributions. `writers` has their writers, in ascending order.
     fn fold(&mut self, writers: &[u64]) -> Self::Fold;
@@ -95,25 +90,17 @@ pub trait JoinedField: Any + Send {
 
     fn is_changed(&self, written: &[u8]) -> Result<bool, String>;
 
-    fn read_part(&self, written: &[u8]) -> Result<Bytes, String>;
+    /// Returns the value without its changes.
+    fn shown(&self, written: &[u8]) -> Result<Bytes, String>;
 
-    fn edits_missing_part(&self, written: &[u8], stored: &[u8]) -> Result<bool, String>;
-
-    fn has_missing_text(&self, read: &[u8], stored: &[u8]) -> Result<bool, String>;
-
-    /// Returns the stored value, or the default one, with the changes that make it equal to `shown`.
-    fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String>;
+    fn as_new(&self, written: &[u8]) -> Result<Bytes, String>;
 
     /// Also receives the new contribution.
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String>;
 
     fn refers_ahead(&self, writer: u64, last_sequence: LastSequence<'_>) -> bool;
 
-    fn excludes_read(&mut self, written: &[u8]) -> bool;
-
     fn value(&mut self) -> Result<Bytes, String>;
-
-    fn continue_history(&mut self, earlier: Box<dyn Any>);
 
     fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String>;
 
@@ -142,26 +129,22 @@ impl<F: Merge> JoinedField for Encoded<F> {
         Ok(decode_field::<F>(written)?.__is_changed())
     }
 
-    fn read_part(&self, written: &[u8]) -> Result<Bytes, String> {
-        encode(&decode_field::<F>(written)?.__read_part())
+    fn shown(&self, written: &[u8]) -> Result<Bytes, String> {
+        let mut shown = decode_field::<F>(written)?;
+        shown.__forget_changes();
+        encode(&shown)
     }
 
-    fn edits_missing_part(&self, written: &[u8], stored: &[u8]) -> Result<bool, String> {
-        Ok(decode_field::<F>(written)?.__edits_missing_part(&decode_field(stored)?))
-    }
-
-    fn has_missing_text(&self, read: &[u8], stored: &[u8]) -> Result<bool, String> {
-        Ok(decode_field::<F>(read)?.__missing_in(&decode_field(stored)?) > 0)
-    }
-
-    fn as_changes(&self, shown: &[u8], stored: Option<&[u8]>) -> Result<Bytes, String> {
-        let mut changed = stored.map(decode_field::<F>).transpose()?.unwrap_or_default();
-        changed.__change_to(&decode_field(shown)?);
-        encode(&changed)
+    fn as_new(&self, written: &[u8]) -> Result<Bytes, String> {
+        encode(&decode_field::<F>(written)?.__as_new())
     }
 
     fn contribute(&mut self, written: &[u8], write: OwnWrite) -> Result<Bytes, String> {
-        let mut contribution = self.0.contribute(&decode_field(written)?, write);
+        let written = decode_field(written)?;
+        if !self.0.fits(&written) {
+            return Err("its edits are those of another text than the stored one".to_owned());
+        }
+        let mut contribution = self.0.contribute(&written, write);
         let encoded = F::Joined::encode(&mut contribution)?;
         self.0.receive(write.writer, contribution);
         Ok(encoded)
@@ -171,18 +154,8 @@ impl<F: Merge> JoinedField for Encoded<F> {
         self.0.refers_ahead(writer, last_sequence)
     }
 
-    fn excludes_read(&mut self, written: &[u8]) -> bool {
-        decode_field::<F>(written).is_ok_and(|written| self.0.excludes_read(&written))
-    }
-
     fn value(&mut self) -> Result<Bytes, String> {
         encode(&self.0.value())
-    }
-
-    fn continue_history(&mut self, earlier: Box<dyn Any>) {
-        if let Ok(earlier) = earlier.downcast::<Self>() {
-            self.0.continue_history(earlier.0);
-        }
     }
 
     fn fold(&mut self, writers: &[u64]) -> Result<Bytes, String> {
@@ -243,25 +216,12 @@ impl JoinedFields {
         catch_panic(|| Ok(self.0.iter().any(|field| field.refers_ahead(writer, last_sequence)))).unwrap_or(true)
     }
 
-    /// See [`Joined::excludes_read`].
-    pub fn excludes_read(&mut self, value: &[u8]) -> Result<bool, String> {
-        catch_panic(|| {
-            let written = parts::merged_parts(value, self.0.len())?;
-            Ok(self.0.iter_mut().zip(&written).any(|(field, written)| field.excludes_read(written)))
-        })
-    }
-
     /// Returns the stored value of the record with these plain fields.
     pub fn value(&mut self, plain: &[u8]) -> Result<Bytes, String> {
         catch_panic(|| {
             let fields: Result<Vec<Bytes>, String> = self.0.iter_mut().map(|field| field.value()).collect();
             parts::joined(plain, &fields?).map(Bytes::from)
         })
-    }
-
-    /// See [`Joined::continue_history`].
-    pub fn continue_history(&mut self, earlier: JoinedFields) {
-        self.0.iter_mut().zip(earlier.0).for_each(|(field, earlier)| field.continue_history(earlier));
     }
 
     /// Returns the fold of each field.
@@ -283,12 +243,5 @@ impl JoinedFields {
 
     pub fn forget_fold(&mut self) {
         self.0.iter_mut().for_each(|field| field.forget_fold());
-    }
-}
-
-#[cfg(any(test, feature = "testing"))]
-impl OwnWrite {
-    pub fn put(writer: u64, sequence: u64) -> Self {
-        OwnWrite { writer, sequence, is_update: false }
     }
 }

@@ -5,7 +5,7 @@ use std::any::Any;
 use bytes::Bytes;
 
 use super::joined::{Encoded, JoinedField};
-use super::parts::{decode, encode};
+use super::parts::{decode, encode, value_hash};
 use super::text::JoinedText;
 use super::{AnchoredEdits, Character, IdentifiedText, Joined, JoinedFields, KnownCharacters};
 use super::{NewMergedFields, OwnWrite, Text, catch_panic};
@@ -14,6 +14,8 @@ pub struct TextContributed {
     /// The new contribution of the writer to all merged fields.
     pub changes: Bytes,
     pub first: Character,
+    /// The `value_hash` of the edited text.
+    pub text_hash: u64,
 }
 
 fn as_text(field: &mut dyn JoinedField) -> Option<&mut JoinedText> {
@@ -53,7 +55,8 @@ impl JoinedFields {
             for (index, other) in self.0.iter_mut().enumerate() {
                 parts.push(if index == field { edited.clone() } else { other.contribute(&[], write)? });
             }
-            Ok(Some(TextContributed { changes: encode(&parts)?, first }))
+            let text_hash = value_hash(self.text(field)?.as_str().as_bytes());
+            Ok(Some(TextContributed { changes: encode(&parts)?, first, text_hash }))
         })
     }
 
@@ -74,13 +77,4 @@ impl JoinedFields {
 
 pub fn has_texts(fields: NewMergedFields) -> bool {
     fields().iter_mut().any(|field| as_text(field.as_mut()).is_some())
-}
-
-/// Returns how many characters a contribution has inserted into all texts, including those that were removed since.
-pub fn typed_characters(fields: NewMergedFields, contribution: &[u8]) -> u64 {
-    let parts: Vec<Bytes> = decode(contribution).unwrap_or_default();
-    let typed = |(mut field, part): (Box<dyn JoinedField>, Bytes)| {
-        Some(as_text(field.as_mut())?.decode(0, &part).ok()?.length())
-    };
-    fields().into_iter().zip(parts).filter_map(typed).fold(0, u64::saturating_add)
 }

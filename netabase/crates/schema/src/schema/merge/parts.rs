@@ -2,17 +2,21 @@
 //! contributions arrive, and nodes can exchange them alone.
 //!
 //! ```text
-//! [value of the plain fields][codec(merged fields, each encoded, and a stamp)][length of the part before BE4]
+//! [value of the plain fields][codec(merged fields, each encoded)][length of the part before BE4]
 //! ```
+//! 0.1.5 and 0.1.6 have stored a *stamp* after the last field, which readers skip.
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use siphasher::sip::SipHasher13;
 
-use super::stamp::remove_stamp;
 use super::{Merge, NewMergedFields};
 use crate::error::Result;
 use crate::schema::codec;
+
+/// The first byte of a stamp. Each merged field begins with a number, and no number in bincode begins like that.
+const STAMP_START: u8 = 0xff;
 
 /// Splits a stored value into the value of the plain fields and the encoded merged fields.
 pub(in crate::schema) fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -25,7 +29,29 @@ pub fn plain(value: &Bytes) -> Option<Bytes> {
     split(value).map(|(plain, _)| value.slice_ref(plain))
 }
 
-/// Tells the versions of a stored value apart. The stamp changes with each contribution, even if the text looks the same.
+/// Identifies a key of a record type, on all platforms.
+pub fn record_hash(record_type: &str, key: &[u8]) -> u64 {
+    SipHasher13::new().hash(&[record_type.as_bytes(), &[0], key].concat())
+}
+
+/// Returns the value of a record with merged fields without its stamp. A damaged value stays as it is.
+pub fn without_stamp(value: &Bytes) -> Bytes {
+    let stamped = split(value).filter(|(_, list)| {
+        codec::decode_slices(list).is_ok_and(|parts| parts.last().is_some_and(|last| last.starts_with(&[STAMP_START])))
+    });
+    let bare = stamped.and_then(|(plain, list)| {
+        let mut parts = decode(list).ok()?;
+        remove_stamp(&mut parts);
+        joined(plain, &parts).ok()
+    });
+    bare.map_or_else(|| value.clone(), Bytes::from)
+}
+
+fn remove_stamp(parts: &mut Vec<Bytes>) {
+    parts.pop_if(|part| part.starts_with(&[STAMP_START]));
+}
+
+/// Tells the versions of a stored value apart.
 pub fn value_hash(value: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(value)
 }
@@ -95,4 +121,19 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Bytes, String> {
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     codec::decode(bytes).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of this format.
+    #[test]
+    fn stored_stamps_are_skipped() {
+        let bare = Bytes::from_static(&[9, 1, 2, 4, 0, 0, 0, 0, 4]);
+        let stamped = Bytes::from_static(&[9, 2, 2, 4, 0, 8, 0xff, 1, 22, 103, 202, 142, 3, 0, 0, 0, 0, 13]);
+
+        assert_eq!([without_stamp(&stamped), without_stamp(&bare)], [bare.clone(), bare.clone()]);
+        assert_eq!(merged_parts(&stamped, 2), merged_parts(&bare, 2));
+    }
 }

@@ -1,4 +1,4 @@
-//! Compares and combines the plain fields of records with `#[netabase(merge_fields)]`.
+//! Compares and combines the plain fields of eventually consistent records.
 
 use super::{SeparateFields, catch_panic};
 use crate::schema::outline::Outline;

@@ -10,8 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::joined::JoinedSet;
-use super::Merge;
-use super::provenance::{Origin, Provenance};
+use super::{Difference, Merge};
 
 /// A set that all nodes can change at the same time, in a record with `consistency = "eventual"`.
 ///
@@ -35,7 +34,7 @@ use super::provenance::{Origin, Provenance};
 /// # async fn main() -> netabase::Result<()> {
 /// # let directory = tempfile::tempdir().expect("a temporary directory");
 /// # let db = Netabase::<Post>::start().data_dir(directory.path()).await?;
-/// db.put_record(Post { id: 7, tags: Set::default() }).await?;
+/// db.insert_record(Post { id: 7, tags: Set::default() }).await?;
 /// db.update_record::<Post>(7, |post| {
 ///     post.tags.insert("rust".into());
 /// })
@@ -46,19 +45,15 @@ use super::provenance::{Origin, Provenance};
 /// # }
 /// ```
 ///
-/// A write stores the insertions and removals since the record was read, not the elements. So a put with
-/// `Set::default()` removes nothing, and an update fails if it assigns a new set that lacks a stored element. Use [`set`](Set::set),
-/// [`retain`](Set::retain) or [`clear`](Set::clear) instead. A write to a key without a record stores all elements.
+/// An update stores the insertions and removals, not the elements. It fails if it assigns a set that lacks a stored element: use
+/// [`set`](Set::set), [`retain`](Set::retain) or [`clear`](Set::clear) instead.
 ///
-/// In JSON and other text formats, a set is a list of its elements. A set that is read from there does not change a stored
-/// one, so that a record can be sent to a browser and back. If the elements differ, the write logs a warning.
-/// To add its elements, insert them into the set of the record.
+/// In JSON and other text formats, a set is a list of its elements.
 #[derive(Clone)]
 pub struct Set<T> {
     elements: BTreeSet<T>,
     /// The elements that were inserted (`true`) or removed since the record was read.
     changes: BTreeMap<T, bool>,
-    provenance: Provenance,
 }
 
 impl<T: Ord> Set<T> {
@@ -78,7 +73,6 @@ impl<T: Ord> Set<T> {
         T: Borrow<Q>,
     {
         let Some(element) = self.elements.take(element) else { return false };
-        self.provenance.note_edit();
         self.changes.insert(element, false);
         true
     }
@@ -89,7 +83,6 @@ impl<T: Ord + Clone> Set<T> {
     ///
     /// An element that the set already has is inserted again: it then stays if another node removes it at the same time.
     pub fn insert(&mut self, element: T) -> bool {
-        self.provenance.note_edit();
         self.changes.insert(element.clone(), true);
         self.elements.insert(element)
     }
@@ -121,11 +114,7 @@ impl<T: Ord + Clone> Set<T> {
 
 impl<T> Set<T> {
     fn unchanged(elements: BTreeSet<T>) -> Self {
-        Set { elements, changes: BTreeMap::new(), provenance: Provenance::default() }
-    }
-
-    fn removed(&self) -> impl Iterator<Item = &T> {
-        self.changes.iter().filter(|(_, is_inserted)| !**is_inserted).map(|(element, _)| element)
+        Set { elements, changes: BTreeMap::new() }
     }
 
     /// Returns the elements in ascending order.
@@ -177,29 +166,22 @@ impl<T: Ord + Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Merg
         self.changes.clear();
     }
 
-    fn __provenance(&mut self) -> &mut Provenance {
-        &mut self.provenance
-    }
-
-    fn __read_part(&self) -> Self {
-        Set::unchanged(
-            self.iter().filter(|element| !self.changes.contains_key(element)).chain(self.removed()).cloned().collect(),
-        )
-    }
-
-    fn __edits_missing_part(&self, stored: &Self) -> bool {
-        self.removed().any(|element| !stored.elements.contains(element))
-    }
-
     fn __follows_from(&self, stored: &Self) -> bool {
         self.elements.symmetric_difference(&stored.elements).all(|element| self.changes.contains_key(element))
     }
 
-    fn __change_to(&mut self, shown: &Self) {
-        let removed = self.elements.difference(&shown.elements).map(|element| (element.clone(), false));
-        let inserted = shown.elements.difference(&self.elements).map(|element| (element.clone(), true));
-        self.changes.extend(removed.chain(inserted));
-        self.elements.clone_from(&shown.elements);
+    fn __as_new(&self) -> Self {
+        self.iter().cloned().collect()
+    }
+
+    fn __add_difference(&mut self, before: &Self, after: &Self) -> Difference {
+        for removed in before.elements.difference(&after.elements) {
+            self.remove(removed);
+        }
+        for inserted in after.elements.difference(&before.elements) {
+            self.insert(inserted.clone());
+        }
+        if before == after { Difference::None } else { Difference::Known }
     }
 }
 
@@ -234,7 +216,7 @@ struct Binary<E, C> {
 
 impl<T: Serialize> Serialize for Set<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Set { elements, changes, .. } = self;
+        let Set { elements, changes } = self;
         if serializer.is_human_readable() {
             elements.serialize(serializer)
         } else {
@@ -246,10 +228,9 @@ impl<T: Serialize> Serialize for Set<T> {
 impl<'de, T: Ord + Deserialize<'de>> Deserialize<'de> for Set<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            let elements = BTreeSet::deserialize(deserializer)?;
-            return Ok(Set { provenance: Provenance::of(Origin::TextFormat), ..Set::unchanged(elements) });
+            return BTreeSet::deserialize(deserializer).map(Set::unchanged);
         }
         let Binary { elements, changes } = Binary::deserialize(deserializer)?;
-        Ok(Set { changes, ..Set::unchanged(elements) })
+        Ok(Set { elements, changes })
     }
 }

@@ -22,7 +22,7 @@ fn merged<F: Merge>(changes: impl IntoIterator<Item = F>) -> F {
 
 /// Stores a value with changes, and returns the encoded contribution.
 pub(super) fn store<F: Merge>(joined: &mut F::Joined, written: &F, writer: u64, sequence: u64) -> Bytes {
-    let mut contribution = joined.contribute(written, OwnWrite::put(writer, sequence));
+    let mut contribution = joined.contribute(written, OwnWrite { writer, sequence });
     let encoded = F::Joined::encode(&mut contribution).expect("it can be encoded");
     assert_eq!(super::encode(&contribution).as_ref(), Ok(&encoded), "ad177f5b has these bytes");
     joined.receive(writer, contribution);
@@ -174,24 +174,31 @@ fn a_record_keeps_its_changes_until_they_are_stored() -> Result<()> {
     assert_eq!(decoded, post());
     assert!(decoded.likes.__is_changed() && decoded.tags.__is_changed());
 
-    let contribution = JoinedFields::new(fields).contribute(&value, OwnWrite::put(1, 1)).expect("it is valid");
+    let contribution =
+        JoinedFields::new(fields).contribute(&value, OwnWrite { writer: 1, sequence: 1 }).expect("it is valid");
     let mut joined = JoinedFields::new(fields);
     assert!(joined.receive(1, &contribution.expect("there are changes")));
     value = joined.value(&plain(&value).expect("it has plain fields")).expect("it is valid");
     assert_eq!(Post::__decode(&value)?, post());
-    assert_eq!(joined.contribute(&value, OwnWrite::put(1, 2)), Ok(None), "a stored record has no changes");
+    assert_eq!(
+        joined.contribute(&value, OwnWrite { writer: 1, sequence: 2 }),
+        Ok(None),
+        "a stored record has no changes"
+    );
     Ok(())
 }
 
 #[test]
 fn an_update_of_a_merged_field_keeps_the_bytes_of_the_others() -> Result<()> {
-    let stored = Bytes::from(post().__encode()?);
+    let mut post = post();
+    super::value::forget_changes(&mut post);
+    let stored = Bytes::from(post.__encode()?);
     let encode = |post: &Post| Ok(post.__encode()?.into());
     let change = |mut post: Post| {
         post.likes.add(1);
         Ok(post)
     };
-    let super::value::Update { record: updated, value, .. } = update(&stored, change, encode)?;
+    let super::value::Update { record: updated, value } = update(&stored, change, encode)?;
     assert_eq!(plain(&value), plain(&stored));
     assert_eq!(Post::__decode(&value)?.likes.value(), 4);
     assert!(!updated.likes.__is_changed(), "the caller can store it again");
@@ -206,10 +213,10 @@ fn damaged_values_and_contributions_are_errors() -> Result<()> {
     let value = post().__encode()?;
     for length in 0..value.len() {
         assert!(Post::__decode(&value[..length]).is_err(), "{length} bytes");
-        let _ = JoinedFields::new(fields).contribute(&value[..length], OwnWrite::put(1, 1));
+        let _ = JoinedFields::new(fields).contribute(&value[..length], OwnWrite { writer: 1, sequence: 1 });
     }
     let mut joined = JoinedFields::new(fields);
-    let contribution = joined.contribute(&value, OwnWrite::put(1, 1)).expect("it is valid");
+    let contribution = joined.contribute(&value, OwnWrite { writer: 1, sequence: 1 }).expect("it is valid");
     let contribution = contribution.expect("there are changes");
     for length in 0..contribution.len() {
         assert!(joined.receive(1, &contribution) && !joined.receive(1, &contribution[..length]), "{length} bytes");

@@ -4,31 +4,24 @@ mod ancestors;
 mod anchored;
 mod characters;
 mod contribution;
-mod difference;
 mod draft;
 mod edit;
 mod encoding;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod gap;
-mod history;
 mod identified;
 mod joined;
-mod journal;
 mod keystrokes;
 pub mod line_breaks;
 mod order;
 mod ranges;
 #[cfg(test)]
 mod tests;
-mod toggles;
 mod tree;
-mod view;
 
 use std::fmt;
 use std::ops::{Deref, Range};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -39,9 +32,7 @@ pub use self::draft::Draft;
 pub use self::edit::Edit;
 pub use self::identified::{IdentifiedText, KnownCharacters};
 pub(super) use self::joined::JoinedText;
-use self::journal::Journal;
-use super::Merge;
-use super::provenance::{Origin, Provenance};
+use super::{Difference, Merge};
 
 /// A text that several nodes can edit at the same time, in a record with `consistency = "eventual"`.
 ///
@@ -65,7 +56,7 @@ use super::provenance::{Origin, Provenance};
 /// # async fn main() -> netabase::Result<()> {
 /// # let directory = tempfile::tempdir().expect("a temporary directory");
 /// # let db = Netabase::<Note>::start().data_dir(directory.path()).await?;
-/// db.put_record(Note { id: 7, body: "Buy milk".into() }).await?;
+/// db.insert_record(Note { id: 7, body: "Buy milk".into() }).await?;
 ///
 /// let mut editor = db.open_text::<Note>(7, |note| &note.body).await?.expect("it was stored above");
 ///
@@ -83,20 +74,15 @@ use super::provenance::{Origin, Provenance};
 /// It can be read like a `str`. Positions are numbers of bytes, as in a `String`. Methods panic if a position is greater
 /// than the length or within a character.
 ///
-/// A write stores the changes since the record was read, not the text. So a record with `Text::default()` removes
-/// nothing, and `Text::from("…")` adds its text to the stored one. A program can keep its record, and store a clone after each
-/// change. A write to a key without a record stores the whole text.
+/// A stored text changes only by position: in an editor from `open_text`, or with the methods of this type in `update_record`. Two
+/// versions of a text do not show where it was edited, so no call takes a whole new text for an existing record.
 ///
-/// In JSON and other text formats, it is a string. A write fails if the field was assigned a text from there, or from another
-/// record, whose words it would lose. To store such a text, [`set`](Text::set) it in the record that was read.
+/// In JSON and other text formats, it is a string.
 ///
 /// Removing text is no erasure: the nodes drop its letters after a while, but earlier backups and offline copies keep them.
 ///
 /// # Concurrent edits
 /// If two people type at the same place, one text follows the other. If both replace the same word, the text has both new words.
-///
-/// An editor from `open_text` names the characters that it has shown. For any other write, a node keeps them in memory, for about 10,000
-/// keystrokes and 256 writers of a recently changed text. After that, or after its restart, it may confuse equal characters of others with yours.
 #[derive(Clone, Default)]
 pub struct Text {
     text: String,
@@ -104,26 +90,6 @@ pub struct Text {
     before: Option<String>,
     /// The changes since then.
     edits: Vec<Edit>,
-    journal: Option<Box<Journal>>,
-    /// Whether a clone was written with changes since the text was read. `None` if it was not read from a record.
-    was_written: Option<Arc<AtomicBool>>,
-    attempt: Attempt,
-    provenance: Provenance,
-}
-
-/// Whether an earlier write may have had the same edits. An encoded text states that with empty edits around the others. They change
-/// nothing.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Attempt {
-    /// The text comes from JSON.
-    #[default]
-    Unknown,
-    /// One empty edit at the start.
-    First,
-    /// The first write of edits that build on a save, and not on a read. One empty edit at the start, and one at the end.
-    AfterSave,
-    /// Two empty edits at the start.
-    Later,
 }
 
 impl Text {
@@ -139,12 +105,12 @@ impl Text {
     /// If the position is greater than the length or within a character.
     #[track_caller]
     pub fn insert(&mut self, at: usize, string: &str) {
-        self.replace(at..at, string);
+        self.replace_range(at..at, string);
     }
 
     /// Appends a string.
     pub fn push_str(&mut self, string: &str) {
-        self.replace(self.text.len()..self.text.len(), string);
+        self.replace_range(self.text.len()..self.text.len(), string);
     }
 
     /// Removes the bytes of this range.
@@ -153,105 +119,51 @@ impl Text {
     /// If an end of the range is greater than the length or within a character.
     #[track_caller]
     pub fn remove(&mut self, range: Range<usize>) {
-        self.replace(range, "");
+        self.replace_range(range, "");
     }
 
-    /// Replaces the text. Only the difference to the old one is stored, so concurrent changes to other parts remain.
+    /// Replaces the bytes of this range by a string. What others insert there at the same time stays.
     ///
-    /// A changed word is replaced as a whole. A word in which characters were only inserted or only removed, at one place,
-    /// keeps its other characters. Among similar lines, the comparison can choose the wrong one, so use `open_text` for an editor.
-    ///
-    /// Call this on the text that the user has seen. In a text that was read later, it would remove what others have
-    /// inserted since then.
-    pub fn set(&mut self, text: &str) {
-        self.provenance.note_edit();
-        let keystroke = edit::of_keystroke(&self.text, text);
-        let edits = keystroke.map_or_else(|| edit::of_words(&self.text, text), |keystroke| vec![keystroke]);
-        for Edit { range, text } in edits.into_iter().rev() {
-            self.replace(range, &text);
-        }
+    /// # Panics
+    /// If an end of the range is greater than the length or within a character.
+    #[track_caller]
+    pub fn replace_range(&mut self, range: Range<usize>, string: &str) {
+        let before = self.before.is_none().then(|| self.text.clone());
+        self.text.replace_range(range.clone(), string);
+        self.before = self.before.take().or(before);
+        edit::add(&mut self.edits, range, string);
     }
 
     pub(in crate::schema) fn unchanged(text: String) -> Self {
         Text { text, ..Text::default() }
     }
 
-    fn read(text: String) -> Self {
-        Text { text, was_written: Some(Arc::default()), ..Text::default() }
-    }
-
-    #[track_caller]
-    fn replace(&mut self, range: Range<usize>, text: &str) {
-        self.provenance.note_edit();
-        let before = self.before.is_none().then(|| self.text.clone());
-        self.journal.get_or_insert_default().push(&self.text[range.clone()], range.start..range.start + text.len());
-        self.text.replace_range(range.clone(), text);
-        self.before = self.before.take().or(before);
-        edit::add(&mut self.edits, range, text);
+    fn as_read(&self) -> &str {
+        self.before.as_ref().unwrap_or(&self.text)
     }
 }
 
 impl Merge for Text {
     type Joined = JoinedText;
 
-    const __IS_TEXT: bool = true;
-
     fn __is_changed(&self) -> bool {
         !self.edits.is_empty()
     }
 
     fn __forget_changes(&mut self) {
-        *self = Text::read(std::mem::take(&mut self.text));
+        *self = Text::unchanged(std::mem::take(&mut self.text));
     }
 
-    fn __provenance(&mut self) -> &mut Provenance {
-        &mut self.provenance
+    fn __follows_from(&self, stored: &Self) -> bool {
+        self.as_read() == stored.text
     }
 
-    fn __read_part(&self) -> Self {
-        Text::unchanged(self.before.as_ref().unwrap_or(&self.text).clone())
+    fn __as_new(&self) -> Self {
+        Text::from(self.as_str())
     }
 
-    fn __missing_in(&self, other: &Self) -> usize {
-        edit::of_words(self, other).iter().map(|edit| edit.range.len()).sum()
-    }
-
-    fn __edits_missing_part(&self, stored: &Self) -> bool {
-        let Some(before) = &self.before else { return false };
-        let is_touched = |missing: &Range<usize>| {
-            let next = self.edits.partition_point(|edit| edit.range.end < missing.start);
-            self.edits.get(next).is_some_and(|edit| edit.range.start <= missing.end)
-        };
-        edit::of_words(before, stored).iter().any(|other| !other.range.is_empty() && is_touched(&other.range))
-    }
-
-    fn __change_to(&mut self, shown: &Self) {
-        if let Some(journal) = &shown.journal
-            && let Some(edits) = journal.edits_since(self, shown)
-        {
-            if (1..journal.len()).contains(&edits.len()) {
-                self.attempt = Attempt::AfterSave;
-            }
-            edits.into_iter().for_each(|Edit { range, text }| self.replace(range, &text));
-        } else if self.is_empty() {
-            self.push_str(shown);
-        } else {
-            self.set(shown);
-        }
-    }
-
-    fn __begin_write(&mut self) {
-        let Some(before) = self.before.as_ref().filter(|_| self.__is_changed()) else { return };
-        let was_written = self.was_written.as_ref().map(|was_written| was_written.swap(true, Ordering::Relaxed));
-        self.attempt = match (was_written, self.attempt) {
-            (Some(false), Attempt::AfterSave) => Attempt::AfterSave,
-            (Some(false), _) => Attempt::First,
-            _ => Attempt::Later,
-        };
-        if was_written == Some(true) {
-            // A member of ad177f5b finds a repetition only among edits that come from this comparison.
-            self.edits = edit::between(before, &self.text);
-        }
+    fn __add_difference(&mut self, before: &Self, after: &Self) -> Difference {
+        if before == after { Difference::None } else { Difference::Unknown }
     }
 }
 
@@ -324,8 +236,6 @@ impl fmt::Display for Text {
     }
 }
 
-const EMPTY_EDIT: Edit = Edit { range: 0..0, text: String::new() };
-
 /// A text in a binary format, such as that of stored records.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "netabase::Text")]
@@ -340,18 +250,7 @@ impl Serialize for Text {
         if serializer.is_human_readable() {
             self.text.serialize(serializer)
         } else {
-            let before = self.before.as_ref().unwrap_or(&self.text);
-            let at_start = EMPTY_EDIT;
-            let at_end = Edit { range: before.len()..before.len(), text: String::new() };
-            let (leading, trailing) = match self.attempt {
-                Attempt::First => (1, None),
-                Attempt::AfterSave if self.__is_changed() => (1, Some(&at_end)),
-                Attempt::Later => (2, None),
-                Attempt::Unknown | Attempt::AfterSave => (0, None),
-            };
-            let edits: Vec<&Edit> =
-                std::iter::repeat_n(&at_start, leading).chain(&self.edits).chain(trailing).collect();
-            Binary { before, edits }.serialize(serializer)
+            Binary { before: self.as_read(), edits: &self.edits }.serialize(serializer)
         }
     }
 }
@@ -359,23 +258,15 @@ impl Serialize for Text {
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            let text = String::deserialize(deserializer)?;
-            return Ok(Text { text, provenance: Provenance::of(Origin::TextFormat), ..Text::default() });
+            return String::deserialize(deserializer).map(Text::unchanged);
         }
         let Binary::<String, Vec<Edit>> { before, mut edits } = Binary::deserialize(deserializer)?;
-        let leading = edits.iter().take(2).take_while(|edit| **edit == EMPTY_EDIT).count();
-        edits.drain(..leading);
-        let trailing = edits.pop_if(|edit| edit.range == (before.len()..before.len()) && edit.text.is_empty());
-        let attempt = match (leading, trailing) {
-            (0, _) => Attempt::Unknown,
-            (1, None) => Attempt::First,
-            (1, Some(_)) => Attempt::AfterSave,
-            _ => Attempt::Later,
-        };
+        // Texts that a program has serialized with 0.1.x have empty edits.
+        edits.retain(|edit| !edit.range.is_empty() || !edit.text.is_empty());
         if edits.is_empty() {
-            return Ok(Text::read(before));
+            return Ok(Text::unchanged(before));
         }
         let text = edit::apply(&before, &edits).ok_or_else(|| D::Error::custom("the edits do not fit the text"))?;
-        Ok(Text { text, before: Some(before), edits, attempt, ..Text::default() })
+        Ok(Text { text, before: Some(before), edits })
     }
 }

@@ -3,9 +3,8 @@
 use bytes::Bytes;
 
 use super::parts::{joined, merged_parts, split};
-use super::save::{check_update, mark_read, mark_stored};
-use super::{MergedField, Stamp, TYPE_NAMES};
-use crate::error::Result;
+use super::{MergedField, TYPE_NAMES};
+use crate::error::{Error, Result};
 use crate::schema::codec::Encoding;
 use crate::schema::outline::place;
 use crate::schema::record::Record;
@@ -17,11 +16,9 @@ fn decode_fields(value: &[u8], fields: Vec<&mut dyn MergedField>) -> Result<(), 
     merged_parts(value, fields.len())?.iter().zip(fields).try_for_each(|(part, field)| field.decode(part))
 }
 
-/// Returns the copy of a record that a write encodes. `None` if it has no merged fields, and needs no copy.
-pub fn to_write<R: Record>(record: &R) -> Option<R> {
-    let mut record = R::__VTABLE.merged.map(|_| record.__clone())?;
-    record.__merged_fields().into_iter().for_each(|field| field.begin_write());
-    Some(record)
+/// Makes a record that was stored equal to one that was read.
+pub fn forget_changes<R: Record>(record: &mut R) {
+    record.__merged_fields().into_iter().for_each(|field| field.forget_changes());
 }
 
 /// Returns the stored value of a record with merged fields, for the generated `__encode`.
@@ -58,15 +55,12 @@ pub fn decode_merged<R: Record>(value: &[u8]) -> Result<R> {
 pub fn with_merged_fields<R: Record>(record: Result<R>, value: &[u8]) -> Result<R> {
     let mut record = record?;
     decode_fields(value, record.__merged_fields()).map_err(|reason| codec_error(R::NAME, reason))?;
-    mark_read(&mut record, &Stamp::of(value));
     Ok(record)
 }
 
 pub struct Update<R> {
     pub record: R,
     pub value: Bytes,
-    /// Whether the write stores exactly the merged fields of `record`.
-    pub is_exact: bool,
 }
 
 /// Decodes a stored record, changes it, and returns it with its new value.
@@ -82,19 +76,37 @@ pub fn update<R: Record>(
     if R::__VTABLE.merged.is_none() {
         let record = change(record)?;
         let value = to_value(&record)?;
-        return Ok(Update { record, value, is_exact: true });
+        return Ok(Update { record, value });
     }
     let before = record.__encode()?;
     let mut record = change(record)?;
-    let is_exact = check_update(&mut record, stored)?;
+    check_assigned(&mut record, stored)?;
     let mut value = to_value(&record)?;
     if let (Some((before, _)), Some((after, _)), Some((stored, _))) = (split(&before), split(&value), split(stored))
         && before == after
     {
         value = [stored, &value[after.len()..]].concat().into();
     }
-    mark_stored(&mut record);
-    Ok(Update { record, value, is_exact })
+    forget_changes(&mut record);
+    Ok(Update { record, value })
+}
+
+/// Fails if an update has assigned a value to a merged field, whose changes would not give that value.
+fn check_assigned<R: Record>(record: &mut R, stored: &Bytes) -> Result<()> {
+    let codec_error = |reason| codec_error(R::NAME, reason);
+    let fields = record.__merged_fields();
+    let parts = merged_parts(stored, fields.len()).map_err(codec_error)?;
+    for (field, stored) in fields.into_iter().zip(parts) {
+        if !field.follows_from(&stored).map_err(codec_error)? {
+            let reason = format!(
+                "a merged field of this `{}` was assigned another value: change the stored one instead, with `add` for a `Counter`, \
+                 `set` for a `Set`, and `replace_range` for a `Text`",
+                R::NAME
+            );
+            return Err(Error::InvalidCall { call: "update_record", reason });
+        }
+    }
+    Ok(())
 }
 
 /// Returns an error if the shape of a record has a merged type anywhere but in its merged fields: there, concurrent

@@ -8,7 +8,7 @@ use crate::schema::codec::Encoding;
 use crate::schema::descriptor::RecordDescriptor;
 use crate::schema::index::{IndexKeys, IndexVtable, check_rows_of};
 use crate::schema::lookup::check_complete;
-use crate::schema::merge::{NewMergedFields, Stamp};
+use crate::schema::merge::NewMergedFields;
 use crate::schema::value::{AnyRecord, RecordRows, computed};
 
 /// Builds the vtable of a record type, for the generated `__VTABLE`.
@@ -136,12 +136,7 @@ pub fn visit_texts<R: Record>(value: &[u8], visit: &mut dyn FnMut(&str), texts: 
 }
 
 fn convert<R: Record>(value: &[u8]) -> Result<Vec<u8>, String> {
-    let converted = catch_panic(value, |value| R::__decode(value)?.__encode())?;
-    Ok(if const { R::__VTABLE.merged.is_some() } {
-        Stamp::of(value).attach(&converted.into()).into()
-    } else {
-        converted
-    })
+    catch_panic(value, |value| R::__decode(value)?.__encode())
 }
 
 fn convert_back<R: Record>(value: &[u8], version: u8) -> Option<Vec<u8>> {

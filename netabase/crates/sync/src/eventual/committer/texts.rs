@@ -8,17 +8,16 @@ use super::EventualRecords;
 use super::thread::RequestKind;
 use crate::command::{Write, WriteRequest};
 use crate::error::Result;
-use crate::eventual::local_copy::{Batch, Rights, stored_value};
-use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved};
-use crate::schema::merge::value_hash;
+use crate::eventual::local_copy::{Batch, Rights, record_version};
+use crate::eventual::{Basis, RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved};
 
 impl EventualRecords {
     /// Reads a text with the identities of its characters, unless its record still has the version `last`. For a user, the caller must
     /// have checked that the record is readable.
     pub async fn read_text(&self, rights: Rights, field: TextField, last: Option<RecordVersion>) -> Result<TextRead> {
-        match stored_value(&self.view(), field.record, &field.key)? {
+        match record_version(&self.view(), field.record, &field.key)? {
             None => return Ok(TextRead::NoRecord),
-            Some(value) if last == Some(value_hash(&value)) => return Ok(TextRead::Unchanged),
+            Some(version) if last == Some(version) => return Ok(TextRead::Unchanged),
             Some(_) => {}
         }
 
@@ -43,7 +42,10 @@ impl EventualRecords {
 
         let write_to_key = Write::Remove { record, key: key.clone() };
         let pauses = Arc::clone(&self.pauses);
-        let store = move |batch: &mut Batch<'_>| match batch.scope_error(&write_to_key)?.or(pauses.check().err()) {
+        let store = move |batch: &mut Batch<'_>| match batch
+            .scope_error(&Basis::Nothing, &write_to_key)?
+            .or(pauses.check().err())
+        {
             Some(error) => Ok(Err(error)),
             None => batch.save_text(request, &save, check_version).map(Ok),
         };

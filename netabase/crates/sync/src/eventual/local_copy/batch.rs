@@ -10,15 +10,15 @@ use super::device::decisions::settle;
 use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
 use super::device::edited::noting_edits;
-use super::device::erased::drop_erased_rows;
-use super::device::kept::restore_kept;
+use super::device::kept::{Retry, restore_kept};
 use super::device::kept_times::KeptTimes;
 use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_forms, note_gaps, show_form};
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
 use super::merged::{drop_rested_text, read_text, save_text};
-use super::merged::{drop_returns, erase_next, refuse_move, undo_incomplete_removals};
+use super::merged::{drop_returns, erase_next, undo_incomplete_removals};
+use super::moves::{MoveSource, move_refusal};
 use super::own_writes;
 use super::parts::Parts;
 use super::removal::remove_selected;
@@ -37,7 +37,6 @@ use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopeP
 use crate::eventual::{Basis, TextField, TextOutcome, TextRead, TextSave, TextSaved, layout};
 use crate::network::ClusterId;
 use crate::schema::evolution::Writer;
-use crate::schema::merge::{EditedFields, Stamp};
 use crate::schema::{Plan, RecordVtable};
 
 /// Changes that become visible and durable together.
@@ -116,31 +115,27 @@ impl<'c> Batch<'c> {
     pub(in crate::eventual) fn write_in_part(&mut self, by: Writer, basis: &Basis, write: &Write) -> Result<Outcome> {
         let Parts { draft, writes, merges, .. } = &mut self.parts;
         merges.join_replaced(draft, writes, write)?;
-        match (complete_write(draft, by, write)?, by) {
-            (Ok(write), Writer::OlderProgram(version)) => self.write_for_old_client(version, basis, &write),
-            (Ok(write), _) => self.write(basis, &write),
+        match complete_write(draft, by, write)? {
+            Ok(write) => self.write(basis, &write),
             // The reason must not tell a user about a record that the rules protect.
             _ if !self.user.may_write(draft, write)? => Ok(Err(Refusal::NotAllowed { record: write.record() })),
-            (Err(refusal), _) => Ok(Err(refusal)),
+            Err(refusal) => Ok(Err(refusal)),
         }
     }
 
-    fn write_for_old_client(&mut self, version: u8, basis: &Basis, write: &Write) -> Result<Outcome> {
-        if write.value().is_none()
-            && self.user.may_write(&self.parts.draft, write)?
-            && let Some(refusal) = refuse_move(&mut self.parts, write, Some(version))?
-        {
+    /// Removes a record if `insert` stores it under another key.
+    pub(in crate::eventual) fn move_record(
+        &mut self,
+        source: &MoveSource<'_>,
+        insert: impl FnOnce(&mut Self) -> Result<Outcome>,
+    ) -> Result<Outcome> {
+        if let Some(refusal) = move_refusal(&mut self.parts, &self.user, source)? {
             return Ok(Err(refusal));
         }
-
-        let own_fields = Basis::Edit(EditedFields::all(version));
-        let outcome = self.write(if *basis == Basis::EarlierRead { &own_fields } else { basis }, write)?;
-        if outcome.is_ok()
-            && let Some(source) = Stamp::of(write.payload()).copied_from()
-        {
-            self.parts.merges.moves.name_old_client(source, version);
+        match insert(self)? {
+            Ok(_) => self.write(&Basis::Nothing, &source.removal()),
+            refusal => Ok(refusal),
         }
-        Ok(outcome)
     }
 
     pub(in crate::eventual) fn read_text(&mut self, field: &TextField) -> Result<Result<TextRead>> {
@@ -240,12 +235,13 @@ impl<'c> Batch<'c> {
 
     // The scopes of a device.
 
-    pub(in crate::eventual) fn scope_error(&self, write: &Write) -> Result<Option<Error>> {
-        scope_error(&self.parts.draft, self.parts.writes.scopes().role(), write)
-    }
-
-    pub(in crate::eventual) fn early_save_error(&self, put: &Write) -> Result<Option<Error>> {
-        self.subscriber.early_save_error(&self.parts.draft, put)
+    pub(in crate::eventual) fn scope_error(&self, basis: &Basis, write: &Write) -> Result<Option<Error>> {
+        let error_of = |write: &Write| scope_error(&self.parts.draft, self.parts.writes.scopes().role(), write);
+        match (error_of(write)?, basis) {
+            (None, Basis::Move { key, .. }) => error_of(&Write::Remove { record: write.record(), key: key.clone() }),
+            (None, Basis::Restore(_)) => self.subscriber.early_restore_error(&self.parts.draft, write),
+            (error, _) => Ok(error),
+        }
     }
 
     pub(in crate::eventual) fn subscribe(&mut self, scope: Bytes, scopes_max: usize) -> Result<bool> {
@@ -315,7 +311,6 @@ impl<'c> Batch<'c> {
         self.parts.draft.set_row(layout::kept_key(id), None);
         self.parts.draft.set_row(layout::kept_times_key(id), None);
         self.parts.draft.set_row(layout::kept_edits_key(id), None);
-        drop_erased_rows(&mut self.parts);
     }
 
     /// Makes the refused write with this id again, through `store`.
@@ -323,12 +318,15 @@ impl<'c> Batch<'c> {
         &mut self,
         id: u64,
         write: Write,
-        store: impl FnOnce(&mut Self, &Write) -> Result<Outcome>,
+        store: impl FnOnce(&mut Self, &Basis, &Write) -> Result<Outcome>,
     ) -> Result<Outcome> {
         let times = KeptTimes::load(&self.parts.draft, id, &write)?;
-        let write = restore_kept(&mut self.parts, id, write)?;
+        let Retry { basis, write } = match restore_kept(&mut self.parts, id, write)? {
+            Ok(retry) => retry,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
 
-        let outcome = store(self, &write)?;
+        let outcome = store(self, &basis, &write)?;
         if let (Ok(_), Some(times)) = (&outcome, times) {
             times.apply(&mut self.parts, &write)?;
         }

@@ -11,7 +11,6 @@ pub(super) mod decisions;
 pub(super) mod doubts;
 pub(super) mod download;
 pub(super) mod edited;
-pub(super) mod erased;
 pub(super) mod kept;
 pub(super) mod kept_times;
 pub(super) mod later_writes;

@@ -11,7 +11,7 @@ use super::versions::new_stuck_mark;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::row::{Content, Row};
-use crate::schema::merge::{Stamp, without_stamp};
+use crate::schema::merge::without_stamp;
 use crate::schema::{RecordId, merge};
 use crate::storage::{Change, Rows, Scan, WriteSet, as_written, layout as store_layout};
 
@@ -41,11 +41,10 @@ impl Effect {
         }
     }
 
-    /// Does the same for a record with merged fields, also if it has only got contributions without a visible effect.
+    /// Does the same for a record with merged fields.
     pub(super) fn skip_if_shown_alike(&mut self) {
         if let Some(Change { before: Some((_, before)), after: Some(after), .. }) = &self.changes.change
-            && without_stamp(before) == without_stamp(after)
-            && Stamp::of(after).covers(&Stamp::of(before))
+            && without_stamp(before) == *after
         {
             self.changes = WriteSet::default();
         }
@@ -137,7 +136,7 @@ fn joined_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], content: &C
         (Content::Record(value), None) => Some(value_to_read(draft, record, key, value)?),
         (Content::PlainFields { generation, value }, Some(fields)) => {
             let plain = value_to_read(draft, record, key, value)?;
-            Join::load(draft.rows(), fields, record, key, *generation)?.stamped_value(&plain).ok()
+            Join::load(draft.rows(), fields, record, key, *generation)?.fields.value(&plain).ok()
         }
         _ => None,
     })

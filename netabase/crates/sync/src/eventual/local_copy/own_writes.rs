@@ -5,10 +5,7 @@ use bytes::Bytes;
 use super::device::later_writes::LaterWrite;
 use super::draft::CopyDraft;
 use super::effect::Effect;
-use super::merged::{
-    Contributions, Moved, OwnRemoval, Return, known_times, note_seen_text, plain_hash, refuse_move, store_fate,
-    times_after, write_merged,
-};
+use super::merged::{Contributions, OwnRemoval, Return, note_own_removal, store_fate, times_after, write_merged};
 use super::own_writers::next_time;
 use super::parts::Parts;
 use super::rights::User;
@@ -17,11 +14,10 @@ use super::stored::{stored_times, stored_value};
 use super::versions::{count_unread, name_program, refuse_unread, stuck_mark, version_of_return};
 use crate::command::{Applied, Outcome, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::Basis;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, CurrentWrite, Row};
-use crate::schema::merge::EditedFields;
+use crate::eventual::{Basis, RecordIdentity};
 use crate::schema::{RecordId, merge};
 use crate::storage::as_written;
 
@@ -29,22 +25,19 @@ use crate::storage::as_written;
 pub(super) fn write(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
     parts.merges.join_replaced(&mut parts.draft, parts.writes, write)?;
 
-    let program = parts.draft.program();
-    let edited = match basis {
-        Basis::Nothing => return write_checked(parts, user, basis, write),
+    match basis {
         Basis::Stored(value) => {
             // Without a key, the write is refused later.
-            if let Some(key) = program.key_of(write)
+            if let Some(key) = parts.draft.program().key_of(write)
                 && !has_value(&parts.draft, write.record(), &key, value)?
             {
                 return Ok(Err(Refusal::Conflict));
             }
-            return write_checked(parts, user, basis, write);
+            write_checked(parts, user, basis, write)
         }
-        Basis::EarlierRead => EditedFields::all(program.catalog().record(write.record()).map_or(0, |it| it.version)),
-        Basis::Edit(edited) => *edited,
-    };
-    write_after_read(parts, user, write, edited)
+        Basis::Restore(identity) => restore(parts, user, write, *identity),
+        Basis::Nothing | Basis::Import | Basis::Move { .. } => write_checked(parts, user, basis, write),
+    }
 }
 
 fn write_checked(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Write) -> Result<Outcome> {
@@ -63,20 +56,15 @@ fn write_checked(parts: &mut Parts<'_>, user: &User, basis: &Basis, write: &Writ
         }
         return Ok(Err(Refusal::NotAllowed { record: write.record() }));
     }
-    if parts.writes.scopes().role() == CopyRole::Peer
-        && let Some(refusal) = refuse_move(parts, write, None)?
-    {
-        return Ok(Err(refusal));
-    }
-    write_unmerged(parts, write)
+    write_unmerged(parts, basis, write)
 }
 
-/// Applies a write whose record was read under its key, and may have been removed since.
-fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: EditedFields) -> Result<Outcome> {
-    let returning = Return::of(parts, user, write, edited)?;
+fn restore(parts: &mut Parts<'_>, user: &User, write: &Write, identity: RecordIdentity) -> Result<Outcome> {
+    let returning = Return::of(parts, user, write, identity)?;
     let version = version_of_return(&parts.draft, parts.writes.scopes().role(), write)?;
 
-    let outcome = write_checked(parts, user, &Basis::EarlierRead, returning.as_ref().map_or(write, |it| &it.write))?;
+    let outcome =
+        write_checked(parts, user, &Basis::Restore(identity), returning.as_ref().map_or(write, |it| &it.write))?;
     if outcome.is_ok() && (returning.is_some() || version.is_some()) {
         parts.own.set_last_times(&mut parts.draft, parts.writes, |time| {
             let mut times = returning.map_or(FieldTimes::all(time), |it| it.times(time));
@@ -90,7 +78,7 @@ fn write_after_read(parts: &mut Parts<'_>, user: &User, write: &Write, edited: E
 }
 
 /// Returns whether a record has this value, in the version of the copy or as it was written.
-fn has_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], value: &Bytes) -> Result<bool> {
+pub(super) fn has_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], value: &Bytes) -> Result<bool> {
     let Some((vtable, stored)) = draft.program().catalog().record(record).zip(stored_value(draft.rows(), record, key)?)
     else {
         return Ok(false);
@@ -99,8 +87,8 @@ fn has_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], value: &Bytes)
 }
 
 /// Applies an allowed write that removes a record, or stores one without merged fields.
-pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Outcome> {
-    let Parts { draft, writes, own, merges } = parts;
+pub(super) fn write_unmerged(parts: &mut Parts<'_>, basis: &Basis, write: &Write) -> Result<Outcome> {
+    let Parts { draft, writes, own, .. } = parts;
     let record = write.record();
     let mut replaced = None;
     if let Some(key) = draft.program().key_of(write) {
@@ -131,16 +119,14 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     let content = value.cloned().map_or(Content::Removal, Content::Record);
     let time = next_time(draft, writes, record, replaced.as_ref());
     let removed = replaced.as_ref().and_then(|write| write.generation).filter(|_| value.is_none());
-    let copy = removed.and_then(|_| merges.moves.last_copy(draft.program().record_hash(record, &key)?));
-    let field_times = match copy.zip(replaced.as_ref()) {
-        Some((copy, write)) => Some(FieldTimes::of_move(copy.route.to, &written_times(draft, write))),
-        None => times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?,
+    let field_times = match (&replaced, basis) {
+        (Some(seen), _) if removed.is_some() => Some(FieldTimes::of_removal(&written_times(draft, seen))),
+        (_, Basis::Stored(_)) => times_after(draft, replaced.as_ref(), changes.change.as_ref(), time)?,
+        _ => None,
     };
     let before = changes.change.as_ref().and_then(|change| change.before.as_ref());
     let plain = removed.and(before).and_then(|(_, value)| merge::plain(value));
     let written = replaced.as_ref().and_then(|write| write.original.clone());
-    // A removal must also work on a damaged record.
-    let seen_times = replaced.as_ref().filter(|_| removed.is_some()).map(|write| shown_times(draft, record, write));
     let row = own.next_row(draft, writes, record, key.clone(), time, content)?;
     let row = name_program(draft, writes, replaced.as_ref(), Row { field_times, ..row })?;
     count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
@@ -155,27 +141,20 @@ pub(super) fn write_unmerged(parts: &mut Parts<'_>, write: &Write) -> Result<Out
     }
 
     // After the tombstone, so that no peer shows the record without its merged fields.
-    if let Some((generation, seen_times)) = removed.zip(seen_times) {
+    if let Some(generation) = removed {
         let program = draft.program();
         let stored = Contributions::load(draft.rows(), record, &key)?;
-        let readers = if program.has_read_rule(record) { plain.as_deref().map(plain_hash) } else { None };
-        store_fate(parts, record, &key, stored.removal(generation, time, readers))?;
+        store_fate(parts, record, &key, stored.removal(generation, time))?;
 
         if let Some(plain) = written.filter(|written| !program.has_later_version(record, written)).or(plain) {
             let removal = OwnRemoval { removed_at: stored.fate().next_time(time), generation, plain };
-            parts.merges.moves.on_removal(&mut parts.draft, record, &key, &Moved::new(&stored, removal.clone()))?;
-            note_seen_text(&mut parts.draft, (record, &key), &stored, removal, seen_times)?;
+            note_own_removal(&mut parts.draft, record, &key, &stored, removal)?;
         }
     }
     Ok(outcome)
 }
 
-/// Returns the times of the plain fields that this program shows for a write.
-fn shown_times(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentWrite) -> FieldTimes {
-    known_times(draft, record, write).ok().flatten().unwrap_or_else(|| written_times(draft, write))
-}
-
-/// Returns the times that a write has carried.
+/// Returns the times that a write has carried. A removal must also work on a damaged record.
 fn written_times(draft: &CopyDraft<'_>, write: &CurrentWrite) -> FieldTimes {
     stored_times(draft.rows(), write.position()).ok().flatten().unwrap_or(FieldTimes::all(write.timestamp.time))
 }

@@ -1,7 +1,5 @@
 //! The record types of this program, and what follows from them for a copy. Nothing here changes while the copy is open.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use crate::command::{Outcome, Write};
@@ -18,7 +16,6 @@ pub(super) struct Program {
     write_rules: WriteRules,
     versions: Versions,
     record_bytes_max: usize,
-    read_rules: BTreeSet<RecordId>,
 }
 
 impl Program {
@@ -28,17 +25,7 @@ impl Program {
             write_rules: WriteRules::new(catalog),
             versions: Versions::of_program(catalog),
             record_bytes_max,
-            read_rules: BTreeSet::new(),
         }
-    }
-
-    pub(super) fn with_read_rules(self, read_rules: BTreeSet<RecordId>) -> Self {
-        Program { read_rules, ..self }
-    }
-
-    /// Returns whether a rule limits the readers of this type. A reused key is then kept further apart from its removed record.
-    pub(super) fn has_read_rule(&self, record: RecordId) -> bool {
-        self.read_rules.contains(&record)
     }
 
     pub(super) fn catalog(&self) -> &Catalog {
@@ -69,7 +56,7 @@ impl Program {
         self.catalog.record(record)?.separate
     }
 
-    /// Returns whether a record type has neither merged fields nor `merge_fields`.
+    /// Returns whether a record type has no merged fields, and `merge_fields = false`.
     pub(super) fn is_written_whole(&self, record: RecordId) -> bool {
         self.merged_fields(record).is_none() && self.separate_fields(record).is_none()
     }

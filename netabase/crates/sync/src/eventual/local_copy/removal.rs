@@ -15,6 +15,7 @@ use super::scopes::CopyRole;
 use super::stored::stored_value;
 use crate::command::{Applied, Refusal, Write};
 use crate::error::{Error, ErrorInternal as _, Result};
+use crate::eventual::Basis;
 use crate::schema::{Plan, RecordVtable, Selector};
 use crate::storage::{EarlierReader, Rows, RowsExt, as_written, version_gap};
 
@@ -38,7 +39,7 @@ pub(super) fn remove_selected(
 
     let mut removed = 0;
     for removal in &removals {
-        match write_unmerged(parts, removal)? {
+        match write_unmerged(parts, &Basis::Nothing, removal)? {
             Ok(applied) => removed += u64::from(applied.existed),
             Err(refusal) => return Ok(Err(refusal.into_error(parts.draft.program().catalog()).after_writes(removed))),
         }

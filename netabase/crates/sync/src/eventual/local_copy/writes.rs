@@ -258,7 +258,7 @@ impl Writes {
             effect.changes.remove(layout::saved_key(record, key));
         }
         if write.generation.is_some() && replaced.is_some_and(|replaced| replaced.generation.is_none()) {
-            layout::own_removal_keys(record, key).into_iter().for_each(|row_key| effect.changes.remove(row_key));
+            effect.changes.remove(layout::own_removal_key(record, key));
         }
         if let Some(mark) = effect.stuck.take() {
             effect.changes.put(layout::stuck_key(record, key), mark);
@@ -337,7 +337,7 @@ pub(super) fn erase_record(
     if write.generation.is_some() {
         changes.remove(layout::saved_key(record, key));
     } else if draft.program().merged_fields(record).is_some() {
-        layout::own_removal_keys(record, key).into_iter().for_each(|row_key| changes.remove(row_key));
+        changes.remove(layout::own_removal_key(record, key));
     }
     if may_have_mark(draft.program(), record) {
         changes.remove(layout::stuck_key(record, key));

@@ -239,7 +239,8 @@ impl Device {
         let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
         // Overlapping calls have computed the same changes, which must count once.
         let request = WriteRequest::new(RequestId(super::hash(b"retry", &id.to_be_bytes())));
-        let outcome = self.records.try_write(Author::default(), Some(request), Basis::Nothing, write, Some(id)).await?;
+        let outcome =
+            self.records.write_or_retry(Author::default(), Some(request), Basis::Nothing, write, Some(id)).await?;
         outcome.map_err(|refusal| refusal.into_error(self.records.catalog()))?;
         self.dismiss(id).await
     }

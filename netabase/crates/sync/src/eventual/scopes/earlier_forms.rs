@@ -25,6 +25,9 @@ pub(in crate::eventual) fn earlier_forms<'r>(
         };
         if version > reader {
             let form = vtable.plain_in(written, reader).filter(|form| form.len() <= FORM_BYTES_MAX);
+            if form.as_ref().is_some_and(|form| !vtable.are_different(form, written)) {
+                forms.insert(mark_position(row), None);
+            }
             forms.insert(row.position(), form.map(Into::into));
         }
         let latest = latest_written.entry((row.record, reader)).or_insert(version);
@@ -41,20 +44,7 @@ pub(in crate::eventual) fn earlier_forms<'r>(
     forms
 }
 
-/// Marks the forms from which this program gets the written values back. A full copy may move those records
-/// (`local_copy/merged/guess/old_moves.rs`).
-pub(in crate::eventual) fn mark_whole_forms(catalog: &Catalog, rows: &[(Row, u8)], forms: &mut EarlierForms) {
-    for (row, _) in rows {
-        if let Some(vtable) = catalog.record(row.record).filter(|vtable| vtable.merged.is_some())
-            && let Some(written) = row.content.value()
-            && let Some(Some(form)) = forms.get(&row.position())
-            && !vtable.are_different(form, written)
-        {
-            forms.insert(mark_position(row), None);
-        }
-    }
-}
-
+/// Returns whether the sender gets the written values back from the form of this row. Only then may its reader move the record.
 pub(in crate::eventual) fn is_whole(forms: &EarlierForms, row: &Row) -> bool {
     forms.contains_key(&mark_position(row))
 }

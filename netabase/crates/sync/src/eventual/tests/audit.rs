@@ -267,7 +267,6 @@ async fn requests_outside_of_an_audit_are_refused_and_counted() -> Result<()> {
         cluster,
         catalog: catalog(),
         record_bytes_max: RECORD_BYTES_MAX,
-        read_rules: Default::default(),
         engine: Arc::new(MemoryEngine::default()),
         history: crate::storage::PruningRule::HISTORY,
         observer: None,

@@ -9,6 +9,7 @@ use super::merged::{all_rows, exchange};
 use super::{Node, fetch, remove_of};
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::local_copy::{LocalCopy, load_unread};
 use crate::eventual::row::Row;
 use crate::schema::{Catalog, Key, Record, RecordId, Schema, codec, merge};
@@ -54,9 +55,9 @@ struct NextTask {
     rank: u64,
 }
 
-/// The same record type before the attribute was added.
+/// The same record type in a program that replaces whole records.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, NetabaseSchema)]
-#[netabase(crate = "crate", name = "task", consistency = "eventual")]
+#[netabase(crate = "crate", name = "task", consistency = "eventual", merge_fields = false)]
 struct WholeTask {
     #[netabase(key)]
     id: u64,
@@ -81,14 +82,26 @@ impl Node {
 
     /// Stores a record, as a handle does it.
     pub(super) fn store<R: Record>(&mut self, record: &R) -> Result<Vec<Row>> {
-        let value = merge::to_write(record).as_ref().unwrap_or(record).__encode()?.into();
+        let value = record.__encode()?.into();
         self.write(&Write::Put { record: RecordId::named(R::NAME), value })
     }
 
     pub(super) fn change<R: Record>(&mut self, change: impl FnOnce(&mut R)) -> Result<Vec<Row>> {
-        let mut record = self.get()?.expect("the record exists");
-        change(&mut record);
-        self.store(&record)
+        Ok(self.update_at(0, change)?.expect("the record exists"))
+    }
+
+    /// Updates a record if there is one, as a handle does it.
+    pub(super) fn update_at<R: Record>(&mut self, id: u64, change: impl FnOnce(&mut R)) -> Result<Option<Vec<Row>>> {
+        let record = RecordId::named(R::NAME);
+        let Some((_, stored)) = self.copy.durable_view().record(record, &R::__VTABLE, &id.to_bytes())? else {
+            return Ok(None);
+        };
+        let changed = |mut value: R| {
+            change(&mut value);
+            Ok(value)
+        };
+        let merge::Update { value, .. } = merge::update(&stored, changed, |value| Ok(value.__encode()?.into()))?;
+        self.commit(|batch| batch.write(&Basis::Stored(stored), &Write::Put { record, value })).map(Some)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::eventual::committer::{Committer, Unsent};
 use crate::eventual::layout;
 use crate::eventual::local_copy::LocalCopy;
 use crate::eventual::{Author, Basis};
-use crate::schema::{Catalog, Key, Record, RecordId, Set};
+use crate::schema::{Catalog, Key, Record, RecordId, Set, merge};
 use crate::storage::{BoxedCursor, Engine, MemoryEngine, Snapshot, Store, StoreError, WriteSet, cursor_of};
 use crate::testing::Random;
 use crate::{Counter, NetabaseSchema, Text};
@@ -188,16 +188,20 @@ async fn folds_are_stored_in_a_pause_and_at_the_end() -> Result<()> {
         Unsent::channel(|| true).0,
         catalog,
     )?;
-    let value = Diary { opened: 1.into(), ..Diary::default() }.__encode()?.into();
-    let write = Write::Put { record: RecordId::named(Diary::NAME), value };
-    committer.records().write(Author::default(), None, Basis::Nothing, write.clone()).await?.expect("it is allowed");
+    let mut diary = Diary { opened: 1.into(), ..Diary::default() };
+    let write = Write::Put { record: RecordId::named(Diary::NAME), value: diary.__encode()?.into() };
+    committer.records().write(Author::default(), None, Basis::Nothing, write).await?.expect("it is allowed");
     let pause = async {
         while !has_fold() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), pause).await.expect("the committer stores the fold");
-    committer.records().write(Author::default(), None, Basis::Nothing, write).await?.expect("it is allowed");
+    merge::forget_changes(&mut diary);
+    let stored = diary.__encode()?.into();
+    diary.opened.add(1);
+    let write = Write::Put { record: RecordId::named(Diary::NAME), value: diary.__encode()?.into() };
+    committer.records().write(Author::default(), None, Basis::Stored(stored), write).await?.expect("it is allowed");
     assert!(!has_fold(), "a change removes it");
     committer.close().await;
     assert!(has_fold());

@@ -2,10 +2,13 @@
 
 use super::merged::{self, Post, all_rows, exchange, new_post, shown};
 use super::{Node, fetch};
+use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::audit::Repaired;
 use crate::eventual::local_copy::{returned_records, tombstones_kept};
 use crate::eventual::row::HybridTime;
+use crate::eventual::{Basis, RecordIdentity};
+use crate::schema::{Record as _, RecordId};
 
 /// Makes the audits that the nodes would make after a return, if all were connected. Returns their number.
 pub(super) fn audit_returns(nodes: &mut [Node]) -> Result<usize> {
@@ -24,11 +27,15 @@ pub(super) fn audit_returns(nodes: &mut [Node]) -> Result<usize> {
     }
 }
 
-/// Removes the post, and stores it again with another text.
+/// Removes the post, restores it, and gives it another text.
 fn remove_and_undo(node: &mut Node) -> Result<()> {
     let post = node.post().expect("the node has missed the removal");
+    let generation = all_rows(node)?.iter().find_map(|row| row.content.value().and(row.content.generation()));
     node.write(&merged::remove())?;
-    node.put(&Post { text: "kept".to_owned(), ..post }).map(drop)
+
+    let insert = Write::Insert { record: RecordId::named(Post::NAME), value: post.__encode()?.into() };
+    node.commit(|batch| batch.write(&Basis::Restore(RecordIdentity { version: 1, generation }), &insert))?;
+    node.update(|post| post.text = "kept".to_owned()).map(drop)
 }
 
 /// Fates do not count.

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::eventual::Basis;
 use crate::eventual::local_copy::{PushOutcome, RefusedRow, page};
 use crate::eventual::row::{Content, Contribution, Row, Timestamp, Vector, WriterId};
-use crate::schema::merge::{self, JoinedFields, OwnWrite};
+use crate::schema::merge::{JoinedFields, OwnWrite};
 use crate::schema::{Catalog, Counter, Key, Record, RecordId, Set};
 use crate::storage::{ChangePosition, Changes, RowsExt};
 use crate::testing::Random;
@@ -46,17 +46,9 @@ impl Node {
         self.write(&Write::Put { record: record(), value: post.__encode()?.into() })
     }
 
-    /// Updates the post if there is one, as a handle does it.
+    /// Updates the post if there is one.
     pub(super) fn update(&mut self, change: impl Fn(&mut Post)) -> Result<Vec<Row>> {
-        let stored = self.copy.durable_view().record(record(), &Post::__VTABLE, &7_u64.to_bytes())?;
-        let Some((_, stored)) = stored else { return Ok(Vec::new()) };
-        let changed = |mut post: Post| {
-            change(&mut post);
-            Ok(post)
-        };
-        let merge::Update { value, .. } = merge::update(&stored, changed, |post| Ok(post.__encode()?.into()))?;
-        let write = Write::Put { record: record(), value };
-        self.commit(|batch| batch.write(&Basis::Stored(stored), &write))
+        Ok(self.update_at(7, change)?.unwrap_or_default())
     }
 
     pub(super) fn post(&self) -> Option<Post> {
@@ -109,43 +101,30 @@ fn concurrent_changes_to_merged_and_plain_fields_all_count() -> Result<()> {
 }
 
 #[test]
-fn a_put_adds_its_changes_and_resets_nothing() -> Result<()> {
+fn a_put_and_an_insert_change_no_stored_record() -> Result<()> {
     let mut node = Node::new(0);
     node.put(&new_post("first", 3))?;
-    let rows = node.put(&new_post("first", 0))?;
-    assert!(matches!(&rows[..], [Row { content: Content::PlainFields { .. }, .. }]), "{rows:?}");
-    node.put(&new_post("second", 0))?;
-    node.restart();
-    node.put(&new_post("second", 2))?;
-    assert_eq!(node.shown(), shown("second", 5));
+    assert_eq!(node.put(&new_post("first", 3))?, []);
+
     let mut batch = node.copy.begin();
-    let insert = Write::Insert { record: record(), value: new_post("third", 1).__encode()?.into() };
-    assert_eq!(batch.write(&Basis::Nothing, &insert)?, Err(Refusal::AlreadyExists { record: record() }));
+    let value = Bytes::from(new_post("first", 1).__encode()?);
+    let put = batch.write(&Basis::Nothing, &Write::Put { record: record(), value: value.clone() })?;
+    assert!(matches!(put, Err(Refusal::WouldLose { .. })), "{put:?}");
+    let insert = batch.write(&Basis::Nothing, &Write::Insert { record: record(), value })?;
+    assert_eq!(insert, Err(Refusal::AlreadyExists { record: record() }));
     batch.install()?;
     assert!(node.copy.is_durable(), "nothing was installed");
     Ok(())
 }
 
-/// Regression: the plain fields were not written, because they were the same, and the removal won.
 #[test]
-fn a_put_wins_over_an_earlier_removal() -> Result<()> {
-    let mut nodes = [-30, 0].map(Node::new);
-    nodes[0].put(&new_post("first", 5))?;
-    exchange(&mut nodes)?;
-    nodes[0].write(&remove())?;
-    nodes[1].put(&new_post("first", 1))?;
-    exchange(&mut nodes)?;
-    assert_eq!((nodes[0].shown(), nodes[1].shown()), (shown("first", 6), shown("first", 6)));
-    Ok(())
-}
-
-#[test]
-fn contributions_do_not_outlive_a_removed_record() -> Result<()> {
+fn a_new_record_shows_nothing_of_the_removed_one() -> Result<()> {
     let mut nodes = [0, 0].map(Node::new);
     nodes[0].put(&new_post("first", 5))?;
     exchange(&mut nodes)?;
-    // Written before the removal arrives there.
-    let late = nodes[1].update(|post| post.likes.add(50))?;
+    let mut away = Node::new(0);
+    away.fetch(&nodes[0], usize::MAX)?;
+    let late = away.update(|post| post.likes.add(50))?;
     nodes[0].write(&remove())?;
     exchange(&mut nodes)?;
     assert_eq!((nodes[0].post(), nodes[1].post()), (None, None));
@@ -270,7 +249,7 @@ fn a_contribution_that_is_too_large_is_refused() -> Result<()> {
     let rows = node.put(&new_post("first", 5))?;
     let Content::Contribution(valid) = &rows[0].content else { panic!("{rows:?}") };
     let fields = Post::__VTABLE.merged.expect("there are two");
-    let large = JoinedFields::new(fields).contribute(&large_post().__encode()?, OwnWrite::put(1, 1));
+    let large = JoinedFields::new(fields).contribute(&large_post().__encode()?, OwnWrite { writer: 1, sequence: 1 });
     let changes = large.expect("it is valid").expect("there is a tag");
     let content = Content::Contribution(Contribution { changes, ..valid.clone() });
     for record in [record(), RecordId::named("unknown")] {
@@ -312,11 +291,11 @@ fn run(seed: u64) -> Result<()> {
         let (amount, tag) = (random.below(9) as i64 - 2, format!("tag {}", random.below(4)));
         let mut rows = Vec::new();
         match random.index(16) {
-            0 => {
+            0 if node.post().is_none() => {
                 rows = node.put(&new_post(&format!("put {step}"), amount))?;
                 likes += amount;
             }
-            1..4 => {
+            0..4 => {
                 rows = node.update(|post| post.likes.add(amount))?;
                 likes += if rows.is_empty() { 0 } else { amount };
             }
@@ -357,12 +336,17 @@ fn a_record_above_the_limit_keeps_all_changes_and_cannot_grow() -> Result<()> {
     exchange(&mut nodes)?;
     let posts = nodes.each_ref().map(|node| node.post().expect("it was not removed"));
     assert!(posts.iter().all(|post| post.tags.len() == 3 && *post == posts[0]), "each write has returned `Ok`");
-    let more = Post { tags: Set::from_iter(["more".to_owned()]), ..new_post("large", 0) };
-    let more = Write::Put { record: record(), value: more.__encode()?.into() };
-    let (outcome, rows) = nodes[0].apply(|batch| batch.write(&Basis::Nothing, &more))?;
+
+    let view = nodes[0].copy.durable_view();
+    let (_, stored) = view.record(record(), &Post::__VTABLE, &7_u64.to_bytes())?.expect("it was not removed");
+    let mut larger = Post::__decode(&stored)?;
+    larger.tags.insert("more".to_owned());
+    let write = Write::Put { record: record(), value: larger.__encode()?.into() };
+    let (outcome, rows) = nodes[0].apply(|batch| batch.write(&Basis::Stored(stored), &write))?;
     assert!(matches!(outcome, Err(Refusal::Undecodable { .. })) && rows.is_empty(), "{outcome:?}");
+
     nodes[0].update(|post| _ = post.tags.remove(&"a".repeat(3 << 20)))?;
-    nodes[0].write(&more)?;
+    nodes[0].update(|post| _ = post.tags.insert("more".to_owned()))?;
     assert_eq!(nodes[0].post().map(|post| post.tags.len()), Some(3));
     Ok(())
 }

@@ -36,8 +36,6 @@ struct History {
     tags: BTreeSet<String>,
     /// For each removal of the post, the tags that its device has shown.
     removals: Vec<BTreeSet<String>>,
-    /// The tags of the updates that have also changed the title. Such an update can undo a removal that has missed it.
-    retitled: BTreeSet<String>,
 }
 
 /// What the devices have acknowledged in the card. No two of its characters or values are equal.
@@ -46,8 +44,6 @@ struct CardHistory {
     /// The values of the plain fields that a device had read when it changed the same field.
     replaced: BTreeSet<(bool, u64)>,
     characters: BTreeSet<char>,
-    /// The card as each device has read it some steps ago.
-    read: [Option<Card>; DEVICES],
 }
 
 impl CardHistory {
@@ -58,10 +54,8 @@ impl CardHistory {
         })
     }
 
-    /// Edits the text that was read earlier, and reads it again.
-    fn edit(&mut self, (node, device): (&mut Node, usize), step: usize, random: &mut Random) -> Result<Vec<Row>> {
-        let rows = node.change(|card: &mut Card| {
-            card.body = self.read[device].take().map_or(card.body.clone(), |read| read.body);
+    fn edit(&mut self, node: &mut Node, step: usize, random: &mut Random) -> Result<Vec<Row>> {
+        node.change(|card: &mut Card| {
             let (at, removed) = card.body.char_indices().nth(random.index(8)).unwrap_or((card.body.len(), ' '));
             if removed != ' ' && random.index(3) == 0 {
                 card.body.remove(at..at + removed.len_utf8());
@@ -71,9 +65,7 @@ impl CardHistory {
                 card.body.insert(at, &inserted.to_string());
                 self.characters.insert(inserted);
             }
-        })?;
-        self.read[device] = node.get()?;
-        Ok(rows)
+        })
     }
 
     fn check(&self, card: &Card, seed: u64) {
@@ -108,7 +100,6 @@ impl History {
             post.text = title.unwrap_or(&post.text).to_owned();
         };
         if node.post().is_some() {
-            self.retitled.extend(title.map(|_| tag.clone()));
             return node.update(like);
         }
         let mut post = new_post("new", 0);
@@ -159,7 +150,7 @@ fn run(seed: u64) -> Result<()> {
                 auditor.audit(other)?;
             }
             19..22 => rows = card.set_field(node, random.index(2) == 0, 1 + step as u64)?,
-            22..27 => rows = card.edit((node, device), step, &mut random)?,
+            22..27 => rows = card.edit(node, step, &mut random)?,
             27..32 => {
                 // The bandwidth decides the size of the pages.
                 let (page_bytes, bytes_max) = ([1, 200, 4_096][random.index(3)], random.index(2_000));
@@ -192,7 +183,8 @@ fn run(seed: u64) -> Result<()> {
     if !removes_post {
         assert_eq!(tags, history.tags, "seed {seed}");
     }
-    for removed in history.removals.iter().filter(|removed| removed.is_superset(&history.retitled)) {
+    // Only a like that a removal has missed undoes it.
+    for removed in history.removals.iter().filter(|removed| removed.is_superset(&tags)) {
         assert!(tags.is_disjoint(removed), "seed {seed}: a removed like has returned in {post:?}");
     }
     Ok(())

@@ -41,10 +41,11 @@ fn edit(copy: &mut LocalCopy, change: impl FnOnce(&mut Text)) -> Result<Vec<Row>
         change(&mut page.body);
         Ok(page)
     };
+    let basis = stored.as_ref().map_or(Basis::Nothing, |(_, value)| Basis::Stored(value.clone()));
     let stored = stored.map_or(empty, |(_, value)| value);
     let merge::Update { value, .. } = merge::update(&stored, changed, |page| Ok(page.__encode()?.into()))?;
     let mut batch = copy.begin();
-    batch.write(&Basis::Nothing, &Write::Put { record, value })?.expect("the write is valid");
+    batch.write(&basis, &Write::Put { record, value })?.expect("the write is valid");
     batch.install()
 }
 

@@ -140,15 +140,12 @@ impl TextContribution {
     }
 
     /// Adds edits in ascending order.
-    pub(super) fn edit(
-        &mut self,
-        write: OwnWrite,
-        edits: &[Edit],
-        positions: &Positions<'_>,
-        mut place_of: impl FnMut(&Edit) -> Place<Character>,
-    ) {
+    pub(super) fn edit(&mut self, write: OwnWrite, edits: &[Edit], positions: &Positions<'_>) {
         let insertions = edits.iter().filter(|edit| !edit.text.is_empty());
-        self.insert_all(write, insertions.map(|edit| (edit.range.start, place_of(edit), &*edit.text)));
+        self.insert_all(
+            write,
+            insertions.map(|edit| (edit.range.start, positions.place(edit.range.start), &*edit.text)),
+        );
         self.remove_all(write.writer, edits.iter().flat_map(|edit| positions.characters(&edit.range)));
     }
 

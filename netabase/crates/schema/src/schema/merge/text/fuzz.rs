@@ -77,7 +77,7 @@ impl CheckedText {
         let author = Author { writer, first: FIRST };
         let length = self.joined.contributions.get(&writer).map_or(0, TextContribution::length);
         let is_expected = !self.joined.contributions.values().any(|other| refers_to_later(other, author, length));
-        let contribution = self.joined.contribute(text, OwnWrite::put(writer, FIRST));
+        let contribution = self.joined.contribute(text, OwnWrite { writer, sequence: FIRST });
         self.joined.receive(writer, contribution);
         let stored = self.text();
         assert!(stored == *text || !is_expected, "{stored:?} instead of {text:?}");

@@ -73,29 +73,6 @@ impl Order {
         &self.runs
     }
 
-    /// Returns the runs with their texts.
-    pub(super) fn runs(&self) -> impl Iterator<Item = (&Run, &str)> {
-        self.runs.iter().scan(&*self.text, |rest, run| {
-            let text;
-            (text, *rest) = rest.split_at(run.bytes as usize);
-            Some((run, text))
-        })
-    }
-
-    /// Characters never change their order, so each version of the text is a subsequence of them. A removed one may have been any.
-    pub(super) fn may_have_shown(&self, version: &str) -> bool {
-        let mut rest = version.chars().peekable();
-        for (run, text) in self.runs() {
-            if text.is_empty() {
-                run.numbers.clone().zip(&mut rest).for_each(drop);
-            }
-            for character in text.chars() {
-                rest.next_if_eq(&character);
-            }
-        }
-        rest.peek().is_none()
-    }
-
     /// Inserts the next characters of an author. Returns `None` if that needs the tree: the parent is missing, or they have a
     /// sibling.
     pub(super) fn insert(&mut self, first: Character, place: Place<Character>, text: &str) -> Option<()> {

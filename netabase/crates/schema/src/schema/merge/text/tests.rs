@@ -1,13 +1,12 @@
 //! Texts without records and nodes.
 
 mod anchored;
-mod editors;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::contribution::{Author, Block, Place, TextContribution};
-use super::edit::{Edit, apply, between, of_words, rebase};
+use super::edit::Edit;
 use super::ranges::Ranges;
 use super::{JoinedText, Text, tree};
 use crate::schema::merge::{Joined as _, Merge};
@@ -35,15 +34,14 @@ impl Replica {
     fn text(&self) -> Text {
         let text = self.joined.borrow_mut().value();
         assert_eq!(text, tree::order(&self.joined.borrow().contributions).text());
-        Text::read(text.into())
+        text
     }
 
     /// Stores a text with changes as the next write of `writer`.
     fn store(&mut self, writer: u64, text: &Text) {
-        let (sequence, mut text) = (self.sequences.entry(writer).or_default(), text.clone());
+        let sequence = self.sequences.entry(writer).or_default();
         *sequence += 1;
-        text.__begin_write();
-        crate::schema::merge::tests::store(self.joined.get_mut(), &text, writer, *sequence);
+        crate::schema::merge::tests::store(self.joined.get_mut(), text, writer, *sequence);
     }
 
     fn update(&mut self, writer: u64, change: impl FnOnce(&mut Text)) {
@@ -102,9 +100,9 @@ fn a_text_is_used_like_a_string() {
 #[test]
 fn only_differences_are_changes() {
     let mut text = Replica::default().text();
-    text.set("a");
+    text.push_str("a");
     text.push_str("b");
-    text.set("");
+    text.remove(0..2);
     assert!(!text.__is_changed() && !Text::default().__is_changed() && Text::from("a").__is_changed());
 }
 
@@ -120,7 +118,10 @@ fn text_formats_contain_only_the_text() -> Result<(), serde_json::Error> {
 #[test]
 fn concurrent_edits_of_one_text_all_count() {
     let mut replicas = both("one two three");
-    replicas[0].update(1, |text| text.set("One two three!"));
+    replicas[0].update(1, |text| {
+        text.replace_range(0..1, "O");
+        text.push_str("!");
+    });
     replicas[1].update(2, |text| {
         text.remove(4..8);
         text.push_str(" four");
@@ -129,113 +130,15 @@ fn concurrent_edits_of_one_text_all_count() {
     assert!(["One three! four", "One three four!"].contains(&text.as_str()), "{text}");
 }
 
-/// Regression: `set` replaced single characters, so "200" and "150" in place of "100" gave "250".
 #[test]
-fn set_replaces_whole_words_but_not_for_a_keystroke() {
-    for (first, one, other, expected) in [
-        ("pay 100 now", "pay 200 now", "pay 150 now", "pay 200150 now"),
-        ("cat sat", "bat sat", "cats sat", "bats sat"),
-        ("on Monday", "on Sunday", "on Friday", "on SundayFriday"),
-        ("a cat", "a car", "a hat", "a carhat"),
-        ("a wrd here", "a word here", "a wrds here", "a words here"),
-        ("a worrd", "a word", "a worrd more", "a word more"),
-    ] {
-        let mut replicas = [Replica::default(), Replica::default()];
-        replicas[0].store(0, &first.into());
-        exchange(&mut replicas);
-        replicas[0].update(1, |text| text.set(one));
-        replicas[1].update(2, |text| text.set(other));
-        assert_eq!(exchange(&mut replicas), expected);
-    }
-}
-
-#[test]
-fn a_text_that_changed_since_it_was_read_keeps_both_changes() {
-    let [mut replica, _] = both("buy milk, bread and eggs");
+fn only_edits_of_the_stored_text_fit() {
+    let [mut replica, _] = both("Buy milk");
     let mut read = replica.text();
-    read.set("buy oat milk and eggs");
-    replica.update(2, |text| text.set("Please buy milk, bread and six eggs"));
-    replica.store(1, &read);
-    assert_eq!(replica.text(), "Please buy oat milk and six eggs");
-}
+    read.insert(4, "oat ");
+    assert!(replica.joined.get_mut().fits(&read));
 
-#[test]
-fn a_text_that_is_stored_again_is_not_inserted_twice() {
-    let [mut replica, _] = both("Dear");
-    let mut text = replica.text();
-    text.push_str(" Ada");
-    replica.store(1, &text);
-    replica.store(1, &text);
-    text.push_str(", hello");
-    replica.store(1, &text);
-    assert_eq!(replica.text(), "Dear Ada, hello");
-
-    // A client repeats its write at another member, which has received the first one.
-    let mut replicas = both("Buy milk");
-    let mut text = replicas[0].text();
-    text.push_str(" now");
-    replicas[0].store(1, &text);
-    exchange(&mut replicas);
-    replicas[1].store(2, &text);
-    assert_eq!(exchange(&mut replicas), "Buy milk now");
-
-    for [first, versions @ ..] in [
-        ["one two end", "uno two end", "uno dos end"],
-        ["cat sat", "cats sat", "Cats sat"],
-        ["pay 100", "pay 200", "pay 200 now"],
-    ] {
-        let [mut replica, _] = both(first);
-        let mut text = replica.text();
-        for version in versions {
-            text.set(version);
-            replica.store(1, &text);
-            assert_eq!(replica.text(), version);
-        }
-    }
-}
-
-#[test]
-fn edits_turn_one_text_into_the_other_and_are_small() {
-    let replace = |range, text: &str| Edit { range, text: text.to_owned() };
-    assert_eq!(of_words("a cat sat", "a car sat"), [replace(2..5, "car")]);
-    assert_eq!(between("abcdef", "XabcdefY"), [replace(0..0, "X"), replace(6..6, "Y")]);
-    assert_eq!(of_words("今日は晴れ", "今日も晴れ"), [replace(6..9, "も")]);
-    assert_eq!(between("größer", "größter"), [replace(6..6, "t")]);
-    for seed in 0..2_000 {
-        let mut random = Random::new(seed);
-        let [old, new, other] = [(); 3].map(|()| any_text(&mut random));
-        assert_eq!(apply(&old, &of_words(&old, &new)).as_ref(), Some(&new), "seed {seed}");
-        let edits = between(&old, &new);
-        assert_eq!(apply(&old, &edits).as_ref(), Some(&new), "seed {seed}: {old:?}");
-        let rebased = rebase(&edits, &between(&old, &other), true);
-        assert!(rebased.iter().all(|edit| other.get(edit.range.clone()).is_some()), "seed {seed}: {rebased:?}");
-    }
-}
-
-/// The search for the fewest edits ends early here, and continues from there.
-#[test]
-fn long_texts_with_many_differences_keep_what_they_have_in_common() {
-    let mut random = Random::new(1);
-    let old: String = (0..3_000).map(|word| format!("{word} ")).collect();
-    let new: String = old.split_inclusive(' ').map(|word| if random.index(4) == 0 { "new " } else { word }).collect();
-    let edits = between(&old, &new);
-    assert_eq!(apply(&old, &edits), Some(new));
-    let removed: usize = edits.iter().map(|edit| edit.range.len()).sum();
-    assert!((old.len() / 8..old.len() / 2).contains(&removed), "{removed} of {} bytes", old.len());
-}
-
-/// A client chooses the edits and the text to which they belong. The time must not grow with the square of their number, or
-/// a few megabytes could occupy the thread that stores all writes for hours.
-#[test]
-fn many_edits_are_adapted_to_many_others() {
-    const WORDS: usize = 50_000;
-    let mut replica = Replica::default();
-    replica.store(1, &Text::from("new ".repeat(WORDS)));
-    let before = "old ".repeat(WORDS);
-    let edits = (0..WORDS).map(|word| Edit { range: 4 * word..4 * word, text: "x".to_owned() }).collect();
-    let text = Text { text: "xold ".repeat(WORDS), before: Some(before), edits, ..Text::default() };
-    replica.store(2, &text);
-    assert_eq!(replica.text().matches('x').count(), WORDS);
+    replica.update(2, |text| text.remove(0..4));
+    assert!(!replica.joined.get_mut().fits(&read));
 }
 
 #[test]
@@ -246,7 +149,7 @@ fn a_text_and_its_edits_agree() {
         for _ in 0..random.index(8) {
             let positions: Vec<usize> = (0..=text.len()).filter(|at| text.is_char_boundary(*at)).collect();
             let (from, to) = (random.index(positions.len()), random.index(positions.len()));
-            text.replace(positions[from.min(to)]..positions[from.max(to)], &any_text(&mut random));
+            text.replace_range(positions[from.min(to)]..positions[from.max(to)], &any_text(&mut random));
         }
         let bytes = crate::schema::codec::encode(&text).expect("it can be encoded");
         let decoded: Text = crate::schema::codec::decode(&bytes).expect("it was encoded here");
@@ -327,39 +230,12 @@ fn removed_characters_do_not_return_while_a_contribution_is_missing() {
     assert_eq!(third.text(), "t-wo");
 }
 
-/// All characters are equal, so no comparison of strings could tell which ones were read. A second text has the same edits with
-/// characters that all differ.
-#[test]
-fn a_text_that_was_read_earlier_removes_only_what_it_had() {
-    for seed in 0..60 {
-        let mut random = Random::new(seed);
-        let (mut replicas, mut next) = ([Replica::default(), Replica::default()], 0x4e00);
-        let (mut read, mut lengths) = (Vec::new(), BTreeSet::from([0]));
-        for _ in 0..25 {
-            read.push(replicas.each_ref().map(Replica::text));
-            let mut texts = read.swap_remove(random.index(read.len()));
-            read.push(replicas.each_ref().map(Replica::text));
-            let at = random.index(texts[0].len() / 3 + 1);
-            let (removed, inserted) = (random.index(3).min(texts[0].len() / 3 - at), 5 + random.below(70) as u32);
-            let different: String = (next..next + inserted).filter_map(char::from_u32).collect();
-            let (equal, writer) = ("一".repeat(inserted as usize), random.below(2));
-            next += inserted;
-            for ((replica, text), inserted) in replicas.iter_mut().zip(&mut texts).zip([equal, different]) {
-                text.replace(3 * at..3 * (at + removed), &inserted);
-                replica.store(writer, text);
-            }
-            let [equal, different] = replicas.each_ref().map(|replica| replica.text().len());
-            assert!(equal == different && lengths.insert(equal), "seed {seed}: {equal} and {different} bytes");
-        }
-    }
-}
-
 /// The record was removed and created again, which replaces the contribution. Then an earlier generation of the record
 /// won, in which another writer has removed characters of the old contribution.
 #[test]
 fn a_new_contribution_of_a_writer_is_not_affected_by_removals_from_its_old_one() {
     let mut replicas = both("removed");
-    replicas[1].update(2, |text| text.set(""));
+    replicas[1].update(2, |text| text.remove(0..text.len()));
     replicas[0].joined = RefCell::default();
     replicas[0].store(1, &"kept".into());
     assert_eq!(exchange(&mut replicas), "kept");
@@ -456,7 +332,7 @@ fn contributions_with_huge_numbers_or_cycles_give_a_text() {
 #[test]
 fn damaged_contributions_cause_no_panic() {
     let [mut replica, _] = both("one 𝄞 two");
-    replica.update(2, |text| text.set("two one 𝄞"));
+    replica.update(2, |text| text.replace_range(0..3, "𝄞 two"));
     for writer in [1, 2] {
         let bytes = crate::schema::codec::encode(&replica.contributions()[&writer]).expect("it can be encoded");
         for length in 0..bytes.len() {

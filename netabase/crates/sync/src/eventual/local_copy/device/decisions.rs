@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::edited::forget_edits;
-use super::erased::remember;
 use super::later_writes;
 use super::refused::{hand_over, hand_over_if_hidden, hand_over_value};
 use super::subscriber::{Subscriber, erase_write};
@@ -44,10 +43,6 @@ pub(in crate::eventual::local_copy) fn settle(
 
         let discarded = discarded_contributions(sent, &slots);
         let has_record = stored_value(parts.draft.rows(), record, key)?.is_some();
-        if !discarded.is_empty() && !has_record {
-            remember(parts, record, key)?;
-        }
-
         let refusal = refusal.or(silent_refusal(&parts.draft, &discarded)?);
         let is_refused = refusal.is_some();
         let has_changed = !first_part(unsent.clone()).iter().map(Row::position).eq(sent.iter().map(Row::position));

@@ -7,28 +7,27 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::doubts::doubted_since_ms;
-use super::erased::remember;
 use super::subscription::{Subscription, store_unsent};
-use crate::command::Write;
+use crate::command::{LossOfChanges, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::{
-    Contributions, FATE, Fate, Join, check_size, former_times, mark_of, store_fate, written_sequence,
+    Contributions, FATE, Fate, Join, check_size, former_times, store_fate, written_sequence,
 };
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::replication::store_as_own;
-use crate::eventual::local_copy::stored::{current_write, damaged, stored_contribution};
+use crate::eventual::local_copy::stored::{current_write, damaged, stored_contribution, stored_value};
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::{Refused, WriterSecret};
-use crate::schema::merge::{Mark, NewMergedFields};
+use crate::eventual::{Basis, layout};
+use crate::schema::merge::NewMergedFields;
 use crate::schema::{RecordId, codec, merge};
 use crate::storage::Rows;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Kept {
+struct Kept {
     author: WriterId,
     sequence: u64,
     contribution: Contribution,
@@ -36,16 +35,8 @@ pub(super) struct Kept {
     secret: Option<WriterSecret>,
 }
 
-impl Kept {
-    pub(super) fn mark(&self) -> Mark {
-        mark_of((self.contribution.generation.time, self.author), self.sequence)
-    }
-}
-
 /// Keeps what a record shows now, and the unsent fates, for the refused write with this id. Returns their size.
 pub(super) fn keep(parts: &mut Parts<'_>, id: u64, record: RecordId, key: &Bytes) -> Result<usize> {
-    remember(parts, record, key)?;
-
     let draft = &mut parts.draft;
     let Some(shown) = draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(0) };
     let kept = select(draft, record, key, &Contributions::load(draft.rows(), record, key)?, shown)?;
@@ -56,7 +47,7 @@ pub(super) fn keep(parts: &mut Parts<'_>, id: u64, record: RecordId, key: &Bytes
 }
 
 /// Returns the contributions that count with the generation `shown`, and the unsent fates.
-pub(super) fn select(
+fn select(
     draft: &CopyDraft<'_>,
     record: RecordId,
     key: &Bytes,
@@ -79,7 +70,25 @@ pub(super) fn select(
     Ok(kept)
 }
 
-/// Returns a refused record with the changes that others have made to its merged fields since. Otherwise a put of it would undo those.
+fn load_kept(rows: &dyn Rows, id: u64) -> Result<Option<Vec<Kept>>> {
+    rows.get(&layout::kept_key(id))?.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+}
+
+/// Returns whether the key of a refused write has got a new record since.
+pub(super) fn has_other_record(rows: &dyn Rows, refused: &Refused) -> Result<bool> {
+    let generation = current_write(rows, refused.record, &refused.key)?.and_then(|write| write.generation);
+    let Some((kept, generation)) = load_kept(rows, refused.id)?.zip(generation) else { return Ok(false) };
+    Ok(are_of_other_record(&kept, &Contributions::load(rows, refused.record, &refused.key)?, generation))
+}
+
+/// Concurrent creations have different generations, too, but their contributions count.
+fn are_of_other_record(kept: &[Kept], stored: &Contributions, shown: Generation) -> bool {
+    let verdict = stored.fate().verdict();
+    shown_generations(kept).all(|(generation, _)| generation.time != shown.time)
+        && shown_generations(kept).any(|(generation, author)| !verdict.counts(shown, generation, author))
+}
+
+/// Returns a refused record with the changes that others have made to its merged fields since.
 pub(super) fn with_later_changes(
     rows: &dyn Rows,
     fields: NewMergedFields,
@@ -87,11 +96,11 @@ pub(super) fn with_later_changes(
     shown: &Bytes,
 ) -> Result<Option<Bytes>> {
     let generation = current_write(rows, refused.record, &refused.key)?.and_then(|write| write.generation);
-    let Some((row, generation)) = rows.get(&layout::kept_key(refused.id))?.zip(generation) else { return Ok(None) };
+    let Some((all_kept, generation)) = load_kept(rows, refused.id)?.zip(generation) else { return Ok(None) };
     let stored = Contributions::load(rows, refused.record, &refused.key)?;
 
     let mut join = Join::of(&stored, fields, generation);
-    for kept in codec::decode::<Vec<Kept>>(&row).map_err(|_| damaged())? {
+    for kept in all_kept {
         let is_stored = stored.counting(generation).any(|(author, sequence, _)| {
             author == kept.author && written_sequence(sequence) >= written_sequence(kept.sequence)
         });
@@ -102,24 +111,64 @@ pub(super) fn with_later_changes(
     Ok(merge::plain(shown).and_then(|plain| join.fields.value(&plain).ok()))
 }
 
-/// Stores the kept contributions of a refused write again, and returns the write of its plain fields. If it has none, or if they can no
-/// longer count, returns the write as it is: that types the shown values again.
-pub(in crate::eventual::local_copy) fn restore_kept(parts: &mut Parts<'_>, id: u64, write: Write) -> Result<Write> {
-    let Some(row) = parts.draft.rows().get(&layout::kept_key(id))? else { return Ok(write) };
-    restore(parts, &codec::decode::<Vec<Kept>>(&row).map_err(|_| damaged())?, write)
+/// The write that completes the retry of a refused one.
+pub(in crate::eventual::local_copy) struct Retry {
+    pub(in crate::eventual::local_copy) basis: Basis,
+    pub(in crate::eventual::local_copy) write: Write,
 }
 
-pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Result<Write> {
-    let record = write.record();
+/// Stores the kept contributions of a refused write again, and returns the update of its plain fields. If they can no longer count,
+/// returns the insert of a copy.
+pub(in crate::eventual::local_copy) fn restore_kept(
+    parts: &mut Parts<'_>,
+    id: u64,
+    write: Write,
+) -> Result<Result<Retry, Refusal>> {
     let program = parts.draft.program();
-    let Some(key) = program.key_of(&write) else { return Ok(write) };
-    let Some(plain) = write.value().and_then(|_| merge::plain(write.payload())) else { return Ok(write) };
+    let record = write.record();
+    let value = write.value().map(|_| write.payload());
+    let (Some(vtable), Some(key), Some(value)) = (program.catalog().record(record), program.key_of(&write), value)
+    else {
+        return Ok(Ok(Retry { basis: Basis::Nothing, write }));
+    };
 
+    let has_equal_fields = |stored: &Bytes| {
+        vtable.merged.is_none_or(|fields| merge::shown_fields(fields, value) == merge::shown_fields(fields, stored))
+    };
+    let mut is_restored = false;
+    if let Some((kept, plain)) = load_kept(parts.draft.rows(), id)?.zip(vtable.merged.and(merge::plain(value))) {
+        // After a loss, someone may have stored a copy of this record. The kept contributions would double its values.
+        let contributions = Contributions::load(parts.draft.rows(), record, &key)?;
+        let is_copied = kept.iter().all(|it| it.secret.is_none() && contributions.sequence_of(it.author).is_none())
+            && stored_value(parts.draft.rows(), record, &key)?.as_ref().is_some_and(has_equal_fields);
+        is_restored = !is_copied && restore(parts, &kept, (record, key.clone()), plain)?;
+    }
+    parts.merges.join_changed(&mut parts.draft, parts.writes)?;
+
+    let Some(stored) = stored_value(parts.draft.rows(), record, &key)? else {
+        return Ok(Ok(Retry { basis: Basis::Import, write }));
+    };
+    if !is_restored && !has_equal_fields(&stored) {
+        return Ok(Err(Refusal::WouldLose { record, loss: LossOfChanges::RetryInOtherRecord }));
+    }
+    let value = if vtable.merged.is_some() { vtable.with_plain(&stored, vtable.plain(value)) } else { value.clone() };
+    Ok(Ok(Retry { basis: Basis::Stored(stored), write: Write::Put { record, value } }))
+}
+
+/// Returns whether the contributions count now.
+fn restore(parts: &mut Parts<'_>, kept: &[Kept], (record, key): (RecordId, Bytes), plain: Bytes) -> Result<bool> {
+    let program = parts.draft.program();
     let current = parts.draft.current(record, &key)?;
     let next_generation = current.as_ref().map(|write| write.next_generation()).unwrap_or_default();
     let time = next_time(&parts.draft, parts.writes, record, current.as_ref());
     let stored = Contributions::load(parts.draft.rows(), record, &key)?;
-    let Some(mut fate) = fate_of_return(&parts.draft, &stored, kept, next_generation, time) else { return Ok(write) };
+    let Some(mut fate) = fate_of_return(&parts.draft, &stored, kept, next_generation, time) else { return Ok(false) };
+
+    // A new record under the key must show nothing of the removed one.
+    let is_live = current.as_ref().is_some_and(|write| write.generation.is_some());
+    if is_live && are_of_other_record(kept, &stored, next_generation) {
+        return Ok(false);
+    }
 
     if let Some(tombstone) = current.as_ref().filter(|write| write.generation.is_none()) {
         fate.join(&rest_of_other_records(&stored, kept, tombstone.timestamp.time));
@@ -133,7 +182,7 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
         fate.stand_ins.insert(lost.author, (lost.sequence, lost.contribution.clone()));
     }
     if check_size(Some(&codec::encode(&fate).map_err(|_| damaged())?.into())).is_err() {
-        return Ok(write);
+        return Ok(false);
     }
 
     for own in kept.iter().filter(|it| is_missing(it)) {
@@ -149,7 +198,6 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
     parts.merges.forget(record, &key);
     parts.merges.join_later(record, &key);
 
-    // The write would begin a new record otherwise.
     if current.as_ref().is_none_or(|write| write.generation.is_none()) {
         let generation = shown_generations(kept).map(|(generation, _)| generation).max().unwrap_or(next_generation);
         let content = Content::PlainFields { generation, value: plain.clone() };
@@ -157,7 +205,7 @@ pub(super) fn restore(parts: &mut Parts<'_>, kept: &[Kept], write: Write) -> Res
         let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
         store_as_own(parts, Row { field_times, ..row }, current.as_ref())?;
     }
-    Ok(Write::Put { record, value: program.with_merged_fields(record, &plain).ok_or_else(damaged)? })
+    Ok(true)
 }
 
 /// The key may have had another record since the refusal. Ends the changes to it that had not reached its remover: they would show in

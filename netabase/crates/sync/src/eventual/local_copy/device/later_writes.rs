@@ -56,7 +56,7 @@ pub(super) enum Form {
     /// The value has no form in the version of this program, for example because of a new variant.
     Missing,
     Converted(Bytes),
-    /// The same, and all other fields have their defaults. Only in a full copy, for a type with merged fields.
+    /// The same, and all other fields have their defaults.
     Whole(Bytes),
 }
 
@@ -321,7 +321,7 @@ fn with_fields_of(
     let vtable = program.catalog().record(record)?;
     let mut ours = program.with_merged_fields(record, own.value()?)?;
     // The previous app may have read the result of an `into` that this program has corrected.
-    if let Form::Converted(read) = &replaced.form
+    if let Form::Converted(read) | Form::Whole(read) = &replaced.form
         && !vtable.follows_by_attributes(replaced.reader)
         && let Some(form) = vtable.plain_in(&replaced.written, replaced.reader).filter(|form| form != read)
         && let Some(edited) = evolution::repeat_edit(vtable.at(replaced.reader)?, &form, read, &ours)

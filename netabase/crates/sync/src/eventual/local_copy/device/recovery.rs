@@ -8,7 +8,6 @@
 //! a later page.
 
 use super::doubts::begin_doubt;
-use super::erased::remember;
 use super::refused::hand_over;
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::{Subscription, store_unsent};
@@ -142,8 +141,6 @@ fn remove(parts: &mut Parts<'_>, lost: Vec<StoredWrite>, theirs: &Vector) -> Res
         lacking.retain(|row| !theirs.covers(row.timestamp.writer, row.sequence));
         if !lacking.is_empty() && stored_value(rows, record, &key)?.is_some() {
             bytes += hand_over(parts, record, &key, WriteRefusal::Invalid { reason: LOST.to_owned() })?;
-        } else if !lacking.is_empty() {
-            remember(parts, record, &key)?;
         }
         for position in lacking.iter().map(Row::position).chain([position]) {
             bytes += erase_write(&mut parts.draft, parts.merges, position, record, &key)?;

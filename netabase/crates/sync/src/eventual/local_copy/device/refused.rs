@@ -6,7 +6,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::edited::keep_edits;
-use super::kept::{keep, with_later_changes};
+use super::kept::{has_other_record, keep, with_later_changes};
 use super::kept_times::{KeptTimes, with_unedited_fields};
 use super::later_writes::hides_record;
 use super::subscriber::Subscriber;
@@ -24,7 +24,7 @@ use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_val
 use crate::eventual::row::{Content, Generation, Row};
 use crate::eventual::scopes::{EarlierForms, Refused, ScopeId, ScopePage};
 use crate::schema::evolution::{self, Incomplete, Writer};
-use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion, codec, merge};
+use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion, codec};
 use crate::storage::Rows;
 
 /// The ids of a batch begin at its round times this. So an id is not used again after its write was dismissed.
@@ -39,11 +39,13 @@ pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<imp
     Ok(rows.scan(Bound::Excluded(&after), Bound::Included(&last), false)?.map(decode))
 }
 
-/// Returns a refused write with a value that a put stores as it is shown. Its merged fields get the changes that lead there from
-/// the current record. The plain fields that it has not edited, or that its app lacked, get their current values.
+/// Returns a refused write with the value that its retry gives. Its merged fields get the changes of others since. The plain fields that it has not edited, or that its app lacked, get their current values.
 pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, refused: Refused) -> Result<Refused> {
     let Some((vtable, shown)) = catalog.record(refused.record).zip(refused.value.as_ref()) else { return Ok(refused) };
     let Some(stored) = stored_value(rows, refused.record, &refused.key)? else { return Ok(refused) };
+    if has_other_record(rows, &refused)? {
+        return Ok(refused);
+    }
 
     let shown = match with_current_fields(vtable, shown, &stored) {
         Ok(merged) | Err(Incomplete::Conflict { merged, .. }) => merged,
@@ -51,11 +53,7 @@ pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, re
     };
     let shown = with_unedited_fields(rows, vtable, &refused, &shown, &stored)?.unwrap_or(shown);
     let joined = vtable.merged.map(|fields| with_later_changes(rows, fields, &refused, &shown)).transpose()?;
-    let shown = joined.flatten().unwrap_or(shown);
-
-    // The app reports a value that cannot be decoded.
-    let changes = vtable.merged.and_then(|fields| merge::as_changes(fields, &shown, Some(&stored)).ok());
-    Ok(Refused { value: changes.or(Some(shown)), ..refused })
+    Ok(Refused { value: joined.flatten().or(Some(shown)), ..refused })
 }
 
 /// Fails for the write of an earlier app that conflicts with values which that app could not see.
@@ -198,13 +196,12 @@ pub(super) fn hand_over_if_hidden(
     let plain = unsent.iter().find(|row| row.content.value().is_some()).map(Row::position);
     unsent.retain(|row| counts(&before, Some(shown), row) && (is_unreadable || !counts(&after, next, row)));
 
-    // Its mover has not seen these plain fields, and has not meant to end them.
-    let is_move = row.content == Content::Removal && row.field_times.is_some();
-    let moved_plain = plain.filter(|_| is_move);
+    // The remover has not seen these plain fields.
+    let ended_plain = plain.filter(|_| row.content == Content::Removal);
 
     let reason =
         if is_unreadable { WriteRefusal::Invalid { reason: UNREADABLE.to_owned() } } else { WriteRefusal::Removed };
-    if unsent.iter().map(Row::position).chain(moved_plain).any(|lost| !subscription.handed_over.contains(&lost)) {
+    if unsent.iter().map(Row::position).chain(ended_plain).any(|lost| !subscription.handed_over.contains(&lost)) {
         subscription.handed_over.extend(unsent.iter().map(Row::position).chain(plain));
         hand_over(parts, row.record, &row.key, reason)?;
     }

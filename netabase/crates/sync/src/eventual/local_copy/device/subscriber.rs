@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::doubts::{end_doubt, hand_over_uploads};
-use super::erased::drop_erased_rows;
 use super::refused::hand_over;
 use super::subscription::{Subscription, subscriptions};
 use super::unsent::unsent_rows;
@@ -24,19 +23,13 @@ use crate::eventual::local_copy::writes::erase_record;
 use crate::eventual::row::{Row, Vector, WritePosition, WriterId};
 use crate::eventual::scopes::ScopeId;
 use crate::schema::RecordId;
-use crate::schema::merge::{Stamp, record_hash};
 use crate::storage::Rows;
-
-/// With this many, each key of a cleared scope counts as cleared.
-const CLEARED_KEYS_MAX: usize = 1 << 16;
 
 pub(in crate::eventual::local_copy) struct Subscriber {
     /// Whether this device may have rows of a scope that it no longer stores.
     is_clearing: bool,
     /// The scopes that this start has cleared, and not fetched again.
     cleared: BTreeSet<ScopeId>,
-    /// The hashes of their records with merged fields.
-    cleared_keys: BTreeSet<u64>,
 }
 
 impl Subscriber {
@@ -44,7 +37,6 @@ impl Subscriber {
         Ok(Subscriber {
             is_clearing: subscriptions(rows)?.iter().any(Subscription::is_clearing),
             cleared: BTreeSet::new(),
-            cleared_keys: BTreeSet::new(),
         })
     }
 
@@ -54,35 +46,23 @@ impl Subscriber {
 
     pub(super) fn on_last_page(&mut self, scope: ScopeId) {
         self.cleared.remove(&scope);
-        if self.cleared.is_empty() {
-            self.cleared_keys.clear();
-        }
     }
 
-    /// Refuses to save a record that was read before its scope was cleared, until it is back. The put would store a copy, and the
-    /// record would then have its text twice.
-    pub(in crate::eventual::local_copy) fn early_save_error(
+    /// Refuses a restore in a scope that was cleared, until it is back. That would store a copy, and the record may return, too.
+    pub(in crate::eventual::local_copy) fn early_restore_error(
         &self,
         draft: &CopyDraft<'_>,
-        put: &Write,
+        insert: &Write,
     ) -> Result<Option<Error>> {
-        let Some(key) = self.cleared.first().and_then(|_| draft.program().key_of(put)) else { return Ok(None) };
-        let is_cleared =
-            draft.program().scope_of(put.record(), &key).is_some_and(|scope| self.cleared.contains(&scope));
-        let Some(hash) = merged_record_hash(draft, put.record(), &key) else { return Ok(None) };
-        if !is_cleared || draft.current(put.record(), &key)?.is_some() {
+        let (program, record) = (draft.program(), insert.record());
+        let Some(key) = program.merged_fields(record).and(program.key_of(insert)) else { return Ok(None) };
+        let is_cleared = program.scope_of(record, &key).is_some_and(|scope| self.cleared.contains(&scope));
+        if !is_cleared || draft.current(record, &key)?.is_some() {
             return Ok(None);
         }
 
-        // `put_changed_record` can also create a record from a template.
-        let has_had_key = self.cleared_keys.contains(&hash) || self.cleared_keys.len() == CLEARED_KEYS_MAX;
-        if !has_had_key && Stamp::of(put.payload()).last().is_none() {
-            return Ok(None);
-        }
-
-        let reason =
-            "this device has not fetched the record again yet: put it when `scopes` reports `Synced`".to_owned();
-        Ok(Some(Error::InvalidCall { call: "write", reason }))
+        let reason = "this device has not fetched the scope again yet: retry when `scopes` reports `Synced`".to_owned();
+        Ok(Some(Error::InvalidCall { call: "restore_record", reason }))
     }
 
     /// Returns `false` if the scope is new, and the device has `scopes_max` others.
@@ -176,10 +156,6 @@ impl Subscriber {
         while bytes < STEP_BYTES
             && let Some((position, record, key)) = writes.next()
         {
-            if self.cleared_keys.len() < CLEARED_KEYS_MAX {
-                self.cleared_keys.extend(merged_record_hash(&parts.draft, record, &key));
-            }
-
             let is_own = own.contains(&position.0);
             let unsent = if is_own { unsent_rows(parts.draft.rows(), record, &key, &own)? } else { Vec::new() };
             if !unsent.is_empty() {
@@ -193,17 +169,10 @@ impl Subscriber {
         if is_last && writes.len() == 0 {
             subscription.cleared_writers.clear();
             subscription.cleared_secrets.clear();
-            drop_erased_rows(parts);
             end_doubt(&mut parts.draft, subscription.id());
         }
         self.store(parts, subscription)
     }
-}
-
-/// `None` for a type without merged fields.
-fn merged_record_hash(draft: &CopyDraft<'_>, record: RecordId, key: &[u8]) -> Option<u64> {
-    draft.program().merged_fields(record)?;
-    Some(record_hash(draft.program().catalog().record(record)?.name, key))
 }
 
 fn first_writes<'w>(rows: &dyn Rows, writers: impl Iterator<Item = &'w WriterId>) -> Result<Vec<StoredWrite>> {

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::beginning::base_author;
 use super::contributions::Contributions;
 use super::fate::{Source, is_fate};
-use super::guess::base_author;
 use crate::error::Result;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::scopes::CopyRole;

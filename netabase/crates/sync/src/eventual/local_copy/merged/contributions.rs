@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::blank::{Blank, Reason};
-use super::fate::{FATE, Fate, PlainHash, Removal, Source, mark_of};
+use super::fate::{FATE, Fate, Removal, Source};
 use crate::error::Result;
 use crate::eventual::local_copy::stored::contributions_to;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::RecordId;
-use crate::schema::merge::Mark;
 use crate::storage::Rows;
 
 #[derive(Clone, Default)]
@@ -69,7 +68,7 @@ impl Contributions {
 
     /// Returns whether an earlier generation was erased after the removal with which the current one has begun.
     pub(crate) fn is_erased(&self, generation: Generation, current: Generation) -> bool {
-        // Under a read rule, a generation begins one tick after its removal.
+        // Under a read rule, 0.1.x has begun a generation one tick after its removal.
         let mut erased = self.erased.iter().filter(|(_, reason)| reason.time().next(0) >= current.time);
         generation.time < current.time && erased.any(|((time, _), _)| *time == generation.time)
     }
@@ -94,16 +93,12 @@ impl Contributions {
         self.iter().filter(move |(author, _, it)| verdict.counts(shown, it.generation, *author))
     }
 
-    pub(crate) fn counting_marks(&self, shown: Generation) -> impl Iterator<Item = Mark> {
-        self.counting(shown).map(|(author, sequence, it)| mark_of((it.generation.time, author), sequence))
-    }
-
     /// Returns the fate for the removal of a record with the generation `shown`.
-    pub(crate) fn removal(&self, shown: Generation, tombstone: HybridTime, plain: Option<PlainHash>) -> Fate {
+    pub(crate) fn removal(&self, shown: Generation, tombstone: HybridTime) -> Fate {
         let verdict = self.fate.verdict();
         let time = self.fate.next_time(tombstone);
         let mut fate = Fate { opened: [shown.time, tombstone].into(), ..Fate::default() };
-        fate.removals.insert(time, Removal { plain, ..Removal::default() });
+        fate.removals.insert(time, Removal::default());
 
         for (author, _, &Contribution { generation, .. }) in self.iter() {
             let ended_at = match verdict.counts(shown, generation, author) {

@@ -14,12 +14,28 @@ use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::replication::read_content;
 use crate::eventual::local_copy::rights::User;
-use crate::eventual::local_copy::stored::{damaged, stored_value};
+use crate::eventual::local_copy::stored::{current_write, damaged, stored_value};
 use crate::eventual::local_copy::versions::refuse_unread;
-use crate::eventual::row::{Contribution, CurrentWrite};
-use crate::eventual::{TextField, TextOutcome, TextRead, TextSave, TextSaved, TextStock};
+use crate::eventual::row::{Contribution, CurrentWrite, Generation};
+use crate::eventual::{RecordVersion, TextField, TextOutcome, TextRead, TextSave, TextSaved, TextStock};
+use crate::schema::RecordId;
 use crate::schema::merge::{OwnWrite, TextContributed, value_hash};
-use crate::storage::as_written;
+use crate::storage::{Rows, as_written};
+
+/// Returns `None` if the key has no record.
+pub(in crate::eventual) fn record_version(
+    rows: &dyn Rows,
+    record: RecordId,
+    key: &[u8],
+) -> Result<Option<RecordVersion>> {
+    let stored = stored_value(rows, record, key)?.zip(current_write(rows, record, key)?);
+    Ok(stored.map(|(value, write)| version_of(&value, write.next_generation())))
+}
+
+/// A new record under the key may have the same value.
+fn version_of(value: &[u8], generation: Generation) -> RecordVersion {
+    value_hash(value) ^ generation.time.0
+}
 
 /// A record that the user may read.
 struct OpenRecord {
@@ -61,8 +77,9 @@ pub(crate) fn read_text(parts: &mut Parts<'_>, user: &User, field: &TextField) -
     };
 
     let text = join.fields.identified_text(field.position as usize);
-    let read = text
-        .and_then(|text| Ok(TextRead::Found { version: value_hash(&stored), text, stock: stock(&mut join, field)? }));
+    let read = text.and_then(|text| {
+        Ok(TextRead::Found { version: version_of(&stored, join.generation), text, stock: stock(&mut join, field)? })
+    });
     parts.merges.put_join(field.record, &field.key, join);
     Ok(read.map_err(|reason| Refusal::undecodable(field.record, reason).into_error(parts.draft.program().catalog())))
 }
@@ -93,10 +110,10 @@ pub(crate) fn save_text(
         if generation.time != save.generation {
             return Ok(None);
         }
-        join.fields.edit_text(position as usize, &save.edits, OwnWrite { writer: writer.0, sequence, is_update: false })
+        join.fields.edit_text(position as usize, &save.edits, OwnWrite { writer: writer.0, sequence })
     };
     // Each refusal below drops the join, since it then has a contribution that is not stored.
-    let TextContributed { changes, first } = match join.change(draft.rows(), record, key, writer, edit)? {
+    let TextContributed { changes, first, text_hash } = match join.change(draft.rows(), record, key, writer, edit)? {
         Ok(Some(contributed)) => contributed,
         Ok(None) => {
             let stock = stock(&mut join, &save.field);
@@ -108,8 +125,7 @@ pub(crate) fn save_text(
 
     let content = read_content(draft.rows(), record, key, &write)?;
     let plain = value_to_read(draft, record, key, content.value().ok_or_else(damaged)?)?;
-    join.mark_own(writer, sequence);
-    let value = check_size(Some(&changes)).and_then(|()| join.stamped_value(&plain));
+    let value = check_size(Some(&changes)).and_then(|()| join.fields.value(&plain));
     let value = match value.and_then(|value| check_growth(Some(&stored), &value).map(|()| value)) {
         Ok(value) => value,
         Err(reason) => return Ok(undecodable(reason)),
@@ -128,5 +144,6 @@ pub(crate) fn save_text(
     let effect = Effect { changes: row_changes, original: write.original, stuck: None };
     store_contribution(parts, record, key, (writer, sequence), Contribution { generation, changes }, effect)?;
     parts.merges.put_join(record, key, join);
-    Ok(Ok(TextSaved::Stored { first, before: value_hash(&stored), after: value_hash(&after) }))
+    let [before, after] = [stored, after].map(|value| version_of(&value, generation));
+    Ok(Ok(TextSaved::Stored { first, before, after, text_hash }))
 }

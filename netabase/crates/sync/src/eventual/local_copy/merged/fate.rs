@@ -17,10 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::blank::{BLANK, written_sequence};
+use super::blank::BLANK;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::codec;
-use crate::schema::merge::{Mark, Stamp};
 
 /// No record has this generation, and no release drops contributions to it. Its writer is the version of the format.
 pub(crate) const FATE: Generation = Generation { time: HybridTime::MAX, writer: WriterId(1) };
@@ -28,15 +27,6 @@ pub(crate) const FATE: Generation = Generation { time: HybridTime::MAX, writer: 
 /// The time of a generation, and an author in it. A member gives an uploaded tombstone another writer, so only its time names a
 /// generation on all copies.
 pub(crate) type Source = (HybridTime, WriterId);
-
-pub(crate) fn mark_of((generation, author): Source, sequence: u64) -> Mark {
-    Mark::new(generation.0, author.0, written_sequence(sequence))
-}
-
-/// Returns whether the read with this stamp has shown any version of a contribution.
-pub(crate) fn was_read(stamp: &Stamp, source: Source) -> bool {
-    stamp.names(mark_of(source, 0))
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fate {
@@ -52,14 +42,8 @@ pub(crate) struct Removal {
     pub(crate) ended: BTreeSet<Source>,
     /// Zero unless it was undone.
     pub(crate) undone_at: HybridTime,
-    /// The plain fields of the removed record, if they decide who may read it.
-    pub(crate) plain: Option<PlainHash>,
-}
-
-pub(crate) type PlainHash = [u8; 32];
-
-pub(crate) fn plain_hash(plain: &[u8]) -> PlainHash {
-    blake3::hash(plain).into()
+    /// 0.1.x has stored a hash of the plain fields here. Nothing reads it.
+    pub(crate) plain: Option<[u8; 32]>,
 }
 
 pub(crate) fn is_fate(row: &Row) -> bool {

@@ -1,4 +1,4 @@
-//! Records with `merge_fields`. Each write has the whole record, and the time of each plain field.
+//! The plain fields of a record. Each write has the whole record, and the time of each plain field.
 //!
 //! The later of two writes replaces the other one, as always. But if the earlier one has the later change to a field, the node
 //! that has both writes their combination as a write of its own.
@@ -7,8 +7,8 @@
 //! - A combination has the later time of each field, so the nodes that receive it make no other one for the same writes.
 //! - It is only just later than the later write, so it does not beat a removal by a node that had read that write.
 //! - A program that cannot read the later write repeats the earlier one instead, and a newer program combines them.
-//! - A write without field times has set all fields.
-//! - Without `merge_fields`, all plain fields share one time. It is earlier than the write only in an undo (`returns.rs`).
+//! - A write without field times has set all fields, as a put does.
+//! - With `merge_fields = false`, all plain fields share one time. It is earlier than the write only in an undo (`returns.rs`).
 
 use bytes::Bytes;
 
@@ -173,7 +173,7 @@ pub(crate) fn combination_with(
 }
 
 /// Returns the first value with some fields of the second one. `None` if there are no such fields.
-pub(crate) fn combine(
+fn combine(
     program: &Program,
     record: RecordId,
     values: [&Bytes; 2],

@@ -102,9 +102,8 @@ impl Postponed {
         let must_wait = match (row.content.generation(), stored.generation) {
             (Some(_), None) => is_unseen(stored.position()),
             (None, Some(_)) => {
-                let is_move = row.field_times.is_some();
                 let of_others = |it: &Row| !own_writers.contains(&it.author().0);
-                (is_move && is_unseen(stored.position()))
+                is_unseen(stored.position())
                     || contribution_rows(draft.rows(), row.record, &row.key)?
                         .iter()
                         .any(|it| of_others(it) && is_unseen(it.position()))
@@ -131,7 +130,7 @@ pub(crate) fn undo_arriving_removals(parts: &mut Parts<'_>, rows: &[Row]) -> Res
     undo_earlier_removals(parts, rows).map(drop)
 }
 
-/// If the tombstone of a move would replace plain fields that the mover has not seen, they could never reach the mover. So this copy
+/// If a tombstone would replace plain fields that its writer has not seen, they could never reach that writer. So this copy
 /// writes them again just after it, with their old times. Like any late save, that undoes the removal.
 fn repeat_missed_write(parts: &mut Parts<'_>, tombstone: &Row) -> Result<()> {
     let Row { record, key, timestamp, .. } = tombstone;
@@ -162,9 +161,9 @@ pub(crate) fn undo_earlier_removals(parts: &mut Parts<'_>, rows: &[Row]) -> Resu
 
         let ArrivingRemoval { record, key, time, ended, shown, shares_only_bases, .. } = removal;
         let mut undo = Fate::default();
-        // What this copy has never shown stays removed if it may belong to another record, or may have had other readers.
+        // What this copy has never shown stays removed if it may belong to another record.
         let unseen = &ended - &shown;
-        if !unseen.is_empty() && (shares_only_bases || parts.draft.program().has_read_rule(record)) {
+        if !unseen.is_empty() && shares_only_bases {
             undo.removals.insert(time.next(0), Removal { ended: unseen, ..Removal::default() });
         }
         undo.removals.insert(time, Removal { ended, undone_at: time.next(0), plain: None });

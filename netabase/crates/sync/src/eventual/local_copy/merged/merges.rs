@@ -17,26 +17,24 @@ use bytes::Bytes;
 
 use super::fate::{FATE, is_fate};
 use super::folds::Folds;
-use super::guess::Moves;
 use super::join::Join;
 use super::late_saves::Postponed;
 use super::recent_joins::RecentJoins;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::local_copy::device::erased::LastErased;
 use crate::eventual::local_copy::device::later_writes::value_to_read;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::replication::read_content;
-use crate::eventual::local_copy::stored::{stored_contribution, stored_value};
+use crate::eventual::local_copy::stored::stored_contribution;
 use crate::eventual::local_copy::versions::count_unread;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Contribution, Generation, Row};
 use crate::memory::Memory;
-use crate::schema::merge::{NewMergedFields, Stamp};
+use crate::schema::merge::NewMergedFields;
 use crate::schema::{RecordId, merge};
-use crate::storage::{Rows, WriteSet};
+use crate::storage::WriteSet;
 
 /// The maximum size of a contribution, which must fit into a message.
 pub(crate) const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
@@ -55,16 +53,10 @@ pub(crate) struct Merges {
     unjoined: BTreeSet<(RecordId, Bytes)>,
     /// The removed records that have got a change in this batch, each with the last plain fields among those changes.
     pub(crate) late_changes: BTreeMap<(RecordId, Bytes), Option<Row>>,
-    pub(crate) last_erased: LastErased,
-    pub(crate) moves: Moves,
     pub(crate) postponed: Postponed,
 }
 
 impl Merges {
-    pub(crate) fn load(rows: &dyn Rows) -> Result<Self> {
-        Ok(Merges { last_erased: LastErased::load(rows)?, ..Merges::default() })
-    }
-
     pub(crate) fn set_memory(&mut self, memory: &Memory) {
         self.recent_joins.set_memory(memory);
     }
@@ -79,23 +71,15 @@ impl Merges {
         key: &Bytes,
         generation: Generation,
     ) -> Result<Join> {
-        if let Some(join) = self.recent_joins.take(record, key, Some(generation)) {
+        if let Some(join) = self.recent_joins.remove(record, key).filter(|join| join.generation == generation) {
             return Ok(join);
         }
 
         let fold = folds.read(draft, record, key)?.filter(|fold| fold.generation == generation);
-        let stored = if fold.is_some() { stored_value(draft.rows(), record, key)? } else { None };
-        let stamp = stored.as_deref().map(Stamp::of).unwrap_or_default();
-        let mut join = match fold.and_then(|fold| Join::of_fold(fields, fold, stamp)) {
-            Some(join) => join,
-            None => Join::load(draft.rows(), fields, record, key, generation)?,
-        };
-        if let Some(outdated) = self.recent_joins.remove(record, key) {
-            join = join.after(outdated);
+        match fold.and_then(|fold| Join::of_fold(fields, fold)) {
+            Some(join) => Ok(join),
+            None => Join::load(draft.rows(), fields, record, key, generation),
         }
-        // This starts the history of each text with the stored version. An error shows again when the record is joined.
-        let _ = join.fields.value(&[]);
-        Ok(join)
     }
 
     /// Keeps a join for the next change. It must have exactly the stored contributions.
@@ -105,7 +89,7 @@ impl Merges {
 
     /// Discards the join of a record. A change to its fates needs a new one.
     pub(crate) fn forget(&mut self, record: RecordId, key: &Bytes) {
-        self.recent_joins.take(record, key, None);
+        self.recent_joins.remove(record, key);
     }
 
     /// Records that the stored value of a record is out of date.
@@ -193,7 +177,6 @@ impl Merges {
         let content = read_content(draft.rows(), record, &key, &write)?;
         let Some(plain) = content.value() else { return Ok(()) };
 
-        // An outdated join is renewed, so that its history has each text that a reader can get.
         let join = match draft.program().merged_fields(record).zip(write.generation) {
             Some((fields, generation)) if self.recent_joins.contains(record, &key) => {
                 Some(self.take_join(draft, writes.folds(), fields, record, &key, generation)?)
@@ -202,7 +185,7 @@ impl Merges {
         };
         let mut effect = match join {
             Some(mut join) => {
-                let value = join.stamped_value(&value_to_read(draft, record, &key, plain)?).ok();
+                let value = join.fields.value(&value_to_read(draft, record, &key, plain)?).ok();
                 if value.is_some() {
                     self.put_join(record, &key, join);
                 }
@@ -255,9 +238,8 @@ pub(crate) fn check_size(contribution: Option<&Bytes>) -> Result<(), String> {
 /// Fails if a write enlarges the merged fields of a stored value, and they are then too large.
 pub(crate) fn check_growth(before: Option<&Bytes>, after: &Bytes) -> Result<(), String> {
     let merged_bytes = |value: &Bytes| value.len() - merge::plain(value).map_or(0, |plain| plain.len());
-    let bare_bytes = |value: &Bytes| merged_bytes(&merge::without_stamp(value));
     let bytes = merged_bytes(after);
-    if bytes > JOINED_BYTES_MAX && bare_bytes(after) > before.map_or(0, bare_bytes).max(JOINED_BYTES_MAX) {
+    if bytes > before.map_or(0, merged_bytes).max(JOINED_BYTES_MAX) {
         return Err(format!(
             "the merged fields would take {bytes} bytes, and {JOINED_BYTES_MAX} are allowed: remove a part of them, or use \
              several records"

@@ -1,14 +1,13 @@
-//! A copy undoes its own removal if text arrives that it had not seen, whichever came first by the clocks.
+//! A copy undoes its own removal if a change arrives that it had not seen, whichever came first by the clocks.
 //!
 //! ```text
-//! 10:00  Bob is offline, and removes "Agenda."    his copy stores how much each author had typed
-//! 11:00  Ada adds " Minutes."
+//! 10:00  Bob is offline, and removes "Agenda."    his copy stores which contributions it had
+//! 11:00  Ada adds a like, or had renamed it at 9:00
 //! 12:00  that change reaches his copy             which undoes his removal
 //! ```
-//! Only his copy knows what it had shown. A member lets a device fetch such a change before it takes the removal (`late_saves.rs`).
-//! If the member has had the removal first, it refuses Ada's change, and her app gets the text back.
-//!
-//! Counters, sets and earlier changes to plain fields end with their record, unless that was moved (`guess/moves.rs`).
+//! A member lets a device fetch such a change before it takes the removal. The tombstone has the times of the plain fields, so a copy
+//! with another change to them keeps that (`late_saves.rs`). If the member has had the removal first, it refuses the change of Ada's
+//! device, and her app gets the record back.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +15,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::contributions::Contributions;
-use super::guess::undo_incomplete_move;
 use super::own_fates::store_fate;
+use super::returns::former_times;
 use crate::error::Result;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::layout;
@@ -28,7 +27,6 @@ use crate::eventual::local_copy::replication::store_as_own;
 use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::local_copy::tombstones::is_recent;
 use crate::eventual::row::{Content, CurrentWrite, Generation, HybridTime, Row, Timestamp, WriterId};
-use crate::schema::merge::{has_texts, typed_characters};
 use crate::schema::{RecordId, codec};
 
 /// A record at the time of its removal by this copy.
@@ -41,51 +39,76 @@ pub(crate) struct OwnRemoval {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct SeenText {
+struct Seen {
     removal: OwnRemoval,
-    times: FieldTimes,
-    /// The number of characters that each author had inserted.
-    typed: BTreeMap<WriterId, u64>,
+    /// Of the contributions that the copy has shown. The undo of another removal can add hidden ones.
+    sequences: BTreeMap<WriterId, u64>,
 }
 
-/// Stores what a removal has seen. `stored` has the contributions before it, and `times` are those of the plain fields.
-pub(crate) fn note_seen_text(
+/// The start of a row, where 0.1.x has stored the new key of a moved record.
+const UNUSED: [u8; 8] = [0; 8];
+
+impl Seen {
+    fn decode(row: &[u8]) -> Option<Seen> {
+        codec::decode(row.get(UNUSED.len()..)?).ok()
+    }
+}
+
+/// Stores what a removal has seen. `stored` has the contributions before it.
+pub(crate) fn note_own_removal(
     draft: &mut CopyDraft<'_>,
-    (record, key): (RecordId, &[u8]),
+    record: RecordId,
+    key: &[u8],
     stored: &Contributions,
     removal: OwnRemoval,
-    times: FieldTimes,
 ) -> Result<()> {
-    let Some(fields) = draft.program().merged_fields(record).filter(|fields| has_texts(*fields)) else { return Ok(()) };
-    let counting = stored.counting(removal.generation);
-    let typed = counting.map(|(author, _, it)| (author, typed_characters(fields, &it.changes))).collect();
-
-    let row = codec::encode(&SeenText { removal, times, typed }).map_err(|_| damaged())?;
-    draft.set_row(layout::seen_text_key(record, key), Some(row.into()));
+    let sequences = stored.counting(removal.generation).map(|(author, sequence, _)| (author, sequence)).collect();
+    let seen = codec::encode(&Seen { removal, sequences }).map_err(|_| damaged())?;
+    draft.set_row(layout::own_removal_key(record, key), Some([&UNUSED[..], &seen].concat().into()));
     Ok(())
 }
 
 /// Undoes the removals that have missed a change in this batch.
 pub(crate) fn undo_incomplete_removals(parts: &mut Parts<'_>) -> Result<()> {
     for ((record, key), late_write) in std::mem::take(&mut parts.merges.late_changes) {
-        undo_incomplete_move(parts, record, &key, late_write)?;
-
-        let row = parts.draft.rows().get(&layout::seen_text_key(record, &key))?;
-        let seen = row.and_then(|row| codec::decode::<SeenText>(&row).ok());
-        let Some((seen, fields)) = seen.zip(parts.draft.program().merged_fields(record)) else { continue };
-        let generation = seen.removal.generation;
-        let has_unseen_text = |all: &Contributions| {
-            let seen_of = |author| seen.typed.get(&author).copied().unwrap_or(0);
-            all.counting(generation).any(|(author, _, it)| typed_characters(fields, &it.changes) > seen_of(author))
-        };
-        seen.removal.undo_if(parts, (record, &key), Some(seen.times), has_unseen_text)?;
+        let row = parts.draft.rows().get(&layout::own_removal_key(record, &key))?;
+        if let Some(seen) = row.and_then(|row| Seen::decode(&row)) {
+            undo_if_incomplete(parts, (record, &key), seen, late_write)?;
+        }
     }
     Ok(())
 }
 
+/// `late_write` has plain fields that have lost against the tombstone.
+fn undo_if_incomplete(
+    parts: &mut Parts<'_>,
+    (record, key): (RecordId, &Bytes),
+    Seen { removal, sequences }: Seen,
+    late_write: Option<Row>,
+) -> Result<()> {
+    if let Some(Row { content: Content::PlainFields { generation, value }, field_times, timestamp, .. }) = late_write
+        && generation == removal.generation
+        && value != removal.plain
+    {
+        let times = field_times.unwrap_or(FieldTimes::all(timestamp.time));
+        let seen = parts.writes.remains().get(&parts.draft, record, key)?.map(|remains| remains.times);
+        if seen.is_none_or(|seen| seen.join(&times) != seen.join(&seen)) {
+            return OwnRemoval { plain: value, ..removal }.undo_if(parts, (record, key), Some(times), |_| true);
+        }
+    }
+
+    let generation = removal.generation;
+    let field_times = former_times(parts, record, key, &removal.plain)?;
+    removal.undo_if(parts, (record, key), field_times, |all| {
+        // The first contribution to a new record under the key arrives before its plain fields.
+        let mut to_removed = all.counting(generation).filter(|(_, _, it)| it.generation.time <= generation.time);
+        to_removed.any(|(author, sequence, _)| sequences.get(&author) < Some(&sequence))
+    })
+}
+
 impl OwnRemoval {
     /// `is_incomplete` gets the contributions as they are after the undo.
-    pub(crate) fn undo_if(
+    fn undo_if(
         self,
         parts: &mut Parts<'_>,
         (record, key): (RecordId, &Bytes),
@@ -135,34 +158,61 @@ pub(crate) fn can_be_undone(
 
 /// The disk must not keep the plain fields for longer than the contributions.
 pub(crate) fn forget_own_removal(draft: &mut CopyDraft<'_>, record: RecordId, key: &[u8]) -> Result<()> {
-    for row_key in layout::own_removal_keys(record, key) {
-        if draft.rows().get(&row_key)?.is_some() {
-            draft.set_row(row_key, None);
-        }
+    let row_key = layout::own_removal_key(record, key);
+    if draft.rows().get(&row_key)?.is_some() {
+        draft.set_row(row_key, None);
     }
     Ok(())
 }
 
 pub(crate) fn forget_own_removals(draft: &mut CopyDraft<'_>) -> Result<()> {
-    for prefix in layout::own_removal_prefixes() {
-        let row_keys: Result<Vec<Bytes>> = draft.rows().scan_prefix(&prefix)?.map(|row| Ok(row?.0)).collect();
-        row_keys?.into_iter().for_each(|row_key| draft.set_row(row_key, None));
+    take_rows(draft, &layout::own_removal_prefix()).map(drop)
+}
+
+/// Replaces the rows in which 0.1.x has kept what its removals had seen of texts, and drops its rows with refused records.
+pub(crate) fn replace_earlier_rows(draft: &mut CopyDraft<'_>) -> Result<()> {
+    take_rows(draft, &layout::erased_prefix())?;
+    for (row_key, row) in take_rows(draft, &layout::seen_text_prefix())? {
+        let Some((record, key)) = layout::split_timestamp_key(&row_key) else { continue };
+        let Ok(removal) = codec::decode_from::<OwnRemoval>(&mut &row[..]) else { continue };
+        if draft.rows().get(&layout::own_removal_key(record, &key))?.is_some() {
+            continue;
+        }
+
+        // That release has judged all changes that have arrived so far.
+        let mut stored = Contributions::load(draft.rows(), record, &key)?;
+        let undo = stored
+            .fate()
+            .removals
+            .get(&removal.removed_at)
+            .map(|it| stored.undo(removal.removed_at, it, removal.removed_at));
+        stored.add_fate(&undo.unwrap_or_default());
+        note_own_removal(draft, record, &key, &stored, removal)?;
     }
     Ok(())
+}
+
+fn take_rows(draft: &mut CopyDraft<'_>, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
+    let rows = draft.rows().scan_prefix(prefix)?.collect::<Result<Vec<_>>>()?;
+    rows.iter().for_each(|(row_key, _)| draft.set_row(row_key.clone(), None));
+    Ok(rows)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The fixture of these rows.
+    /// The fixtures of these rows.
     #[test]
-    fn seen_texts_stay_valid() {
-        assert_eq!(layout::seen_text_key(RecordId(2), &[3])[..], [0x26, 0, 0, 0, 2, 3]);
+    fn stored_removals_stay_valid() {
+        assert_eq!(layout::own_removal_key(RecordId(2), &[3])[..], [0x24, 0, 0, 0, 2, 3]);
 
         let removal =
             OwnRemoval { removed_at: HybridTime(9), generation: Generation::default(), plain: vec![42].into() };
-        let expected = SeenText { removal, times: FieldTimes::all(HybridTime(5)), typed: [(WriterId(7), 3)].into() };
-        assert_eq!(codec::decode::<SeenText>(&[9, 0, 0, 1, 42, 5, 0, 1, 7, 3]).ok(), Some(expected));
+        let seen_text = [9, 0, 0, 1, 42, 5, 0, 1, 7, 3];
+        assert_eq!(codec::decode_from(&mut &seen_text[..]).ok(), Some(removal.clone()));
+
+        let expected = Seen { removal, sequences: [(WriterId(7), 3)].into() };
+        assert_eq!(Seen::decode(&[0, 0, 0, 0, 0, 0, 0, 5, 9, 0, 0, 1, 42, 1, 7, 3]), Some(expected));
     }
 }

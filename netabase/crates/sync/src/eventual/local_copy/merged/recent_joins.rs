@@ -1,8 +1,8 @@
 //! The joined contributions of the records that were changed last. So a change costs the same however many starts have
-//! contributed to its record, and a text keeps its last versions.
+//! contributed to its record.
 //!
 //! Invariant: a join has exactly the stored contributions to its record. It is taken out for a change, and is put back only if
-//! the change is stored. An *outdated* join stays only to pass the histories of its texts to the next one.
+//! the change is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use super::join::{Fold, Join};
 use crate::collections::HashMap;
-use crate::eventual::row::Generation;
 use crate::memory::{Memory, Share};
 use crate::schema::RecordId;
 
@@ -21,8 +20,6 @@ pub(crate) struct RecentJoins {
     by_use: BTreeMap<u64, (RecordId, Bytes)>,
     /// The uses of the joins that need a new fold.
     to_fold: BTreeSet<u64>,
-    /// The uses of the outdated joins.
-    outdated: BTreeSet<u64>,
     /// The last join may exceed it.
     share: Share,
 }
@@ -32,27 +29,14 @@ impl RecentJoins {
         self.share.move_to(memory);
     }
 
-    /// Removes the join of a record if it is up to date and has this generation. Otherwise it becomes outdated.
-    pub(crate) fn take(&mut self, record: RecordId, key: &Bytes, generation: Option<Generation>) -> Option<Join> {
-        let (used, join) = self.joins.get(&(record, key.clone()))?;
-        if Some(join.generation) == generation && !self.outdated.contains(used) {
-            return self.remove(record, key);
-        }
-        self.to_fold.remove(used);
-        self.outdated.insert(*used);
-        None
-    }
-
     pub(crate) fn contains(&self, record: RecordId, key: &Bytes) -> bool {
         self.joins.contains_key(&(record, key.clone()))
     }
 
-    /// Removes the join of a record, which may be outdated.
     pub(crate) fn remove(&mut self, record: RecordId, key: &Bytes) -> Option<Join> {
         let (used, join) = self.joins.remove(&(record, key.clone()))?;
         self.by_use.remove(&used);
         self.to_fold.remove(&used);
-        self.outdated.remove(&used);
         self.share.subtract(join.bytes());
         Some(join)
     }

@@ -5,7 +5,6 @@
 //! - Only a member has their keys and values on its disk, since `forget_history` reaches no other copy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -119,12 +118,6 @@ impl KeptRemains {
             return Ok(None);
         };
         Ok(read_content(draft.rows(), record, key, &write)?.value().is_none().then_some(remains))
-    }
-
-    /// Returns the key of a removed record with one of these hashes.
-    pub(crate) fn key_among(&self, hashes: RangeInclusive<u64>) -> Option<Bytes> {
-        let (_, entry) = self.entries.range(hashes).next()?;
-        codec::decode::<Remains>(&entry.encoded).ok().filter(Remains::has_values).map(|remains| remains.key)
     }
 
     /// Must be called before a tombstone replaces a write.

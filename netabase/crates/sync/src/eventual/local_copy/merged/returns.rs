@@ -1,22 +1,21 @@
-//! A write that brings a removed record back changes only the plain fields that its writer has edited.
+//! A removed record returns with its last plain fields, whichever ones the writer has read.
 //!
 //! ```text
 //! 10:00  Bob renames "Draft" to "Plan"
 //! 10:01  someone removes the record          each copy keeps its remains (`remains.rs`)
-//! 10:02  Ada's editor saves another field
+//! 10:02  Ada restores her read of "Draft"
 //!        her copy had the rename             the write gets "Plan" from the remains
 //!        it had not                          "Draft" keeps its old time, so a copy with the rename combines both
 //! ```
 
 use bytes::Bytes;
 
-use super::contributions::Contributions;
-use super::fate::was_read;
-use super::fields::{combination_with, combine};
+use super::fields::combination_with;
 use super::remains::Remains;
 use crate::command::Write;
 use crate::error::Result;
-use crate::eventual::field_times::{FieldId, FieldTimes};
+use crate::eventual::RecordIdentity;
+use crate::eventual::field_times::FieldTimes;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::rights::User;
@@ -25,33 +24,34 @@ use crate::eventual::local_copy::versions::completion;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{CurrentWrite, HybridTime, Row};
 use crate::schema::evolution::{self, Writer};
-use crate::schema::merge::{EditedFields, Mark, Stamp};
 use crate::schema::{RecordId, RecordVtable, ValueVersion};
 
-/// A write of this copy that continues a removed record.
+/// A restore by this copy.
 pub(crate) struct Return {
-    /// It has the last values of the unedited fields, if this copy still knows them.
+    /// It has the last values of the plain fields, if this copy still has them.
     pub(crate) write: Write,
     vtable: &'static RecordVtable,
     remains: Remains,
-    /// `None` for all fields.
-    edited: Option<Vec<FieldId>>,
+    is_written_whole: bool,
 }
 
 impl Return {
     /// Returns `None` if the write must be stored as it is.
-    pub(crate) fn of(parts: &Parts<'_>, user: &User, write: &Write, fields: EditedFields) -> Result<Option<Self>> {
+    pub(crate) fn of(parts: &Parts<'_>, user: &User, write: &Write, identity: RecordIdentity) -> Result<Option<Self>> {
         let draft = &parts.draft;
         let program = draft.program();
         let record = write.record();
         let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(None) };
         let Some(remains) = parts.writes.remains().get(draft, record, &key)? else { return Ok(None) };
 
-        let edited = fields.names(vtable).map(|names| Vec::from_iter(names.into_iter().map(FieldId::named)));
+        let is_written_whole = program.is_written_whole(record);
+        let is_same_record = if remains.generation.is_some() {
+            remains.generation == identity.generation
+        } else {
+            !remains.is_key_reused
+        };
         if !remains.has_values() {
-            let is_same_record =
-                write.value().is_some() && has_read(draft, user, record, &key, write.payload(), &remains)?;
-            return Ok(is_same_record.then(|| Return { write: write.clone(), vtable, remains, edited }));
+            return Ok(is_same_record.then(|| Return { write: write.clone(), vtable, remains, is_written_whole }));
         }
 
         let last_plain = remains.form.as_ref().unwrap_or(&remains.written);
@@ -60,62 +60,28 @@ impl Return {
             return Ok(None);
         }
 
-        let mut write = write.clone();
-        let (Write::Put { value, .. } | Write::Insert { value, .. }) = &mut write else { return Ok(None) };
-        let writer = Writer::OlderProgram(fields.version.max(ValueVersion::of(value).number().unwrap_or_default()));
+        let Write::Insert { value, .. } = write else { return Ok(None) };
+        let writer = Writer::OlderProgram(identity.version.max(ValueVersion::of(value).number().unwrap_or_default()));
         let Ok(sent) = evolution::complete(vtable, value, &last, writer, program.record_bytes_max()) else {
             return Ok(None);
         };
 
-        let sent_plain = sent.slice_ref(vtable.plain(&sent));
-        let plain = match &edited {
-            None => Some(sent_plain),
-            Some(edited) if edited.is_empty() => Some(last_plain.clone()),
-            Some(edited) => combine(program, record, [last_plain, &sent_plain], |field| edited.contains(&field)),
-        };
-        let Some(continued) = plain.map(|plain| vtable.with_plain(value, &plain)) else { return Ok(None) };
-
-        let keeps_value = vtable.is_same_record(&continued, value);
-        if !keeps_value && !has_read(draft, user, record, &key, value, &remains)? {
+        let continued = vtable.with_plain(value, if is_written_whole { vtable.plain(&sent) } else { last_plain });
+        if !is_same_record && !vtable.is_same_record(&continued, value) {
             return Ok(None);
         }
-        *value = continued;
-        Ok(Some(Return { write, vtable, remains, edited }))
+        Ok(Some(Return { write: Write::Insert { record, value: continued }, vtable, remains, is_written_whole }))
     }
 
     /// Returns the field times of the write, if it is made at this time.
     pub(crate) fn times(&self, time: HybridTime) -> FieldTimes {
-        let mut times = FieldTimes::all(time);
-        if let Some(edited) = &self.edited {
-            times = shown_times(self.vtable, &self.remains);
-            edited.iter().for_each(|field| times.set(*field, time));
-        }
+        let mut times =
+            if self.is_written_whole { FieldTimes::all(time) } else { shown_times(self.vtable, &self.remains) };
         if self.remains.form.is_some() {
             times.set_program(self.vtable.version);
         }
         times
     }
-}
-
-/// Returns whether the value of a write was read from the record with these remains.
-fn has_read(
-    draft: &CopyDraft<'_>,
-    user: &User,
-    record: RecordId,
-    key: &[u8],
-    value: &[u8],
-    remains: &Remains,
-) -> Result<bool> {
-    let stamp = Stamp::of(value);
-    let (Some(generation), Some(_)) = (remains.generation, stamp.last()) else {
-        // A backend may be creating the record of another owner.
-        let may_change_readers = user.is_trusted() && draft.program().has_read_rule(record);
-        return Ok(!remains.is_key_reused && !may_change_readers);
-    };
-
-    let stored = Contributions::load(draft.rows(), record, key)?;
-    let names_author = stored.iter().any(|(author, ..)| was_read(&stamp, (generation.time, author)));
-    Ok(names_author || stamp.names(Mark::of_empty_record(generation.time.0)))
 }
 
 /// An old app must not claim the times of the fields that it lacks.

@@ -1,26 +1,26 @@
 //! Stores a record with merged fields as writes of this node: a contribution, and the plain fields.
 
+use bytes::Bytes;
+
 use super::authors::{next_author, store_contribution};
-use super::fate::was_read;
+use super::beginning::{Beginning, Creation};
 use super::fields::times_after;
-use super::guess::{Beginning, Creation, ReadCheck, Route};
 use super::join::Join;
 use super::late_saves::LastWrites;
 use super::merges::{check_growth, check_size};
-use crate::command::{Applied, Outcome, Refusal, Write};
+use crate::command::{Applied, LossOfChanges, Outcome, Refusal, Write};
 use crate::error::Result;
 use crate::eventual::Basis;
-use crate::eventual::local_copy::device::erased::restore_erased;
+use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::rights::User;
-use crate::eventual::local_copy::scopes::CopyRole;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::local_copy::versions::{count_unread, name_program, refuse_unread, stuck_mark};
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
 use crate::schema::ValueVersion;
-use crate::schema::merge::{self, NewMergedFields, OwnWrite, Stamp, StampChange};
+use crate::schema::merge::{self, NewMergedFields, OwnWrite};
 
 /// Applies a write of this node that stores a record with merged fields. An update does not write plain fields that
 /// it has not changed.
@@ -31,16 +31,7 @@ pub(crate) fn write_merged(
     write: &Write,
     basis: &Basis,
 ) -> Result<Outcome> {
-    let sent_stamp = Stamp::of(write.payload());
-    // The basis says what the writer has read under this key. It is `Nothing` for a record that the app has built.
     let is_update = matches!(basis, Basis::Stored(_));
-    // An update has a stamp only if its merged fields come from an earlier read.
-    let stamp = (*basis != Basis::Nothing && sent_stamp.last().is_some()).then_some(&sent_stamp);
-    let was_read_here = basis.may_undo_removal() || stamp.is_some();
-    if (was_read_here || !is_update) && matches!(write, Write::Put { .. }) {
-        restore_erased(parts, fields, write, stamp)?;
-    }
-
     let draft = &parts.draft;
     let record = write.record();
     let key = draft.program().key_of(write);
@@ -64,80 +55,51 @@ pub(crate) fn write_merged(
     if matches!(write, Write::Insert { .. }) && stuck_mark(draft, record, &key)?.is_some() {
         return Ok(Err(Refusal::AlreadyExists { record }));
     }
+    if let Some(stored) = before.as_ref().filter(|_| !is_update) {
+        return put_again(draft, user, fields, write, stored);
+    }
 
     // Other nodes get the plain fields in the version in which they were written.
     let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
     let time = next_time(draft, parts.writes, record, replaced.as_ref());
 
-    let creation = || {
-        let read = merge::read_part(fields, write.payload()).unwrap_or_default();
-        Creation {
-            fields,
-            record,
-            key: &key,
-            replaced: replaced.as_ref(),
-            time,
-            plain: &plain,
-            read,
-            was_read_here,
-            stamp,
+    let beginning = if is_update {
+        None
+    } else {
+        let creation =
+            Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, written: write.payload() };
+        match creation.begin(parts, basis)? {
+            Ok(beginning) => Some(beginning),
+            Err(refusal) => return Ok(Err(refusal)),
         }
     };
-
-    let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
-    let join = parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?;
-    // A device has no read rules, and stores the contributions again that it has lost.
-    if parts.writes.scopes().role() != CopyRole::Device && matches!(write, Write::Put { .. }) {
-        let check = ReadCheck {
-            draft,
-            user,
-            fields,
-            record,
-            key: &key,
-            replaced: replaced.as_ref(),
-            join: &join,
-            written: write.payload(),
-            stamp: &sent_stamp,
-            basis,
-        };
-        if let Some(refusal) = check.refusal(before.as_ref())? {
-            if before.is_some() {
-                // Other editors need its history.
-                parts.merges.put_join(record, &key, join);
-            }
-            return Ok(Err(if user.may_write(draft, write)? { refusal } else { Refusal::NotAllowed { record } }));
-        }
-    }
 
     // Each refusal below drops the join, since it then has a contribution that is not stored.
-    let beginning = match &before {
-        None => Some(creation().begin(parts, sent_stamp.copied_from())?),
-        Some(stored) if was_read_here && may_be_other_record(&join, stamp) => creation().resume(parts, stored)?,
-        Some(_) => None,
-    };
-    let whole = beginning
-        .as_ref()
-        .filter(|it| it.lacks_read_part)
-        .and_then(|it| merge::as_changes(fields, write.payload(), it.before_move.as_deref()).ok());
     let mut join = match &beginning {
-        Some(beginning) => beginning.join(fields).after(join),
-        None => join,
+        Some(beginning) => {
+            parts.merges.forget(record, &key);
+            beginning.join(fields)
+        }
+        None => {
+            let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
+            parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?
+        }
     };
     let generation = join.generation;
-    let replaces_stamp = stamp.map_or(!is_update, |stamp| {
-        has_ended_mark(&join, stamp) || (beginning.is_some() && !join.stamp().covers(stamp))
-    });
 
     let (writer, sequence) = next_author(parts, record, &key, generation, &join.verdict)?;
     let draft = &parts.draft;
-    let own_write = OwnWrite { writer: writer.0, sequence, is_update };
-    let contribute = |join: &mut Join| join.fields.contribute(whole.as_ref().unwrap_or(write.payload()), own_write);
+    let own_write = OwnWrite { writer: writer.0, sequence };
+    let contribute = |join: &mut Join| match &beginning {
+        None => join.fields.contribute(write.payload(), own_write),
+        Some(beginning) if beginning.lacks_values => {
+            join.fields.contribute(&merge::as_changes(fields, write.payload())?, own_write)
+        }
+        Some(_) => Ok(None),
+    };
     let joined = join.change(draft.rows(), record, &key, writer, contribute)?.and_then(|contribution| {
         check_size(contribution.as_ref())?;
-        if contribution.is_some() {
-            join.mark_own(writer, sequence);
-        }
-        let value = join.stamped_value(&plain)?;
+        let value = join.fields.value(&plain)?;
         if contribution.is_some() {
             check_growth(before.as_ref(), &value)?;
         }
@@ -165,11 +127,10 @@ pub(crate) fn write_merged(
             .and_then(|written| vtable.plain_in(written, ValueVersion::of(&plain).number()?))
             .is_some_and(|read| read != plain)
     });
-    let continues_record = before.is_some() || was_read_here;
+    let continues_record = is_update || matches!(basis, Basis::Restore(_));
     // If the disk has damaged the record, it is written again.
     let keeps_plain = is_update
         && replaced.is_some()
-        && beginning.is_none()
         && !changes_retired
         && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
@@ -179,14 +140,6 @@ pub(crate) fn write_merged(
     if has_base || (continues_record && !keeps_plain) {
         LastWrites::note(&mut parts.draft, record, &key, time, has_base || contribution.is_some())?;
     }
-    if let Some((from, vtable)) = sent_stamp.copied_from().zip(parts.draft.program().catalog().record(record)) {
-        let route = Route { from, to: merge::record_hash(vtable.name, &key) };
-        if let Some(removed) = parts.merges.moves.on_copy(&mut parts.draft, route)? {
-            parts.merges.late_changes.entry(removed).or_default();
-        }
-    }
-    let mark = if contribution.is_some() || replaces_stamp { join.stamp().last() } else { None };
-    let number = mark.map(|mark| StampChange { mark, replaces: replaces_stamp }.into());
 
     // First the contribution: other nodes then show a new record with its merged fields.
     if let Some(changes) = contribution {
@@ -207,18 +160,37 @@ pub(crate) fn write_merged(
         count_unread(draft, record, replaced.and_then(|write| write.original).as_ref(), None)?;
         own.store(draft, writes, row, effect)?;
     }
-    Ok(outcome.map(|applied| Applied { number, ..applied }))
+    Ok(outcome)
 }
 
-/// Spares most puts a look at all contributions.
-fn may_be_other_record(join: &Join, stamp: Option<&Stamp>) -> bool {
-    let Some(stamp) = stamp else { return join.verdict.ended_authors().next().is_some() };
-    if !join.is_key_reused() {
-        return false;
+/// A put cannot tell which changes of others it would end. So it succeeds only if the stored record equals its own.
+fn put_again(
+    draft: &CopyDraft<'_>,
+    user: &User,
+    fields: NewMergedFields,
+    write: &Write,
+    stored: &Bytes,
+) -> Result<Outcome> {
+    let record = write.record();
+    if !user.may_write(draft, write)? {
+        return Ok(Err(Refusal::NotAllowed { record }));
     }
-    has_ended_mark(join, stamp) || !join.stamp().contributions().any(|mark| stamp.names(mark))
-}
+    let (changes, outcome) = draft.changes_of(write)?;
+    let (Some(vtable), Some(written)) =
+        (draft.program().catalog().record(record), changes.change.and_then(|it| it.after))
+    else {
+        return Ok(outcome);
+    };
 
-fn has_ended_mark(join: &Join, stamp: &Stamp) -> bool {
-    join.verdict.ended_sources().any(|source| was_read(stamp, source))
+    let as_read =
+        |value: &Bytes| Some(vtable.with_plain(&merge::shown_fields(fields, value).ok()?, vtable.plain(value)));
+    // The answer must not confirm a guess of a hidden record.
+    let is_equal = user.may_read(record, stored)
+        && as_read(&written)
+            .zip(as_read(stored))
+            .is_some_and(|(written, stored)| vtable.is_same_record(&written, &stored));
+    if is_equal {
+        return Ok(Ok(Applied::new(draft.round(), true)));
+    }
+    Ok(Err(Refusal::WouldLose { record, loss: LossOfChanges::PutOverMergedFields }))
 }

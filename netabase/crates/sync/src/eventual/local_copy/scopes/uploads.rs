@@ -19,14 +19,15 @@ use bytes::Bytes;
 use super::pages::scope_vector;
 use super::preview::{Accepted, NotStored, Stored, invalid, preview_with_waiting};
 use super::sizes::{REMOVED_FACTOR, Room};
+use crate::command::LossOfChanges;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::merged::{
-    BLANK, BLANK_SEQUENCE, INCOMPLETE_MOVE, LastWrites, Remains, builds_on_erased, check_size, combination,
-    continued_remains, has_later_values, is_fate, undo_earlier_removals, with_remains,
+    BLANK, BLANK_SEQUENCE, LastWrites, Remains, builds_on_erased, check_size, combination, continued_remains,
+    has_later_values, is_fate, undo_earlier_removals, with_remains,
 };
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
@@ -224,11 +225,12 @@ fn accept(
         vtable.check_value(value).map_err(invalid)?;
     }
 
-    if accepted.write.as_ref().is_some_and(|row| row.content == Content::Removal && row.field_times.is_some())
+    let tombstone = accepted.write.as_ref().filter(|row| row.content == Content::Removal);
+    if tombstone.and_then(|row| row.field_times.as_ref()).is_some_and(FieldTimes::is_earlier_move)
         && let Some(version) = rules.older_versions.get(&record)
-        && has_later_values(&parts.draft, record, key, *version)?
+        && has_later_values(&parts.draft, record, key, Some(*version))?
     {
-        return Err(invalid(INCOMPLETE_MOVE).into());
+        return Err(invalid(LossOfChanges::IncompleteMove).into());
     }
 
     if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some() || !accepted.hidden.is_empty()) {
@@ -422,7 +424,7 @@ fn accepted_times(draft: &CopyDraft<'_>, row: &Row) -> Option<FieldTimes> {
     let times = row.field_times.as_ref()?;
     let vtable = draft.program().catalog().record(row.record)?;
     match (&row.content, vtable.separate) {
-        (Content::Removal, fields) => vtable.merged.and(times.of_move_within(fields.map_or(&[], |it| it.names))),
+        (Content::Removal, fields) => vtable.merged.and(times.of_removal_within(fields.map_or(&[], |it| it.names))),
         (_, Some(fields)) => Some(times.within(fields.names, row.timestamp.time)),
         (_, None) => vtable.merged.map(|_| FieldTimes::all(times.last().min(row.timestamp.time))),
     }

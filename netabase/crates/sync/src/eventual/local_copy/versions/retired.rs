@@ -3,6 +3,7 @@
 
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::layout;
 use crate::eventual::local_copy::own_writes::write_unmerged;
 use crate::eventual::local_copy::parts::Parts;
@@ -19,7 +20,8 @@ pub(crate) fn remove_first(parts: &mut Parts<'_>, record: RecordId) -> Result<bo
     let mut has_removed = false;
     for (row_key, _) in shown.into_iter().chain(stuck) {
         let (_, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
-        has_removed |= write_unmerged(parts, &Write::Remove { record, key })?.is_ok_and(|applied| applied.existed);
+        has_removed |= write_unmerged(parts, &Basis::Nothing, &Write::Remove { record, key })?
+            .is_ok_and(|applied| applied.existed);
     }
     Ok(has_removed)
 }

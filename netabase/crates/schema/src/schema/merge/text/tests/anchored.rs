@@ -9,7 +9,7 @@ use crate::testing::Random;
 fn save(editor: &mut IdentifiedText, edits: &[Edit], node: &mut Replica, writer: u64) {
     let sequence = node.sequences.entry(writer).or_default();
     *sequence += 1;
-    let write = OwnWrite { writer, sequence: *sequence, is_update: false };
+    let write = OwnWrite { writer, sequence: *sequence };
 
     let anchored = editor.anchor(edits, None).expect("the edits fit");
     let joined = node.joined.get_mut();
