@@ -1,6 +1,6 @@
 // The columns and the cards of one board. They show the records of the copy, also after the user's own changes.
 
-import { attempt, find, instantiate, onSubmit } from "./elements.js";
+import { attempt, find, instantiate, onSubmit, showError } from "./elements.js";
 
 /** @typedef {{board: string, id: string, column: string, text: string, likes: number, trashed_on: number | null}} Card */
 
@@ -8,6 +8,7 @@ import { attempt, find, instantiate, onSubmit } from "./elements.js";
  * @typedef {object} Writes
  * @property {(type: "card", card: Card) => Promise<unknown>} put
  * @property {(type: "card", before: Card, after: Card) => Promise<unknown>} saveChanges
+ * @property {(element: HTMLTextAreaElement, type: "card", key: [string, string], field: "text", options: {onError: (error: Error) => void}) => () => void} bindText
  */
 
 export const COLUMNS = { Todo: "To do", Doing: "In progress", Done: "Done" };
@@ -19,7 +20,7 @@ export class Cards {
     #columns = /** @type {HTMLFieldSetElement} */ (find("#columns"));
     #undo = find("#undo");
     #board = "";
-    /** @type {Map<string, {item: HTMLElement, record: Card}>} By id. */
+    /** @type {Map<string, {item: HTMLElement, record: Card, unbind: () => void}>} By id. */
     #shown = new Map();
 
     /** @param {Writes} db */
@@ -35,8 +36,9 @@ export class Cards {
      */
     show(board, records, mayEdit) {
         const kept = new Set(board === this.#board ? records.map(({ id }) => id) : []);
-        for (const [id, { item }] of this.#shown) {
+        for (const [id, { item, unbind }] of this.#shown) {
             if (kept.has(id)) continue;
+            unbind();
             this.#shown.delete(id);
             item.remove();
         }
@@ -47,9 +49,6 @@ export class Cards {
             const card = this.#shown.get(record.id) ?? this.#addCard(record);
             card.record = record;
             card.item.draggable = mayEdit;
-            const text = find("p", card.item);
-            text.contentEditable = mayEdit ? "plaintext-only" : "false";
-            if (text !== document.activeElement) text.textContent = record.text;
             find(".like", card.item).textContent = `♥ ${record.likes}`;
             const list = find(`[data-column="${record.column}"] ul`);
             if (card.item.parentElement !== list) list.append(card.item);
@@ -112,7 +111,8 @@ export class Cards {
     #addCard(record) {
         const { id } = record;
         const item = instantiate("#card");
-        const card = { item, record };
+        const text = /** @type {HTMLTextAreaElement} */ (find("textarea", item));
+        const card = { item, record, unbind: this.#db.bindText(text, "card", [record.board, id], "text", { onError: showError }) };
         /** @param {number} by */
         const move = (by) => {
             const column = NAMES[NAMES.indexOf(card.record.column) + by];
@@ -123,16 +123,6 @@ export class Cards {
         find(".like", item).onclick = () => this.#store(card.record, { likes: card.record.likes + 1 });
         find(".remove", item).onclick = () => attempt(() => this.#trash(card.record));
         item.ondragstart = (event) => event.dataTransfer?.setData("text/plain", id);
-
-        const paragraph = find("p", item);
-        // The edit is relative to the text that the user saw. Otherwise it would undo the changes that arrive meanwhile.
-        let seen = "";
-        paragraph.onfocus = () => (seen = card.record.text);
-        paragraph.onblur = () => {
-            const text = paragraph.textContent.trim();
-            if (text && text !== seen && this.#shown.get(id) === card) this.#store({ ...card.record, text: seen }, { text });
-            else paragraph.textContent = card.record.text;
-        };
         this.#shown.set(id, card);
         return card;
     }

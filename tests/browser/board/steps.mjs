@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { Browser, eventually } from "./browser.mjs";
 import { Tab } from "./tab.mjs";
 
-const CARDS = "section p";
+const CARDS = "section textarea";
 const REFUSED = "#refused li span";
 const SECRETS = { ada: "Ada's secret: a gift for Bob", bob: "Bob's secret: a new job" };
 /** The page must show this as text. */
@@ -102,11 +102,9 @@ const steps = {
         await bob.shows(CARDS, "a room");
     },
 
-    async "an edit keeps the changes that arrive while the user types"() {
+    async "a card shows the edits of others while its user types"() {
         await bob.type("a room", "book a room");
-        await ada.editCard("a room", "a hotel");
-        await bob.hasStored("a hotel");
-        await bob.run(() => document.activeElement.blur());
+        await ada.editCard("book a room", "book a hotel");
         for (const tab of [ada, bob]) await tab.shows(CARDS, "book a hotel");
     },
 

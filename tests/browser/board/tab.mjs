@@ -41,7 +41,7 @@ export class Tab {
     /** Returns the texts of the visible elements that a selector finds, sorted. */
     texts(selector) {
         const read = (selector) => [...document.querySelectorAll(selector)].filter((element) => element.checkVisibility());
-        return this.run(`(selector) => (${read})(selector).map((element) => element.textContent).sort()`, selector);
+        return this.run(`(selector) => (${read})(selector).map((element) => (element.matches("textarea") ? element.value : element.textContent)).sort()`, selector);
     }
 
     /** Waits until the visible elements that a selector finds have these texts, in any order. */
@@ -57,7 +57,8 @@ export class Tab {
     /** Clicks an element as soon as it is visible. With a text, it is the element in the card or the link with that text. */
     click(selector, text = "") {
         const click = (selector, text) => {
-            const isIt = (element) => element.checkVisibility() && (element.closest("li") ?? element).textContent.includes(text);
+            const textOf = (holder) => holder.querySelector("textarea")?.value ?? holder.textContent;
+            const isIt = (element) => element.checkVisibility() && textOf(element.closest("li") ?? element).includes(text);
             const element = [...document.querySelectorAll(selector)].find(isIt);
             element?.click();
             return element !== undefined;
@@ -91,17 +92,17 @@ export class Tab {
 
     async addCard(text) {
         await this.submit("[data-column=Todo] form", { text });
-        await eventually(async () => (await this.texts("section p")).includes(text), true);
+        await eventually(async () => (await this.texts("section textarea")).includes(text), true);
     }
 
     /** Changes the text of a card, which keeps the focus. */
     type(from, to) {
         const type = (from, to) => {
-            const paragraph = [...document.querySelectorAll("section p")].find(({ textContent }) => textContent === from);
-            paragraph.focus();
-            paragraph.textContent = to;
+            const area = [...document.querySelectorAll("section textarea")].find(({ value }) => value === from);
+            area?.focus();
+            return area !== undefined && Object.assign(area, { value: to }).dispatchEvent(new Event("input"));
         };
-        return this.run(type, from, to);
+        return eventually(() => this.run(type, from, to), true);
     }
 
     async editCard(from, to) {
