@@ -82,7 +82,7 @@ export async function aChangeKeepsTheOtherFieldsAndARemoval(db) {
     equal(await db.get("post", 2), post(2, { title: "new", likes: 1 }));
 
     await db.remove("post", 2);
-    await fails(like, /^InvalidCall.*`restore`/);
+    await fails(like, /^InvalidCall.*was removed/);
     equal(await db.update("post", 2, { title: "newer" }), false);
     equal(await db.get("post", 2), null);
 }

@@ -13,10 +13,6 @@ export const post = (id, fields) => ({ id, title: "old", likes: 0, tags: [], bod
 export const account = (id, fields) => ({ id, owner: `user ${id}`, balance: 0, ...fields });
 export const range = (length) => Array.from({ length }, (_, index) => index);
 
-/** Creates the tally of a tab, unless it exists. */
-export const createTally = (db, tab = 0) => db.importAll("tally", [{ tab, count: 0 }]);
-export const increment = async (db, tab = 0) => equal(await db.update("tally", tab, { count: { add: 1 } }), true);
-
 export function equal(actual, expected) {
     const sorted = (_, value) => (value?.constructor === Object ? Object.fromEntries(Object.entries(value).sort()) : value);
     const [got, wanted] = [actual, expected].map((value) => JSON.stringify(value, sorted));

@@ -1,13 +1,15 @@
 // The steps of the tests in `page_life.rs`.
 
 import * as editor from "./editor.js";
-import { createTally, equal, fails, increment, post, range, task, until } from "./helpers.js";
+import { equal, fails, post, range, task, until } from "./helpers.js";
 import { connect } from "./index.js";
 
 /** The keys that the watch has reported. */
 const watched = [];
 let listed = 0;
 export let typed = "";
+
+const increment = async (db) => equal(await db.update("tally", 0, { count: { add: 1 } }), true);
 
 function type(text) {
     const { area } = editor;
@@ -72,7 +74,7 @@ export async function closeAndConnect(invite, options) {
 /** Closes the owner again and again, while the next database writes through it. Returns the last one. */
 export async function closeOwners(invite) {
     let owner = await connect(invite);
-    await createTally(owner);
+    await owner.put("tally", { tab: 0, count: 0 });
     let count = 0;
     for (let round = 0; round < 2; round++) {
         const next = await connect(invite);
@@ -108,7 +110,6 @@ export async function closeWithoutAnswer(db) {
 export async function workUntilOutdated(db) {
     let count = 0;
     await fails(async () => {
-        await createTally(db);
         for (; ; count++) {
             if (editor.area.isConnected) type("x");
             await increment(db);

@@ -3,7 +3,7 @@
 import { connect } from "./index.js";
 
 const db = await connect(invite, { offline: true });
-await db.importAll("tally", [{ tab: 0, count: 0 }]);
+if (!(await db.get("tally", 0))) await db.put("tally", { tab: 0, count: 0 });
 let tally = await db.get("tally", 0);
 await report(`opened ${tally.count}`);
 do {

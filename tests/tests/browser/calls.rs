@@ -40,7 +40,7 @@ async fn a_large_integer_in_untyped_json_keeps_its_digits() -> Result<(), TestEr
         ("put('message', { ...it, extra: { ...it.extra, seen: 1 } })", json!({ "large": large, "seen": 1 })),
         ("putAll('message', [it])", json!({ "large": large, "seen": 1 })),
         ("update('message', it.id, { extra: { ...it.extra, seen: 2 } })", json!({ "large": large, "seen": 2 })),
-        ("put('message', { ...it, extra: [0, it.extra.large] }, it)", json!([0, large])),
+        ("saveChanges('message', it, { ...it, extra: [0, it.extra.large] })", json!([0, large])),
     ] {
         site.run(&tab, &format!("db.query('message').then(([it]) => db.{write})"))?;
         let stored = records.get_record("message", &key).await.map_err(failed)?.unwrap_or_default();

@@ -67,26 +67,19 @@ impl Editor {
         self.run(&format!("db.get('post', 1).then(({{ body }}) => equal(body, {stored}))"))
     }
 
-    async fn edit_at_member(&mut self, body: &str) -> Result<(), TestError> {
-        let records = self.site.member.json().map_err(failed)?;
-        records.update_record("post", &json!(1), &json!({ "body": body })).await.map(drop).map_err(failed)
-    }
-
-    /// Like `receive`, where a comparison of both texts could find other edits.
-    async fn receive_edits(&mut self, edits: &[(Range<usize>, &str)], expected: &str) -> Result<(), TestError> {
+    async fn edit_at_member(&mut self, edits: &[(Range<usize>, &str)]) -> Result<(), TestError> {
         let records = self.site.member.json().map_err(failed)?;
         let read = records.read_open_text("post", &json!(1), "body", None).await.map_err(failed)?;
         let characters = read.expect("the post exists").characters;
 
         let edit = |(range, text): &(Range<usize>, &str)| TextEdit { range: range.clone(), text: (*text).to_owned() };
         let edits = Vec::from_iter(edits.iter().map(edit));
-        records.save_open_text("post", &json!(1), "body", &characters, &edits, false).await.map_err(failed)?;
-        self.expect(expected)
+        records.save_open_text("post", &json!(1), "body", &characters, &edits, false).await.map(drop).map_err(failed)
     }
 
-    /// Lets others change the text to this one, and expects its selection.
-    async fn receive(&mut self, expected: &str) -> Result<(), TestError> {
-        self.edit_at_member(&expected.replace(['[', ']'], "")).await?;
+    /// Lets others make these edits, and expects a text with its selection.
+    async fn receive_edits(&mut self, edits: &[(Range<usize>, &str)], expected: &str) -> Result<(), TestError> {
+        self.edit_at_member(edits).await?;
         self.expect(expected)
     }
 }
@@ -96,7 +89,7 @@ impl Editor {
 #[ignore = "needs a browser and a built web page: `tests/browser/run` runs it"]
 async fn the_selection_stays_between_the_edits_of_others() -> Result<(), TestError> {
     let mut editor = Editor::open("one two three", 7).await?;
-    editor.receive("😀one two[] three!").await?;
+    editor.receive_edits(&[(0..0, "😀"), (13..13, "!")], "😀one two[] three!").await?;
     editor.press(Key::Character('s'), "😀one twos[] three!")?;
 
     editor.run("editor.area.setSelectionRange(6, 10, 'backward')")?;
@@ -125,20 +118,20 @@ async fn undo_and_redo_change_only_the_own_edits() -> Result<(), TestError> {
     editor.press(Key::Backspace, "one[]")?;
     editor.type_text(" two three")?;
     editor.expect("one two three[]")?;
-    editor.receive("one tw-o three[]").await?;
+    editor.receive_edits(&[(6..6, "-")], "one tw-o three[]").await?;
 
     editor.press(Key::Undo, "one tw-o[]")?;
     editor.press(Key::Undo, "one-[]")?;
     editor.press(Key::Undo, "one.[]-")?;
     editor.press(Key::Undo, "one.[]-")?;
-    editor.receive("Zone.[]-").await?;
+    editor.receive_edits(&[(0..0, "Z")], "Zone.[]-").await?;
     editor.press(Key::Redo, "Zone[]-")?;
     editor.press(Key::Redo, "Zone tw-o[]")?;
 
     // A new edit ends the redo, and an undo skips an edit that others have removed.
     editor.press(Key::Character('!'), "Zone tw-o![]")?;
     editor.press(Key::Redo, "Zone tw-o![]")?;
-    editor.receive("Zone tw-o[]").await?;
+    editor.receive_edits(&[(9..10, "")], "Zone tw-o[]").await?;
     editor.press(Key::Undo, "Zone-[]")?;
     editor.site.stop().await
 }
@@ -149,7 +142,7 @@ async fn a_composition_outlasts_the_edits_of_others_in_chromium() -> Result<(), 
     let mut editor = Editor::open("one two", 3).await?;
     editor.site.browser.chromium()?.compose(&editor.tab, "に")?;
     editor.run("live = db.live('post'); live.next()")?;
-    editor.edit_at_member("Xone two!").await?;
+    editor.edit_at_member(&[(0..0, "X"), (7..7, "!")]).await?;
     editor.run("live.next().then(() => db.get('post', 1))")?;
 
     editor.site.browser.chromium()?.compose(&editor.tab, "にほん")?;
@@ -168,7 +161,7 @@ async fn keys_without_a_copy_wait_for_the_connection() -> Result<(), TestError> 
     editor.run("setOnline(false)")?;
     editor.type_text("s")?;
     editor.run("until(() => editor.errors.length)")?;
-    editor.edit_at_member("Xone").await?;
+    editor.edit_at_member(&[(0..0, "X")]).await?;
     editor.run("setOnline(true)")?;
     editor.expect("Xones[]")?;
     editor.site.stop().await

@@ -78,7 +78,7 @@ async fn calls_fail_while_the_owner_is_frozen_without_an_event_in_chromium() -> 
     assert_eq!(chromium.evaluate(&late, "errorOf(() => connectTo(true))")?, "TimeoutError");
     assert_eq!(chromium.evaluate(&late, "localStorage.length")?, 1, "the invite of the copy remains");
     chromium.resume(&owner)?;
-    assert!(chromium.evaluate(&other, "read()")?.is_null());
+    assert_eq!(chromium.evaluate(&other, "read()")?["count"], 0);
     site.member.shutdown().await.map_err(failed)
 }
 

@@ -131,6 +131,7 @@ async fn a_newer_release_takes_over_a_copy_with_all_writes() -> Result<(), TestE
     let mut site = Site::start("app").await?;
     let [owner, follower, new] = [site.open_tab()?, site.open_tab()?, site.open_tab()?];
     site.run(&owner, "start({ offline: true }).then(() => db.pauseSync())")?;
+    site.run(&owner, "db.put('tally', { tab: 0, count: 0 })")?;
     site.run(&follower, "start({ offline: true }).then(() => life.bind(db))")?;
     for old in [&owner, &follower] {
         site.run(old, "counted = life.workUntilOutdated(db); 0")?;

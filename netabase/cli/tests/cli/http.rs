@@ -177,8 +177,10 @@ async fn a_patch_changes_only_its_fields() -> Result {
 
         let post = "records/post/%5B%227%22,-1%5D";
         site.api(&format!("PUT {post}"), &[], POST).await?;
-        site.api(&format!("PATCH {post}"), &[], json!({"likes": 4})).await?;
+        site.api(&format!("PATCH {post}"), &[], json!({"likes": {"add": 1}})).await?;
+        assert_eq!(site.api(&format!("PATCH {post}"), &[], json!({"likes": 9})).await?.status, 422);
         assert_eq!(site.get(post).await?.to_string(), POST.replace(":3", ":4"));
+        site.api(&format!("DELETE {post}"), &[], "").await?;
     }
     Ok(db.shutdown().await?)
 }

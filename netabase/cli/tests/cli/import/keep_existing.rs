@@ -12,7 +12,7 @@ async fn removed_records_return_from_a_backup_and_later_edits_stay() -> Result {
     db.backup(cluster.path("backup")).await?;
 
     cli.text(r#"patch account 7 {"balance":99}"#).await?;
-    cli.text(r#"patch post ["7",2] {"body":"Hello!","likes":4}"#).await?;
+    cli.text(r#"patch post ["7",2] {"body":{"append":"!"},"likes":{"add":1}}"#).await?;
     let before_the_mistake = cli.content_hash().await?;
     cli.text("rm-all account --index city --equals Rome --yes").await?;
     cli.text(r#"rm post ["7",-1]"#).await?;

@@ -61,9 +61,9 @@ async fn a_write_replaces_what_was_read_whatever_the_clocks_say() -> netabase::R
     cluster.skew_clock_of(1, -DECADE_S);
     cluster.node(0).put_records((0..3).map(|id| card(id, "Ideas"))).await?;
     same_records(&cluster, &client).await;
-    client.put_record(card(0, "Doing")).await?;
+    client.update_record::<Card>(0, |card| card.column = "Doing".into()).await?;
     client.remove_record::<Card>(1).await?;
-    cluster.node(1).put_record(card(2, "Done")).await?;
+    cluster.node(1).update_record::<Card>(2, |card| card.column = "Done".into()).await?;
     same_records(&cluster, &client).await;
     assert_eq!(cluster.node(0).query(Card::all()).await?, [card(0, "Doing"), card(2, "Done")]);
     client.shutdown().await?;

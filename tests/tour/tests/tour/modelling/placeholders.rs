@@ -97,7 +97,7 @@ async fn the_nil_uuid_is_a_placeholder(kind: HandleKind) -> Result<()> {
     let idea = || Idea { title: "new".into(), ..Idea::default() };
     assert_refused(db.put_record(idea()).await, "`create_record`");
     assert_refused(failure_at(0, db.put_records([idea(), idea()]).await), "`create_records`");
-    assert_refused(db.save_changes(&Idea::default(), &idea()).await, "`create_record`");
+    assert_refused(db.save_changes(&Idea::default(), &idea()).await, "nothing was stored");
     assert_eq!(db.count(Idea::all()).await?, 0);
 
     db.insert_record(idea()).await?;
