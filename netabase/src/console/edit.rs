@@ -136,13 +136,17 @@ impl Draft {
             record = records.with_new_key(name, record).await?;
         }
         // Checked once, since a default may differ each time.
-        let checked = records.check_records(name, &[record]).await?.pop().expect("each record has a result")?;
+        let checked = records
+            .check_records(name, std::slice::from_ref(&record))
+            .await?
+            .pop()
+            .expect("each record has a result")?;
         let key = checked.key().clone();
         if self.key.as_ref().is_some_and(|edited_key| *edited_key != key) {
             return Err(refused("The key cannot change: create a new record, and remove this one."));
         }
 
-        if records.put_checked_if(checked, |stored| hash(stored.as_ref()) == self.before).await? {
+        if records.put_checked_if(&record, checked, |stored| hash(stored.as_ref()) == self.before).await? {
             Ok(key)
         } else if self.key.is_some() {
             Err(refused("The record has changed since you opened it: cancel, and edit it again."))

@@ -134,7 +134,7 @@ impl<S: Schema> Netabase<S> {
     }
 
     /// Makes a refused write again, as a new write of this device, and dismisses it. It changes only the
-    /// fields that this device has edited. Otherwise the plain fields then equal those of [`RefusedWrite::record`]. Merged fields keep what
+    /// fields that this device has edited, or with `merge_fields = false` all plain fields. Merged fields keep what
     /// others have changed since. If the members refuse it again, it gets a new id.
     /// If the record was removed, it returns. Does nothing if the write is no longer in the list.
     ///
@@ -143,7 +143,8 @@ impl<S: Schema> Netabase<S> {
     ///
     /// # Errors
     /// As [`put_record`](Self::put_record), for example while the scope is denied. [`Error::InvalidCall`] if an older
-    /// app has made the write, and it conflicts with values that this app could not see. The write then stays in the list.
+    /// app has made the write, and it conflicts with values that this app could not see. Also if the type has merged fields, and
+    /// the key has another record by now. The write then stays in the list.
     pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
         device(self.origin.backend(), "retry_refused_write")?.retry(id).await
     }

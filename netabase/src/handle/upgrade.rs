@@ -184,7 +184,7 @@ impl<S: Schema> Netabase<S> {
     /// See [Erase removed records](crate::docs::recovery#erase-removed-records) for what remains elsewhere.
     ///
     /// Reads and writes continue. A watch can no longer resume from before the call. The merged fields of removed records are erased,
-    /// too, so a put of such a record stores a copy instead of undoing its removal.
+    /// too, so `restore_record` then stores a copy instead of undoing a removal.
     ///
     /// A device that has changed such fields while it was offline gets that write back, and a retry uploads the erased values again.
     ///

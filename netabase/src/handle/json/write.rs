@@ -58,7 +58,7 @@ impl JsonRecords {
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         self.origin("put_record")?;
         let record_type = self.record_type(record_type)?;
-        let (key, value) = self.checked(record_type, record, None).await?;
+        let (key, value) = self.checked_put(record_type, record).await?;
         let named = self.for_call("put_record", &[record])?;
         self.check_placeholder(record_type, &key).await?;
         named.submit(record_type, Write::Put { record: record_type.id, value }).await

@@ -284,8 +284,7 @@ fn an_undo_after_a_restore_brings_back_what_only_its_device_has_had() {
             other.retry_refused_write(write.id).await?;
         }
         synced(&other, &cluster.node(0), 60).await?;
-        synced(&db, &cluster.node(0), 60).await?;
-        assert_eq!(stored(&db, 1).await?, *removed.record());
+        assert_eq!(stored(&other, 1).await?, *removed.record());
         Ok(())
     });
 }

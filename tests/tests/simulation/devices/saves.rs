@@ -226,3 +226,41 @@ fn a_device_gets_its_edit_back_if_the_key_has_a_new_record() {
         Ok(())
     });
 }
+
+#[test]
+fn the_retry_of_a_rename_stays_out_of_a_new_record() {
+    simulate(async |_| {
+        let cluster = Cluster::<Boards>::start(1).client_rules(rules()).await?;
+        let node = cluster.node(0);
+        node.put_record(Grant::of("ada", TEAM, true)).await?;
+        node.put_record(Card::of(TEAM, 1)).await?;
+        let db = start(&cluster, &Device::default()).await?;
+        synced(&db, &node, 30).await?;
+
+        db.update_record::<Card>((TEAM, 1), |card| card.title = FORBIDDEN.into()).await?;
+        synced(&db, &node, 30).await?;
+        replace(&node, card(1, "other")).await?;
+        synced(&db, &node, 30).await?;
+
+        let retried = db.retry_refused_write(db.refused_writes::<Card>().await?[0].id).await;
+        assert_names(retried, "another record");
+        assert_eq!(stored(&db, 1).await?, card(1, "other"));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_json_put_that_is_repeated_at_another_node_has_its_text_once() {
+    simulate(async |_| {
+        let mut cluster = Cluster::<Boards>::start(2).await?;
+        cluster.partition([&[0], &[1]]);
+        for host in 0..2 {
+            cluster.node(host).json()?.put_record("card", &json!(card(1, "once"))).await?;
+        }
+        cluster.heal();
+        cluster.converged().await?;
+        tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+        assert_eq!(stored(&cluster.node(0), 1).await?, card(1, "once"));
+        Ok(())
+    });
+}

@@ -188,7 +188,8 @@ impl Caller {
                 (key.clone(), Some(Write::Remove { record, key: key.into() }))
             }
             OperationKind::Put { key: expected, record: json } => {
-                let (key, value) = self.checked(record_type, json).await?;
+                self.refuse_bytes(record_type, json)?;
+                let (key, value) = self.records.checked_put(record_type, json).await?;
                 if expected.as_ref().map(|key| record_type.key(key)).transpose()?.is_some_and(|other| other != key) {
                     return Err(Error::abort(Rejection::OtherKey(record_type.key_to_json(&key)?)));
                 }
@@ -201,7 +202,8 @@ impl Caller {
             }
             OperationKind::Create(json) => {
                 let generated = self.with_generated_key(&operation.record_type, json).await?;
-                let (key, value) = self.checked(record_type, generated.as_ref().unwrap_or(json)).await?;
+                self.refuse_bytes(record_type, json)?;
+                let (key, value) = self.records.checked(record_type, generated.as_ref().unwrap_or(json), None).await?;
                 (key, Some(Write::Insert { record, value }))
             }
         };
@@ -220,12 +222,12 @@ impl Caller {
         self.records.with_new_key(record_type, record.clone()).await.map(Some)
     }
 
-    async fn checked(&self, record_type: RecordType<'_>, record: &Value) -> Result<(Vec<u8>, Bytes)> {
-        // Bytes could contain forged keys of an index.
+    /// Bytes could contain forged keys of an index.
+    fn refuse_bytes(&self, record_type: RecordType<'_>, record: &Value) -> Result<()> {
         if !self.access.is_unlimited() && unreadable_value(record).is_some() {
             return Err(self.not_allowed(record_type.id));
         }
-        self.records.checked(record_type, record, None).await
+        Ok(())
     }
 
     async fn write_alone(&self, encoded: &Encoded<'_>) -> Result<Outcome> {

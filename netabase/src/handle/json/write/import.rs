@@ -206,6 +206,7 @@ impl JsonRecords {
     /// Stores a record if the one under its key meets a condition, in one step, and returns whether it has.
     pub(crate) async fn put_checked_if(
         &self,
+        json: &Value,
         CheckedRecord { record_type, key, value, .. }: CheckedRecord,
         condition: impl Fn(Option<Value>) -> bool + Sync,
     ) -> Result<bool> {
@@ -228,7 +229,9 @@ impl JsonRecords {
                 if !record_type.newest()?.has_merged_fields() {
                     return Ok(Change::Replace(value.clone()));
                 }
-                let (before, after) = (record_type.to_json(&stored), record_type.to_json(&value));
+                let (before, mut after) = (record_type.to_json(&stored), record_type.to_json(&value));
+                // JSON shows a text without its edits.
+                record_type.newest()?.take_merged_fields(&mut after, json);
                 Ok(Change::Replace(self.checked(record_type, &after, Some(&before)).await?.1))
             };
             return Ok(save(self, record_type.stored_type(), &key, &change).await?.is_some());

@@ -232,3 +232,22 @@ fn a_row_without_field_times_needs_no_bytes_for_them() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_removal_that_is_undone_after_a_restart_keeps_a_concurrent_change_to_a_plain_field() -> Result<()> {
+    let mut nodes = [Node::with::<Card>(0)?, Node::with::<Card>(100)?, Node::with::<Card>(0)?];
+    nodes[0].store(&Card::default())?;
+    exchange(&mut nodes)?;
+
+    nodes[0].change(|card: &mut Card| card.color = 7)?;
+    nodes[1].write(&remove_of::<Card>(0))?;
+    nodes[1].copy = LocalCopy::open(Arc::clone(&nodes[1].disk), &Catalog::of::<Card>()?, usize::MAX)?;
+    nodes[2].change(|card: &mut Card| card.body.push_str("typed"))?;
+    fetch(&mut nodes, 2, 1, usize::MAX)?;
+    exchange(&mut nodes)?;
+
+    for node in &nodes {
+        assert_eq!(node.get()?, Some(Card { color: 7, body: "typed".into(), ..Card::default() }));
+    }
+    Ok(())
+}

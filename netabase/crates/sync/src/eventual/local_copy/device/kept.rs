@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::doubts::doubted_since_ms;
+use super::kept_times::KeptTimes;
 use super::subscription::{Subscription, store_unsent};
 use crate::command::{LossOfChanges, Refusal, Write};
 use crate::error::Result;
@@ -74,18 +75,32 @@ fn load_kept(rows: &dyn Rows, id: u64) -> Result<Option<Vec<Kept>>> {
     rows.get(&layout::kept_key(id))?.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
 }
 
-/// Returns whether the key of a refused write has got a new record since.
-pub(super) fn has_other_record(rows: &dyn Rows, refused: &Refused) -> Result<bool> {
-    let generation = current_write(rows, refused.record, &refused.key)?.and_then(|write| write.generation);
-    let Some((kept, generation)) = load_kept(rows, refused.id)?.zip(generation) else { return Ok(false) };
-    Ok(are_of_other_record(&kept, &Contributions::load(rows, refused.record, &refused.key)?, generation))
+/// Returns whether the key of a refused write to a record with merged fields has got a new record since.
+pub(super) fn has_other_record(rows: &dyn Rows, id: u64, record: RecordId, key: &[u8]) -> Result<bool> {
+    let shown = current_write(rows, record, key)?.and_then(|write| write.generation);
+    let Some((kept, shown)) = load_kept(rows, id)?.zip(shown) else { return Ok(false) };
+    if shown_generations(&kept).next().is_none() {
+        return Ok(KeptTimes::generation(rows, id)?.is_some_and(|generation| generation.time != shown.time));
+    }
+
+    // Concurrent creations can have different generations, too, but their contributions count.
+    let verdict = Contributions::load(rows, record, key)?.fate().verdict();
+    Ok(shown_generations(&kept).all(|(generation, _)| generation.time != shown.time)
+        && shown_generations(&kept).any(|(generation, author)| !verdict.counts(shown, generation, author)))
 }
 
-/// Concurrent creations have different generations, too, but their contributions count.
-fn are_of_other_record(kept: &[Kept], stored: &Contributions, shown: Generation) -> bool {
-    let verdict = stored.fate().verdict();
-    shown_generations(kept).all(|(generation, _)| generation.time != shown.time)
-        && shown_generations(kept).any(|(generation, author)| !verdict.counts(shown, generation, author))
+/// Returns whether someone has stored a copy of a lost record with this value. The kept contributions would double its merged fields.
+fn is_copied(
+    rows: &dyn Rows,
+    fields: NewMergedFields,
+    kept: &[Kept],
+    (record, key): (RecordId, &[u8]),
+    value: &[u8],
+) -> Result<bool> {
+    let Some(stored) = stored_value(rows, record, key)? else { return Ok(false) };
+    let contributions = Contributions::load(rows, record, key)?;
+    Ok(kept.iter().all(|it| it.secret.is_none() && contributions.sequence_of(it.author).is_none())
+        && merge::shown_fields(fields, value) == merge::shown_fields(fields, &stored))
 }
 
 /// Returns a refused record with the changes that others have made to its merged fields since.
@@ -97,8 +112,11 @@ pub(super) fn with_later_changes(
 ) -> Result<Option<Bytes>> {
     let generation = current_write(rows, refused.record, &refused.key)?.and_then(|write| write.generation);
     let Some((all_kept, generation)) = load_kept(rows, refused.id)?.zip(generation) else { return Ok(None) };
-    let stored = Contributions::load(rows, refused.record, &refused.key)?;
+    if is_copied(rows, fields, &all_kept, (refused.record, &refused.key), shown)? {
+        return Ok(None);
+    }
 
+    let stored = Contributions::load(rows, refused.record, &refused.key)?;
     let mut join = Join::of(&stored, fields, generation);
     for kept in all_kept {
         let is_stored = stored.counting(generation).any(|(author, sequence, _)| {
@@ -132,24 +150,28 @@ pub(in crate::eventual::local_copy) fn restore_kept(
         return Ok(Ok(Retry { basis: Basis::Nothing, write }));
     };
 
-    let has_equal_fields = |stored: &Bytes| {
-        vtable.merged.is_none_or(|fields| merge::shown_fields(fields, value) == merge::shown_fields(fields, stored))
-    };
+    let in_other_record = Ok(Err(Refusal::WouldLose { record, loss: LossOfChanges::RetryInOtherRecord }));
+    if has_other_record(parts.draft.rows(), id, record, &key)? {
+        return in_other_record;
+    }
+
     let mut is_restored = false;
-    if let Some((kept, plain)) = load_kept(parts.draft.rows(), id)?.zip(vtable.merged.and(merge::plain(value))) {
-        // After a loss, someone may have stored a copy of this record. The kept contributions would double its values.
-        let contributions = Contributions::load(parts.draft.rows(), record, &key)?;
-        let is_copied = kept.iter().all(|it| it.secret.is_none() && contributions.sequence_of(it.author).is_none())
-            && stored_value(parts.draft.rows(), record, &key)?.as_ref().is_some_and(has_equal_fields);
-        is_restored = !is_copied && restore(parts, &kept, (record, key.clone()), plain)?;
+    if let Some((fields, plain)) = vtable.merged.and_then(|fields| Some((fields, merge::plain(value)?)))
+        && let Some(kept) = load_kept(parts.draft.rows(), id)?
+        && !is_copied(parts.draft.rows(), fields, &kept, (record, &key), value)?
+    {
+        is_restored = restore(parts, &kept, (record, key.clone()), plain)?;
     }
     parts.merges.join_changed(&mut parts.draft, parts.writes)?;
 
     let Some(stored) = stored_value(parts.draft.rows(), record, &key)? else {
         return Ok(Ok(Retry { basis: Basis::Import, write }));
     };
-    if !is_restored && !has_equal_fields(&stored) {
-        return Ok(Err(Refusal::WouldLose { record, loss: LossOfChanges::RetryInOtherRecord }));
+    if let Some(fields) = vtable.merged
+        && !is_restored
+        && merge::shown_fields(fields, value) != merge::shown_fields(fields, &stored)
+    {
+        return in_other_record;
     }
     let value = if vtable.merged.is_some() { vtable.with_plain(&stored, vtable.plain(value)) } else { value.clone() };
     Ok(Ok(Retry { basis: Basis::Stored(stored), write: Write::Put { record, value } }))
@@ -163,12 +185,6 @@ fn restore(parts: &mut Parts<'_>, kept: &[Kept], (record, key): (RecordId, Bytes
     let time = next_time(&parts.draft, parts.writes, record, current.as_ref());
     let stored = Contributions::load(parts.draft.rows(), record, &key)?;
     let Some(mut fate) = fate_of_return(&parts.draft, &stored, kept, next_generation, time) else { return Ok(false) };
-
-    // A new record under the key must show nothing of the removed one.
-    let is_live = current.as_ref().is_some_and(|write| write.generation.is_some());
-    if is_live && are_of_other_record(kept, &stored, next_generation) {
-        return Ok(false);
-    }
 
     if let Some(tombstone) = current.as_ref().filter(|write| write.generation.is_none()) {
         fate.join(&rest_of_other_records(&stored, kept, tombstone.timestamp.time));
@@ -201,7 +217,7 @@ fn restore(parts: &mut Parts<'_>, kept: &[Kept], (record, key): (RecordId, Bytes
     if current.as_ref().is_none_or(|write| write.generation.is_none()) {
         let generation = shown_generations(kept).map(|(generation, _)| generation).max().unwrap_or(next_generation);
         let content = Content::PlainFields { generation, value: plain.clone() };
-        let field_times = former_times(parts, record, &key, &plain)?;
+        let field_times = former_times(parts, (record, &key), generation, &plain)?;
         let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
         store_as_own(parts, Row { field_times, ..row }, current.as_ref())?;
     }

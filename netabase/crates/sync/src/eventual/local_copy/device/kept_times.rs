@@ -50,8 +50,16 @@ impl KeptTimes {
         if retry.value().is_none() || stored_value(draft.rows(), retry.record(), &key)?.is_some() {
             return Ok(None);
         }
-        let row = draft.rows().get(&layout::kept_times_key(id))?;
-        row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+        KeptTimes::read(draft.rows(), id)
+    }
+
+    /// Returns the generation of the record that the refused write with this id has changed.
+    pub(super) fn generation(rows: &dyn Rows, id: u64) -> Result<Option<Generation>> {
+        Ok(KeptTimes::read(rows, id)?.and_then(|kept| kept.generation))
+    }
+
+    fn read(rows: &dyn Rows, id: u64) -> Result<Option<Self>> {
+        rows.get(&layout::kept_times_key(id))?.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
     }
 
     /// Gives these times to the retry that was just stored, unless it has begun another record.
@@ -73,7 +81,7 @@ pub(super) fn with_unedited_fields(
     shown: &Bytes,
     stored: &Bytes,
 ) -> Result<Option<Bytes>> {
-    let kept = rows.get(&layout::kept_times_key(refused.id))?.and_then(|row| codec::decode::<KeptTimes>(&row).ok());
+    let kept = KeptTimes::read(rows, refused.id)?;
     let Some((kept, write)) = kept.zip(current_write(rows, refused.record, &refused.key)?) else { return Ok(None) };
     let current = stored_times(rows, write.position())?.unwrap_or(FieldTimes::all(write.timestamp.time));
     if write.generation != kept.generation {

@@ -43,7 +43,7 @@ pub(in crate::eventual) fn refused_after(rows: &dyn Rows, id: u64) -> Result<imp
 pub(in crate::eventual) fn to_store_again(rows: &dyn Rows, catalog: &Catalog, refused: Refused) -> Result<Refused> {
     let Some((vtable, shown)) = catalog.record(refused.record).zip(refused.value.as_ref()) else { return Ok(refused) };
     let Some(stored) = stored_value(rows, refused.record, &refused.key)? else { return Ok(refused) };
-    if has_other_record(rows, &refused)? {
+    if has_other_record(rows, refused.id, refused.record, &refused.key)? {
         return Ok(refused);
     }
 

@@ -122,10 +122,12 @@ impl Creation<'_> {
 
         // The fate of another undo can arrive before its plain fields.
         let undone = empty.contributions.counting(empty.generation).next().map(|_| empty.clone());
-        undone
-            .into_iter()
-            .chain(undos)
-            .find(|undo| undo.join(self.fields).fields.value(&[]).is_ok_and(|it| it == shown))
+        undone.into_iter().chain(undos).find(|undo| {
+            // An old app cannot compare the newer fields.
+            let mut counting = undo.contributions.counting(undo.generation);
+            !counting.any(|(_, _, it)| merge::changes_later_fields(self.fields, &it.changes))
+                && undo.join(self.fields).fields.value(&[]).is_ok_and(|it| it == shown)
+        })
     }
 
     /// Returns `None` if a later record has replaced a contribution that the removal has ended.

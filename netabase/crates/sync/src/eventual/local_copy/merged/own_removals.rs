@@ -98,7 +98,7 @@ fn undo_if_incomplete(
     }
 
     let generation = removal.generation;
-    let field_times = former_times(parts, record, key, &removal.plain)?;
+    let field_times = former_times(parts, (record, key), generation, &removal.plain)?;
     removal.undo_if(parts, (record, key), field_times, |all| {
         // The first contribution to a new record under the key arrives before its plain fields.
         let mut to_removed = all.counting(generation).filter(|(_, _, it)| it.generation.time <= generation.time);

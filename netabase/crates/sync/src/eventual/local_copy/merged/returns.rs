@@ -22,7 +22,7 @@ use crate::eventual::local_copy::rights::User;
 use crate::eventual::local_copy::scopes::CopyRole;
 use crate::eventual::local_copy::versions::completion;
 use crate::eventual::local_copy::writes::Writes;
-use crate::eventual::row::{CurrentWrite, HybridTime, Row};
+use crate::eventual::row::{CurrentWrite, Generation, HybridTime, Row};
 use crate::schema::evolution::{self, Writer};
 use crate::schema::{RecordId, RecordVtable, ValueVersion};
 
@@ -97,13 +97,19 @@ fn shown_times(vtable: &RecordVtable, remains: &Remains) -> FieldTimes {
 /// Returns the times that these plain fields had, if they are those of the removed record under this key.
 pub(crate) fn former_times(
     parts: &Parts<'_>,
-    record: RecordId,
-    key: &[u8],
+    (record, key): (RecordId, &[u8]),
+    generation: Generation,
     plain: &Bytes,
 ) -> Result<Option<FieldTimes>> {
     let vtable = parts.draft.program().catalog().record(record);
     let remains = parts.writes.remains().get(&parts.draft, record, key)?;
-    let equal = remains.filter(|remains| remains.form.as_ref().unwrap_or(&remains.written) == plain);
+    let equal = remains.filter(|remains| {
+        if remains.has_values() {
+            remains.form.as_ref().unwrap_or(&remains.written) == plain
+        } else {
+            remains.generation == Some(generation)
+        }
+    });
     Ok(vtable.zip(equal).map(|(vtable, remains)| shown_times(vtable, &remains)))
 }
 
