@@ -13,7 +13,9 @@
 pub mod __private;
 pub mod schema;
 
-use netabase_base::{entropy, error, sync};
+#[cfg(feature = "json")]
+use netabase_base::sync;
+use netabase_base::{entropy, error};
 #[cfg(test)]
 use {
     netabase_base::testing,
