@@ -156,7 +156,10 @@ where
     db.put_record(Mark { team: TEAM, id }).await?;
     // The upper half of an id names its writer.
     let board_id = u64::from(id as u32 / IDS_PER_BOARD);
-    db.put_record(Board { team: TEAM, id: board_id, ..Board::default() }).await?;
+    match db.insert_record(Board { team: TEAM, id: board_id, ..Board::default() }).await {
+        Ok(_) | Err(netabase::Error::AlreadyExists { .. }) => {}
+        Err(error) => return Err(error),
+    }
 
     let add = move |board: &mut Board| {
         board.count.add(1);
