@@ -34,6 +34,7 @@ const _: () = assert!(
 pub(super) type Keyed<V> = (Vec<u8>, usize, V);
 
 /// Runs `put` for each value. Values with the same key are stored in their order.
+#[cfg(any(test, feature = "tools", all(feature = "json", target_family = "wasm")))]
 pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'static>(
     values: impl Iterator<Item = Result<Keyed<V>>>,
     in_flight_max: usize,
@@ -44,6 +45,7 @@ pub(super) async fn run_all<V, F: Future<Output = Result<Receipt>> + Send + 'sta
     Pipeline::new(outbox, in_flight_max, window).run(values, |value| Box::pin(put(value)) as _).await
 }
 
+#[cfg(any(test, feature = "tools", all(feature = "json", target_family = "wasm")))]
 fn await_each(writes: Vec<BoxFuture<'static, Result<Receipt>>>) -> BoxFuture<'static, Outcomes> {
     Box::pin(futures::future::join_all(writes))
 }
