@@ -33,11 +33,13 @@ mod origin;
 mod pipeline;
 mod placeholder;
 mod read;
+mod refused;
 mod removal;
 mod save;
 mod save_changes;
 mod status;
 mod stream;
+mod trash;
 mod typed;
 mod undo;
 mod watch;
@@ -123,6 +125,7 @@ pub use self::live::Live;
 pub(crate) use self::origin::Origin;
 #[cfg(feature = "dht")]
 pub use self::published::PublishedRecords;
+pub use self::refused::RefusedWrite;
 pub use self::status::{
     MemberStatus, MemoryPart, MemoryStatus, MigrationState, MigrationStatus, PeerStatus, RecordStatus, Status,
 };
@@ -136,13 +139,7 @@ pub use self::{
     state_hash::StateHash,
 };
 #[cfg(feature = "client")]
-pub use self::{
-    connect::Connect,
-    idempotent::Idempotent,
-    linearizable::Linearizable,
-    scopes::{RefusedWrite, ScopeStatus},
-    tx::Tx,
-};
+pub use self::{connect::Connect, idempotent::Idempotent, linearizable::Linearizable, scopes::ScopeStatus, tx::Tx};
 #[cfg(feature = "native")]
 pub use self::{node_network::NodeNetwork, start::Start};
 #[cfg(feature = "paxos")]

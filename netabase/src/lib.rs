@@ -253,8 +253,8 @@ pub use crate::{
     eventual::{SyncProgress, WriteRefusal},
     handle::{
         Answer, Change, Changes, ContentHash, Cursor, Events, Live, MemberStatus, MemoryPart, MemoryStatus,
-        MigrationState, MigrationStatus, Netabase, PeerStatus, RecordStatus, Records, RemovedRecord, Status,
-        TextEditor, TextEvent, Watch,
+        MigrationState, MigrationStatus, Netabase, PeerStatus, RecordStatus, Records, RefusedWrite, RemovedRecord,
+        Status, TextEditor, TextEvent, Watch,
     },
     network::{AddressError, DialFailure, Identity, PeerConnection, Refused, Route},
 };
@@ -264,7 +264,7 @@ pub use crate::{
     client::SyncStatus,
     cluster::Invite,
     eventual::ScopeState,
-    handle::{Connect, Idempotent, Linearizable, RefusedWrite, ScopeStatus, Tx},
+    handle::{Connect, Idempotent, Linearizable, ScopeStatus, Tx},
     machine::PlannedChange,
 };
 

@@ -109,6 +109,23 @@ export async function anEditAnUndoAndAnImportKeepTheChangesOfOthers(db) {
     await db.removeAll("post", { from: 70, through: 71 });
 }
 
+export async function theTrashListsAndRestoresRemovedRecords(db) {
+    const posts = [post(72, { likes: 2, body: "tea" }), post(73, { tags: ["a"] })];
+    const both = { from: 72, through: 73 };
+    await db.putAll("post", posts);
+    await db.removeAll("post", both);
+
+    const [trashed, ...others] = await db.trash("post", { equals: 72 });
+    equal([trashed.record, others], [posts[0], []]);
+    equal(Math.abs(Date.now() - trashed.removedAt) < 3_600_000, true);
+    await fails(() => db.trash("post", { limit: 1 }), /^InvalidCall.*limit/);
+
+    await db.restore(trashed);
+    equal([await db.restoreFromTrash("post", 73), await db.restoreFromTrash("post", 73)], [true, false]);
+    equal([await db.query("post", both), await db.trash("post", both)], [posts, []]);
+    await db.removeAll("post", both);
+}
+
 export async function separateChangesFromOneReadAllCount(db) {
     await db.put("post", post(12));
     const read = await db.get("post", 12);

@@ -12,6 +12,8 @@ await db.update("post", 1, { likes: { add: 1 }, tags: { insert: ["a"] }, body: {
 await db.saveChanges("post", post, { ...post, title: "new" });
 const removed = await db.take("post", 1);
 if (removed?.record.body.length) await db.restore(removed);
+(await db.trash("post", { from: 1 })).map(({ record, removedAt }) => [record.title.length, new Date(removedAt)]);
+(await db.restoreFromTrash("post", 1)) satisfies boolean;
 (await db.importAll("post", [post])).toFixed();
 await db.update("post", 1n, { title: post.body.slice(0, 10) });
 await db.putAll("task", [{ id: 1, title: "", list: 1 }]);

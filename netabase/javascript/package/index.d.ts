@@ -278,11 +278,13 @@ export interface RefusedWrite<N extends Name> {
     message: string;
 }
 
-/** A record that `take` has removed. Keep it only in memory, since its token belongs to this release of your page. */
+/** A record from `take` or `trash`. Keep it only in memory, since its token belongs to this release of your page. */
 export interface RemovedRecord<N extends Name = Name> {
     readonly type: N;
     readonly record: ReadRecords[N];
     readonly token: string;
+    /** When it was removed, like `Date.now()`, by the clock of its remover. `null` for the result of `take`. */
+    readonly removedAt: number | null;
 }
 
 /**
@@ -332,8 +334,8 @@ export interface Database {
     /** Stores many records, much faster than one `put` after the other. It is no transaction. */
     putAll<N extends Name>(type: N, records: Iterable<Input<Records[N]["record"]>>): Promise<void>;
     /**
-     * Gives an eventually consistent record the key that the patch sets. Returns whether the record exists. If someone else changes a
-     * record with merged fields at the same time, it also stays under its old key.
+     * Gives an eventually consistent record the key that the patch sets. Returns whether the record exists. If someone else changes
+     * it at the same time, it also stays under its old key.
      */
     move<N extends Name>(type: N, key: Input<Records[N]["key"]>, patch: Patch<Records[N]["record"]>): Promise<boolean>;
     /** Changes the fields that the patch names, in one step. A merged field takes an {@link Operation}. Returns whether the record exists. */
@@ -396,8 +398,23 @@ export interface Database {
      * ```
      */
     take<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<RemovedRecord<N> | null>;
-    /** Undoes that removal. Fails with `AlreadyExists` if the key has a record again. */
+    /** Brings back a record from `take` or `trash`. Fails with `AlreadyExists` if the key has a record again. */
     restore(removed: RemovedRecord): Promise<void>;
+    /**
+     * Returns the removed records that a query selects, and that you can still restore. The last removal comes first, so the query
+     * takes no order, start or limit. Only a type with merged fields has a trash. It keeps a record for 30 days.
+     *
+     * ```js
+     * const [last] = await db.trash("post");
+     * if (last) await db.restoreFromTrash("post", last.record.id);
+     * ```
+     */
+    trash<N extends Name, I extends keyof Indexes<N> = never>(
+        type: N,
+        query?: Query<N, I>,
+    ): Promise<Array<RemovedRecord<N> & { readonly removedAt: number }>>;
+    /** Restores the record with this key from the trash. Returns whether that had one. */
+    restoreFromTrash<N extends Name>(type: N, key: Input<Records[N]["key"]>): Promise<boolean>;
     query<N extends Name, I extends keyof Indexes<N> = never>(
         type: N,
         query?: Query<N, I>,

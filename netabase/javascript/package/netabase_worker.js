@@ -253,6 +253,7 @@ class Session {
             case "putAll":
             case "removeAll":
             case "restore":
+            case "restoreFromTrash":
             case "move":
             case "importAll":
                 return this.#write(method, values, values[0]);

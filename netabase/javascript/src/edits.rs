@@ -1,6 +1,9 @@
-//! The calls with which a page states what a write means: an edit, a move, an undo or an import.
+//! The calls with which a page states what a write means: an edit, a move, a restore or an import.
 
-use serde_json::json;
+use std::time::UNIX_EPOCH;
+
+use netabase::RemovedRecord;
+use serde_json::{Value, json};
 use wasm_bindgen::prelude::*;
 
 use crate::Connection;
@@ -38,12 +41,22 @@ impl Connection {
     #[wasm_bindgen(js_name = getWithToken)]
     pub async fn get_with_token(&self, record_type: String, key: JsValue) -> Result<JsValue, JsError> {
         let removed = self.records.get_with_token(&record_type, &json(&key)?).await.map_err(coded)?;
-        let Some(removed) = removed else { return Ok(JsValue::NULL) };
-        let token = removed.encoded_token().map_err(coded)?;
-        to_js(&json!({ "type": record_type, "record": removed.record(), "token": token }))
+        to_js(&removed.map(|removed| with_token(&record_type, &removed)).transpose()?)
     }
 
-    /// Undoes that removal.
+    /// Returns the removed records that a query selects, and that can still be restored.
+    pub async fn trash(&self, record_type: String, query: JsValue) -> Result<JsValue, JsError> {
+        let trash = self.records.trash(&record_type, &from_js(&query)?).await.map_err(coded)?;
+        to_js(&trash.iter().map(|removed| with_token(&record_type, removed)).collect::<Result<Vec<_>, _>>()?)
+    }
+
+    /// Restores a record from there. Returns whether the trash had it.
+    #[wasm_bindgen(js_name = restoreFromTrash)]
+    pub async fn restore_from_trash(&self, record_type: String, key: JsValue) -> Result<bool, JsError> {
+        Ok(self.records.restore_from_trash(&record_type, &json(&key)?).await.map_err(coded)?.is_some())
+    }
+
+    /// Brings back a record that has come with a token.
     pub async fn restore(&self, record_type: String, token: String) -> Result<(), JsError> {
         self.records.restore_encoded(&record_type, &token).await.map(drop).map_err(coded)
     }
@@ -53,4 +66,11 @@ impl Connection {
     pub async fn import_all(&self, record_type: String, records: JsValue) -> Result<JsValue, JsError> {
         to_js(&self.records.import_records(&record_type, from_js(&records)?).await.map_err(coded)?)
     }
+}
+
+fn with_token(record_type: &str, removed: &RemovedRecord<Value>) -> Result<Value, JsError> {
+    let token = removed.encoded_token().map_err(coded)?;
+    let removed_at = removed.removed_at().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let milliseconds = removed_at.map(|since| since.as_millis());
+    Ok(json!({ "type": record_type, "record": removed.record(), "token": token, "removedAt": milliseconds }))
 }

@@ -13,14 +13,14 @@ use super::older_member::{SCANNED_RECORDS_MAX, select_among};
 use super::shared::{PendingGet, Shared};
 use crate::batch_size::batch_size;
 use crate::cluster::client_message::{
-    Age, Confirm, Execute, Facts, FindRecorded, Get, LeaseRef, Load, PageWithTargets, Release, Request, ServerError,
-    Source, StateHash, Welcome,
+    Age, Confirm, Execute, Facts, FindRecorded, Get, LeaseRef, Load, PageWithTargets, ReadTrash, Release, Request,
+    ServerError, Source, StateHash, Welcome,
 };
 use crate::cluster::rpc::{Head, Rpc};
 use crate::command::{Call, RequestId};
 use crate::entropy;
 use crate::error::{Error, Result};
-use crate::eventual::RecordFacts;
+use crate::eventual::{RecordFacts, TrashPage, TrashQuery};
 use crate::machine::Recorded;
 use crate::network::Channel;
 use crate::read::execute::{Count, Values};
@@ -210,6 +210,10 @@ impl Shared {
 
     pub(crate) async fn facts(&self, record: RecordId, key: Bytes) -> Result<Option<RecordFacts>> {
         self.read(Facts { record, key }).await
+    }
+
+    pub(crate) async fn trash_page(&self, query: TrashQuery) -> Result<TrashPage> {
+        self.read_long(ReadTrash { query }).await
     }
 
     /// Like `read`, for requests that read many rows.

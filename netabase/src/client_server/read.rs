@@ -14,9 +14,10 @@ use super::upgrading::{convert_answer, convert_changes, convert_selected};
 use super::vtables::{record_vtable, vtable};
 use super::watch::Watches;
 use crate::cluster::client_message::{
-    Age, AtRound, Execute, Facts, FindRecorded, Get, Load, PAGE_BYTES, PageWithTargets, ReadText, ServerError, Source,
+    Age, AtRound, Execute, Facts, FindRecorded, Get, Load, PAGE_BYTES, PageWithTargets, ReadText, ReadTrash,
+    ServerError, Source,
 };
-use crate::eventual::{RecordFacts, TextRead};
+use crate::eventual::{RecordFacts, TextRead, TrashPage};
 use crate::machine::Recorded;
 use crate::read::execute::Values;
 use crate::read::{Found, LoadPlan, Read, ReadKind};
@@ -111,6 +112,27 @@ impl Reads {
             return Ok(None);
         }
         Ok(self.parts.gate.facts(record, &key, version)?)
+    }
+
+    pub(super) async fn trash(
+        &self,
+        client: &Client,
+        ReadTrash { query }: ReadTrash,
+    ) -> Result<TrashPage, ServerError> {
+        let record = query.plan.record;
+        let view = self.parts.reader_of(client, record_vtable(&self.parts.catalog, record)?).await?;
+        let vtable = vtable(&self.parts.catalog, view.versions(), &query.plan, client)?;
+        if !vtable.eventual {
+            return Err(ServerError::malformed("an agreed record type has no trash"));
+        }
+
+        let _timer = self.timer();
+        let older_version = client.older_version(record, vtable)?;
+        let page = self.parts.gate.trash_page(&client.access, query, vtable).await?;
+        Ok(page.converted(|written| match older_version {
+            Some(version) => self.clients.older.borrow_mut().convert(vtable, written, version),
+            None => vtable.in_version(written, vtable.version),
+        }))
     }
 
     /// Returns the values of as many keys as fit into a page.

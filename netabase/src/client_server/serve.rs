@@ -303,6 +303,7 @@ impl Router {
             Request::WriteEventual(it) => respond(reply, it, |it| writes.write(client, it)),
             Request::IsRemovable(it) => respond(reply, it, |it| reads.is_removable(client, it.plan)),
             Request::RemoveEventual(it) => respond(reply, it, |it| writes.remove(client, it)),
+            Request::ReadTrash(it) => respond(reply, it, |it| reads.trash(client, it)),
             Request::Facts(it) => respond(reply, it, |it| reads.facts(client, it)),
             Request::ReadText(it) => respond(reply, it, |it| reads.text(client, it)),
             Request::SaveText(it) => respond(reply, it, |it| writes.save_text(client, it)),

@@ -115,7 +115,9 @@ impl EventualWrites {
         let fits_basis = match basis {
             Basis::Nothing => true,
             Basis::Stored(_) => matches!(write, Write::Put { .. }),
-            Basis::Import | Basis::Restore(_) | Basis::Move { .. } => matches!(write, Write::Insert { .. }),
+            Basis::Import | Basis::Restore(_) | Basis::Move { .. } | Basis::Copy => {
+                matches!(write, Write::Insert { .. })
+            }
         };
         if !fits_basis {
             return Err(ServerError::malformed("the write does not fit its basis"));
@@ -156,6 +158,7 @@ impl EventualWrites {
         let basis = match basis {
             Basis::Nothing => Some(Basis::Nothing),
             Basis::Import => Some(Basis::Import),
+            Basis::Copy => Some(Basis::Copy),
             Basis::Restore(identity) => Some(Basis::Restore(identity)),
             Basis::Stored(seen) => {
                 let key = self.parts.write_rules.key(&write);

@@ -19,7 +19,9 @@ use crate::command::{
     Call, MemberRole, Outcome, OwnerId, RecordKey, Refusal, RequestId, SessionId, Write, WriteRequest,
 };
 use crate::event::Start;
-use crate::eventual::{Basis, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave};
+use crate::eventual::{
+    Basis, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave, TrashPage, TrashQuery,
+};
 use crate::machine::{CommandAnswer, Consistencies, Recorded, WriteReply};
 use crate::network::ClusterId;
 use crate::read::execute::PlacedChange;
@@ -146,6 +148,9 @@ requests! {
     AskType { record: RecordId, question: Question, values: Vec<Bytes> } -> Vec<Result<Bytes, String>>;
     /// A made-up value that this version accepts.
     Example { record: RecordId, version: u8 } -> Option<Bytes>;
+
+    /// The next removed records that can still be restored.
+    ReadTrash { query: TrashQuery } -> TrashPage;
 }
 
 impl Request {

@@ -121,6 +121,7 @@ fn request(bytes: &[u8]) {
             let Some(vtable) = catalog().record(get.record) else { return };
             get.keys.iter().for_each(|key| drop(view.record(get.record, vtable, key).expect("reads cannot fail")));
         }
+        Request::ReadTrash(request) => page(&view, request.query.plan),
         Request::Facts(facts) => {
             let Some(vtable) = catalog().record(facts.record) else { return };
             view.record(facts.record, vtable, &facts.key).expect("reads cannot fail");

@@ -14,7 +14,7 @@ use crate::schema::{RecordOf, Schema};
 impl<S: Schema> Netabase<S> {
     /// Stores those of these records whose key has none, and returns their number. You can repeat the call.
     ///
-    /// Equal imports count once, also on different copies. A client
+    /// A key with a record in the [`trash`](Self::trash) gets that record back. Equal imports count once, also on different copies. A client
     /// with a copy of these records syncs first. A node uses the records that it has: in a private network, let it meet a peer first.
     ///
     /// ```rust,no_run

@@ -17,7 +17,7 @@ impl<S: Schema> Netabase<S> {
     /// Gives a record with `consistency = "eventual"` the key that the closure sets, for example one in another scope. Returns the new
     /// record, or `None` if there is none. The closure may run several times.
     ///
-    /// This is an insert and a removal in one step. If someone else changes a record with merged fields at the same time, that change stays
+    /// This is an insert and a removal in one step. If someone else changes the record at the same time, that change stays
     /// under the old key, so both records exist. To move a record within a scope, change a plain field such as `folder` instead.
     ///
     /// ```
@@ -39,8 +39,7 @@ impl<S: Schema> Netabase<S> {
     /// # Errors
     /// Nothing was written:
     /// - [`Error::AlreadyExists`] if the new key has a record.
-    /// - [`Error::InvalidCall`] if the closure keeps the key, or if the record has values that only a newer program can read. Also if a
-    ///   record with other merged fields has left the new key within the last 30 days.
+    /// - [`Error::InvalidCall`] if the closure keeps the key, or if the record has values that only a newer program can read.
     ///
     /// Otherwise as for [`put_record`](Self::put_record).
     pub fn move_record<R: RecordOf<S> + Eventual>(

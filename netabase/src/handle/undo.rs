@@ -3,6 +3,7 @@
 //! Invariant: a token gives no right. A read fills it, and the undo is a write, so the rules for clients judge both as always.
 
 use std::fmt;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,13 +18,13 @@ use crate::read::StoredType;
 use crate::schema::merge;
 use crate::schema::{Eventual, IntoKey, Key, RecordOf, Schema};
 
-/// A record that [`Netabase::take_record`] has removed, with all that [`Netabase::restore_record`] needs to undo that.
-///
-/// It exists only in memory. For a bin that outlasts the program, give the record a field such as `is_trashed`.
+/// A removed record, with all that [`Netabase::restore_record`] needs to bring it back. Returned by [`Netabase::take_record`] and
+/// [`Netabase::trash`].
 #[derive(Clone)]
 pub struct RemovedRecord<R> {
-    record: R,
+    pub(super) record: R,
     pub(super) token: Token,
+    pub(super) removed_at: Option<SystemTime>,
 }
 
 impl<R> RemovedRecord<R> {
@@ -31,6 +32,12 @@ impl<R> RemovedRecord<R> {
     #[must_use]
     pub fn record(&self) -> &R {
         &self.record
+    }
+
+    /// Returns when a record in the trash was removed, by the clock of its remover. `None` for the result of `take_record`.
+    #[must_use]
+    pub fn removed_at(&self) -> Option<SystemTime> {
+        self.removed_at
     }
 }
 
@@ -44,9 +51,9 @@ impl<R: fmt::Debug> fmt::Debug for RemovedRecord<R> {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Token {
     pub(super) record_type: String,
-    key: Bytes,
-    value: Bytes,
-    facts: RecordFacts,
+    pub(super) key: Bytes,
+    pub(super) value: Bytes,
+    pub(super) facts: RecordFacts,
 }
 
 impl<S: Schema> Netabase<S> {
@@ -71,13 +78,11 @@ impl<S: Schema> Netabase<S> {
         })
     }
 
-    /// Undoes the removal of [`take_record`](Self::take_record). The rules for clients judge this like a put.
+    /// Brings back a record from [`take_record`](Self::take_record) or the [`trash`](Self::trash). The rules for clients judge this like
+    /// an insert.
     ///
-    /// The record returns with the fields that only a newer program has. It also keeps
-    /// what others have changed meanwhile. If two users undo the same removal, each value counts once.
-    ///
-    /// - After 30 days, or after `forget_history`, the nodes have dropped the merged fields. The call then stores a copy of those in
-    ///   the token, and its plain fields.
+    /// The record returns with the fields that only a newer program has, and with what others have changed meanwhile. If two users
+    /// restore it, each value counts once. If it has left the trash, the call stores a copy of [`RemovedRecord::record`].
     ///
     /// # Errors
     /// [`Error::AlreadyExists`] if the key has a record again: nothing was written, and you can put the record under a new key.
@@ -112,16 +117,17 @@ pub(super) async fn read_with_token<R>(
         return Err(Error::InvalidCall { call: "take_record", reason });
     }
 
-    let Some(value) = origin.get(record_type, key.clone()).await? else { return Ok(None) };
+    // The facts must not be newer than the value.
+    let key = Bytes::from(key);
+    let Some(facts) = origin.facts(record_type, key.clone()).await? else { return Ok(None) };
+    let Some(value) = origin.get(record_type, key.to_vec()).await? else { return Ok(None) };
     if let Some(reason) = vtable.failed_check(&value) {
         return Err(undo_would_fail(vtable.name, &reason));
     }
     let record = decode(&value)?;
-    let key = Bytes::from(key);
-    let Some(facts) = origin.facts(record_type, key.clone()).await? else { return Ok(None) };
 
     let token = Token { record_type: vtable.name.to_owned(), key, value, facts };
-    Ok(Some(RemovedRecord { record, token }))
+    Ok(Some(RemovedRecord { record, token, removed_at: None }))
 }
 
 /// The error for a record that was stored before its check.

@@ -16,7 +16,9 @@ use crate::error::Error;
 use crate::error::Result;
 use crate::eventual::Basis;
 use crate::read::StoredType;
-use crate::schema::{IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, merge};
+use crate::schema::{
+    IntoKey, Key, RecordId, RecordOf, RecordVtable, Schema, apply_change, insert_would_merge, merge, placeholder_of,
+};
 use crate::sync::lock;
 
 impl<S: Schema> Netabase<S> {
@@ -103,9 +105,12 @@ impl<S: Schema> Netabase<S> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::AlreadyExists`] if there is one: nothing was written. Otherwise as for
-    /// [`put_record`](Self::put_record).
+    /// [`Error::AlreadyExists`] if there is one: nothing was written. [`Error::InvalidCall`] if an eventually consistent record has the
+    /// placeholder of a generated key: use [`create_record`](Self::create_record). Otherwise as for [`put_record`](Self::put_record).
     pub fn insert_record<R: RecordOf<S>>(&self, record: R) -> Answer<Receipt> {
+        if const { R::__VTABLE.eventual } && placeholder_of(&record).is_some() {
+            return Answer::ready(Err(insert_would_merge(R::NAME)));
+        }
         let value = encode::<S, R>(&self.origin, &record);
         submit_encoded(&self.origin, StoredType::of::<S, R>(), value, |record, value| Write::Insert { record, value })
     }

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::event::{Hub, Start, Watcher};
 use crate::eventual::{
     Basis, DeviceUser, EventualRecords, RecordFacts, RecordVersion, TextField, TextOutcome, TextRead, TextSave,
-    serve_device,
+    TrashPage, TrashQuery, serve_device,
 };
 use crate::network::ClusterId;
 use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
@@ -131,6 +131,15 @@ impl Gate {
     /// The caller must have checked that the record is readable.
     pub(crate) fn facts(&self, record: RecordId, key: &[u8], version: u8) -> Result<Option<RecordFacts>> {
         self.records()?.facts(record, key, version)
+    }
+
+    pub(crate) async fn trash_page(
+        &self,
+        access: &Access,
+        query: TrashQuery,
+        vtable: &RecordVtable,
+    ) -> Result<TrashPage> {
+        self.records()?.trash_page(access.current()?.rights(), query, *vtable).await
     }
 
     /// See [`Access::save_text`].

@@ -8,12 +8,12 @@ use std::panic::AssertUnwindSafe;
 use std::time::{Duration, SystemTime};
 
 use futures::FutureExt as _;
+use netabase_base::testing::seed_count;
 
 use super::Random;
 use crate::simulated::World;
 use crate::storage::panic_message;
 
-const SEEDS: &str = "NETABASE_SEEDS";
 const SKIPPED_FAULTS: &str = "NETABASE_SKIPPED_FAULTS";
 
 thread_local! {
@@ -80,14 +80,18 @@ pub struct Run {
 impl Simulation {
     /// Chooses this many seeds, from a random one on, and prints the first one.
     ///
-    /// The environment variable `NETABASE_SEED` chooses one seed instead, and `NETABASE_SEEDS` another number of them.
+    /// The environment variable `NETABASE_SEED` chooses one seed instead, and `NETABASE_SEEDS` another number of them, or a share
+    /// such as `25%` or `1000%`.
     /// `NETABASE_FIRST_SEED` replaces the random seed, and keeps their number.
     /// To give each run the same seeds, set `NETABASE_FIRST_SEED = "0"` under `[env]` in `.cargo/config.toml`.
+    ///
+    /// # Panics
+    /// If `NETABASE_SEEDS` is neither a number nor a share.
     pub fn seeds(count: u64) -> Self {
         let variable = |name| std::env::var(name).unwrap_or_default();
         let count = if variable("NETABASE_SEED").is_empty() { count } else { 1 };
         Simulation {
-            count: variable(SEEDS).parse().unwrap_or(count),
+            count: seed_count(count),
             skipped: variable(SKIPPED_FAULTS).split(',').filter_map(|number| number.parse().ok()).collect(),
             ..Simulation::of_seed(Random::from_environment().0)
         }

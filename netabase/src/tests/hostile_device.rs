@@ -233,7 +233,7 @@ fn a_device_that_breaks_a_rule_changes_nothing() {
             (OWN, vec![device.write(&tally(OWN, 0, &"x".repeat(2 << 20)))], Some("are allowed")),
             (OWN, vec![Row { timestamp: future, ..valid.clone() }], None),
             (OWN, vec![device.write(&tally(OWN, 0, "bad"))], Some("do not allow")),
-            (OWN, vec![Row { content: Content::Removal, ..valid.clone() }], Some("do not allow")),
+            (OWN, vec![Row { content: Content::Removal, ..valid.clone() }], Some("not removed")),
             (OWN, vec![valid.clone(), device.add(OWN, 0, COUNT_MAX + 1)], Some("do not allow")),
             // It would count when someone creates the record, and no rule would see that.
             (OWN, vec![device.add(OWN, 1, COUNT_MAX + 1)], Some("removed")),

@@ -55,6 +55,8 @@ const CLIENT: Needs = Needs("a client:", &[Kind::Client, Kind::SharedClient, Kin
 const COPY: Needs = Needs("a client with a copy:", &[Kind::FullCopy, Kind::Device]);
 const RENEWABLE: Needs =
     Needs("a client with a copy or a shared invite", &[Kind::SharedClient, Kind::FullCopy, Kind::Device]);
+/// A client gets the error of `COPY`, and a stopped node that of `RUNNING`.
+const OWN_COPY: Needs = Needs("a ", &[Kind::ClusterNode, Kind::PrivateNode, Kind::FullCopy, Kind::Device]);
 const DEVICE: Needs = Needs("a device", &[Kind::Device]);
 
 const ANY_PORT: &str = "/ip4/127.0.0.1/tcp/0";
@@ -124,15 +126,15 @@ async fn check_typed_calls(kind: Kind, db: &Netabase<Card>, samples: &Samples<'_
         COPY: resume_sync();
         DEVICE: subscribe(1_u64).await;
         DEVICE: unsubscribe(1_u64).await;
-        DEVICE: retry_refused_write(1).await;
-        DEVICE: dismiss_refused_write(1).await;
+        OWN_COPY: retry_refused_write(1).await;
+        OWN_COPY: dismiss_refused_write(1).await;
     }
     kind.check("request_id", CLUSTER, db.request_id([7; 16]).fingerprint("nothing").transaction(|_| async { Ok(()) }))
         .await;
     kind.check("start_providing", NODE, db.start_providing::<Card>((1, 1))).await;
     kind.check("stop_providing", NODE, db.stop_providing::<Card>((1, 1))).await;
     kind.check("scopes", DEVICE, db.scopes::<u64>()).await;
-    kind.check("refused_writes", DEVICE, db.refused_writes::<Card>()).await;
+    kind.check("refused_writes", OWN_COPY, db.refused_writes::<Card>()).await;
 }
 
 async fn check_untyped_calls(kind: Kind, inspector: &Inspector, samples: &Samples<'_>) {
@@ -164,9 +166,9 @@ async fn check_untyped_calls(kind: Kind, inspector: &Inspector, samples: &Sample
         DEVICE: subscribe(&json!(1)).await;
         DEVICE: unsubscribe(&json!(1)).await;
         DEVICE: scopes().await;
-        DEVICE: refused_writes("card").await;
-        DEVICE: retry_refused_write(1).await;
-        DEVICE: dismiss_refused_write(1).await;
+        OWN_COPY: refused_writes("card").await;
+        OWN_COPY: retry_refused_write(1).await;
+        OWN_COPY: dismiss_refused_write(1).await;
     }
     table! { kind, inspector;
         CLIENT: invite(Role::Reader, None).await;

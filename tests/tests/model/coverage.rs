@@ -32,6 +32,9 @@ const OTHER_CALLS: &[(&str, &str)] = &[
     ("JsonRecords", "get_with_token read_open_text save_open_text is_login_refused numbered_request_id"),
     // It returns an editor. `year` checks that, and the simulation `editors` does so on each kind of handle.
     ("Netabase", "open_text"),
+    // They need merged fields. `rules` checks them on each kind of copy.
+    ("Netabase", "trash restore_from_trash"),
+    ("JsonRecords", "trash restore_from_trash"),
     // Only the import of a SQLite file uses it. The tests of the command line check it.
     ("JsonRecords", "put_encoded"),
     // They use the DHT, which needs real sockets.

@@ -23,6 +23,7 @@ mod lists;
 mod migrations;
 mod observers;
 mod reference;
+mod rules;
 mod schema;
 mod steps;
 mod upgrades;
@@ -48,7 +49,8 @@ fn every_call_on_every_handle_matches_the_model() {
         assert!(run.failure.is_none(), "{run}");
         seeds += 1;
     }
-    if seeds < SEEDS {
+    // A single seed repeats a failure.
+    if seeds == 1 {
         return;
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Model {
     rows: BTreeMap<RowId, Rc<Row>>,
     /// The records that have expired since their last write. The library may still store them.
     expired: BTreeSet<RowId>,
+    /// The notes that were removed or moved, unless their keys have got records since.
+    trash: BTreeMap<RowId, Rc<Row>>,
     /// The generated keys that were ever stored or given out.
     used_numbers: BTreeSet<(Table, u64)>,
 }
@@ -129,10 +131,12 @@ impl Model {
             } else {
                 self.expired.remove(&id);
             }
-            match row.filter(|row| !is_expired(row)) {
-                Some(row) => self.rows.insert(id, Rc::new(row)),
-                None => self.rows.remove(&id),
-            };
+            if let Some(row) = row.filter(|row| !is_expired(row)) {
+                self.trash.remove(&id);
+                self.rows.insert(id, Rc::new(row));
+            } else {
+                self.trash.extend(self.rows.remove_entry(&id).filter(|(id, _)| id.0 == Table::Note));
+            }
         }
     }
 

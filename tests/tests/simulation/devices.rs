@@ -12,6 +12,7 @@ mod saves;
 mod shown;
 mod status;
 mod traffic;
+mod trash;
 
 use std::time::Duration;
 

@@ -83,6 +83,8 @@ const ALLOWED_USES: &[(&str, &[&str])] = &[
             "eventual::TextOutcome",
             "eventual::TextRead",
             "eventual::TextSave",
+            "eventual::TrashPage",
+            "eventual::TrashQuery",
             "eventual::WriteRefusal",
             "read",
             "system",

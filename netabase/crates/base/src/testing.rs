@@ -1,10 +1,12 @@
 //! Helpers for the tests of all crates.
 
 mod own_process;
+mod seeds;
 
 use std::cell::Cell;
 
 pub use self::own_process::in_own_process;
+pub use self::seeds::seed_count;
 pub use crate::simulated::Random;
 
 thread_local! {

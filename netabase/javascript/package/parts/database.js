@@ -105,6 +105,7 @@ export function database(calls, persistent) {
         remove: async (type, key) => write("remove", named(type), encode(key, "key")),
         saveChanges: async (type, before, after) => write("saveChanges", named(type), encode(before, "before"), encode(after, "after")),
         move: async (type, key, patch) => inTurn("move", named(type), encode(key, "key"), encode(patch, "patch")),
+        restoreFromTrash: async (type, key) => inTurn("restoreFromTrash", named(type), encode(key, "key")),
         importAll: async (type, records) => inTurn("importAll", named(type), encode(records, "records")),
 
         async take(type, key) {
@@ -115,7 +116,7 @@ export function database(calls, persistent) {
         },
 
         async restore(removed) {
-            if (typeof removed?.token !== "string") throw failure("InvalidCall", "`restore` needs the object that `take` has returned");
+            if (typeof removed?.token !== "string") throw failure("InvalidCall", "`restore` needs the object that `take` or `trash` has returned");
             return inTurn("restore", named(removed.type), removed.token);
         },
 
@@ -142,6 +143,7 @@ export function database(calls, persistent) {
         ...withLeavingGuard(writes),
         get: async (type, key) => inTurn("get", named(type), encode(key, "key")),
         query: async (type, query = {}) => inTurn("query", named(type), encodeQuery(query)),
+        trash: async (type, query = {}) => inTurn("trash", named(type), encodeQuery(query)),
         count: async (type, query = {}) => inTurn("count", named(type), encodeQuery(query)),
         countBy: async (type, query, fields = 1) => inTurn("countBy", named(type), encodeQuery(query), encode(fields, "fields")),
         totals: async (type, query, of) => inTurn("totals", named(type), encodeQuery(query), text(of, "`of`")),

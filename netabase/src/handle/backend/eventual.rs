@@ -7,7 +7,9 @@ use futures::future::BoxFuture;
 
 use crate::command::{Applied, Write, WriteRequest};
 use crate::error::Result;
-use crate::eventual::{Author, Basis, RecordFacts, RecordVersion, TextField, TextRead, TextSave, TextSaved};
+use crate::eventual::{
+    Author, Basis, RecordFacts, RecordVersion, TextField, TextRead, TextSave, TextSaved, TrashPage, TrashQuery,
+};
 use crate::handle::Origin;
 use crate::read::StoredType;
 use crate::schema::{Plan, RecordId, RecordVtable};
@@ -68,6 +70,22 @@ impl Origin {
             return Box::pin(client.facts(record.id, key));
         }
         Box::pin(async move { self.exchanged("take_record")?.records.facts(record.id, &key, record.vtable.version) })
+    }
+
+    /// Returns the next records in the trash, in the version of this program.
+    pub(crate) fn trash_page<'a>(
+        &'a self,
+        query: TrashQuery,
+        vtable: &'a RecordVtable,
+    ) -> BoxFuture<'a, Result<TrashPage>> {
+        #[cfg(feature = "client")]
+        if let Some(client) = self.client_without(query.plan.record) {
+            return Box::pin(client.trash_page(query));
+        }
+        Box::pin(async move {
+            let page = self.exchanged("trash")?.records.trash_page(None, query, *vtable).await?;
+            Ok(page.converted(|written| vtable.in_version(written, vtable.version)))
+        })
     }
 
     /// Removes those of these records that the plan still selects, and returns their number.

@@ -9,6 +9,7 @@ use crate::cluster::Invite;
 use crate::error::{Error, Result};
 use crate::eventual::{Refused, ScopeState};
 use crate::handle::copy::with_copy;
+use crate::handle::refused::own_copy;
 use crate::handle::scopes::device;
 use crate::schema::{KeyForm, key_from_json, key_to_json};
 
@@ -127,7 +128,7 @@ impl JsonRecords {
         scopes.into_iter().map(to_json).collect()
     }
 
-    /// Returns the changes that this device has undone, as [`Netabase::refused_writes`](crate::Netabase::refused_writes) does.
+    /// Returns the changes that this copy has undone, as [`Netabase::refused_writes`](crate::Netabase::refused_writes) does.
     /// Each one is an object with `id`, `key`, `record`, `reason` and `message`. The reason is the name of a variant of
     /// [`WriteRefusal`](crate::WriteRefusal), and the message is its text.
     ///
@@ -135,8 +136,7 @@ impl JsonRecords {
     /// It changes nothing.
     ///
     /// # Errors
-    /// [`Error::InvalidCall`] if this is no client with a [`scoped`](crate::Connect::scoped) copy, or if the schema has no such
-    /// record type.
+    /// [`Error::InvalidCall`] on a client without a copy, or if the schema has no such record type.
     pub async fn refused_writes(&self, record_type: &str) -> Result<Vec<Value>> {
         let record_type = self.record_type(record_type)?;
         let to_json = |Refused { id, key, value, reason, .. }| {
@@ -148,7 +148,7 @@ impl JsonRecords {
             };
             Ok(json!({ "id": id, "key": key, "record": record, "reason": name, "message": reason.to_string() }))
         };
-        let refused = device(&*self.backend, "refused_writes")?.refused()?.into_iter();
+        let refused = own_copy(&self.origin("refused_writes")?, "refused_writes")?.refused()?.into_iter();
         refused.filter(|refused| refused.record == record_type.id).map(to_json).collect()
     }
 
@@ -161,7 +161,7 @@ impl JsonRecords {
     /// Those of [`Netabase::retry_refused_write`](crate::Netabase::retry_refused_write).
     pub async fn retry_refused_write(&self, id: u64) -> Result<()> {
         self.refuse_request_id("retry_refused_write")?;
-        device(&*self.backend, "retry_refused_write")?.retry(id).await
+        own_copy(&self.origin("retry_refused_write")?, "retry_refused_write")?.retry(id).await
     }
 
     /// Removes a refused write from the list, if it is still there.
@@ -173,7 +173,7 @@ impl JsonRecords {
     /// Those of [`Netabase::dismiss_refused_write`](crate::Netabase::dismiss_refused_write).
     pub async fn dismiss_refused_write(&self, id: u64) -> Result<()> {
         self.refuse_request_id("dismiss_refused_write")?;
-        device(&*self.backend, "dismiss_refused_write")?.dismiss(id).await
+        own_copy(&self.origin("dismiss_refused_write")?, "dismiss_refused_write")?.dismiss(id).await
     }
 
     /// Returns the form of the first key field of a scoped record type. Unlike that of its Rust type, it has the record's spelling.

@@ -38,7 +38,7 @@ use crate::handle::removal::remove_all;
 use crate::handle::save::Target;
 use crate::handle::write::submit;
 use crate::read::StoredType;
-use crate::schema::Generator;
+use crate::schema::{Generator, insert_would_merge, is_placeholder};
 
 impl JsonRecords {
     /// Stores a record, as [`Netabase::put_record`] does.
@@ -58,7 +58,7 @@ impl JsonRecords {
     pub async fn put_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         self.origin("put_record")?;
         let record_type = self.record_type(record_type)?;
-        let (key, value) = self.checked_put(record_type, record).await?;
+        let (key, value) = self.checked(record_type, record, None).await?;
         let named = self.for_call("put_record", &[record])?;
         self.check_placeholder(record_type, &key).await?;
         named.submit(record_type, Write::Put { record: record_type.id, value }).await
@@ -74,7 +74,10 @@ impl JsonRecords {
     pub async fn insert_record(&self, record_type: &str, record: &Value) -> Result<Receipt> {
         self.origin("insert_record")?;
         let record_type = self.record_type(record_type)?;
-        let (_, value) = self.checked(record_type, record, None).await?;
+        let (key, value) = self.checked(record_type, record, None).await?;
+        if record_type.vtable.eventual && is_placeholder(&key) && placeholder::has_generated_key(record_type)? {
+            return Err(insert_would_merge(record_type.vtable.name));
+        }
         let insert = Write::Insert { record: record_type.id, value };
         self.for_call("insert_record", &[record])?.submit(record_type, insert).await
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use netabase::{Invite, Netabase, NetabaseSchema, Record, Result, Role};
+use netabase::{Invite, Netabase, NetabaseSchema, Record, Result, Role, WriteRefusal};
 use netabase_tests::wait_until;
 use serde::{Deserialize, Serialize};
 
@@ -78,7 +78,7 @@ async fn devices_keep_their_unsent_puts_removals_and_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_unsent_puts_removals_and_moves_of_devices_arrive() {
+async fn the_unsent_puts_removals_and_moves_of_devices_arrive_or_come_back() {
     for_each_release("devices", async |folder| -> Result<()> {
         let node = Netabase::<Task>::start().data_dir(folder.join("node")).listen(ANY_PORT).await?;
         compare(&node, &all_tasks(|_| false)).await?;
@@ -89,7 +89,16 @@ async fn the_unsent_puts_removals_and_moves_of_devices_arrive() {
         for (name, _) in DEVICES {
             let device = open_device(&folder, name, invite.clone()).await?;
             wait_until(async || device.synced().await.is_ok()).await;
-            assert_eq!(device.refused_writes::<Task>().await?.len(), 0, "the node has refused writes of `{name}`");
+
+            // A removal of 0.1.x does not state what it has seen, also not that of a move.
+            let refused = device.refused_writes::<Task>().await?;
+            assert_eq!(refused.len(), 3, "`{name}`: {refused:?}");
+            for write in refused {
+                assert_eq!((write.record, write.reason), (None, WriteRefusal::Changed));
+                assert_eq!(device.get_record::<Task>((TEAM, write.key.id)).await?, Some(task(write.key.id)));
+                device.retry_refused_write(write.id).await?;
+            }
+            wait_until(async || device.synced().await.is_ok()).await;
             devices.push(device);
         }
 

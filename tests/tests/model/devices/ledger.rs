@@ -52,7 +52,10 @@ impl Entry {
 
     fn is_stored(&self, records: &Records) -> bool {
         let records = if self.write.is_to_note() { &records.notes } else { &records.cards };
-        self.is_in(records.get(&self.write.key()))
+        let stored = records.get(&self.write.key());
+        // A removal ends only the write that it has seen, and the earlier ones.
+        let is_unseen = |note: &Shown| matches!(self.write, Write::RemoveNote(_)) && note.title > self.record.title;
+        self.is_in(stored) || stored.is_some_and(is_unseen)
     }
 
     fn is_handed_back(&self, handed_back: &HandedBack) -> bool {

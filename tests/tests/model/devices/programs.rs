@@ -201,7 +201,7 @@ macro_rules! release {
                         let note = Note { team, id, title: number, $($due: (number % 2 == 0).then_some(number))? };
                         db.put_record(note.clone()).await.map(|_| Some(note.shown()))
                     }
-                    Write::RemoveNote(key) => Ok(db.remove_record::<Note>(key).await?.existed().then(Shown::default)),
+                    Write::RemoveNote(key) => Ok(db.take_record::<Note>(key).await?.map(|removed| removed.record().shown())),
                     Write::SetTitle(key) | Write::SetDue(key) | Write::Mark(key) => {
                         db.update_record::<Card>(key, move |card| card.change(write, number)).await
                             .map(|updated| updated.map(|(_, card)| card.shown()))

@@ -122,8 +122,11 @@ impl Ledger {
 
     pub(super) fn check(&self, stored: &[Card], handed_back: &[Card]) -> Checked {
         for card in stored {
-            // Each new beginning of a card can add the template.
-            let headings_max = 1 + self.removals.iter().filter(|removal| removal.shown.id == card.id).count();
+            // Each new beginning of a card can add the template, and concurrent creations merge.
+            let beginnings = 1 + self.removals.iter().filter(|removal| removal.shown.id == card.id).count();
+            let is_merged =
+                |edit: &&Edit| edit.is_creation && edit.card == card.id && card.edits.contains(&edit.number);
+            let headings_max = beginnings.max(self.edits.iter().filter(is_merged).count());
             let is_doubled = !card.counts_each_edit_once()
                 || (self.has_own_heading(card) && card.body.matches(HEADING).count() > headings_max);
             if is_doubled && !self.may_have_copies(card) {

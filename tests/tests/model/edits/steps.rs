@@ -325,7 +325,8 @@ impl Run {
     }
 
     async fn retry(&mut self, app: usize) -> Result<()> {
-        for write in self.refused(app).await? {
+        // The user keeps a card that someone else has changed.
+        for write in self.refused(app).await?.into_iter().filter(|write| write.record.is_some()) {
             note(format_args!("  app {app} retries {write:?}"));
             self.ledger.note_stored_again(write.key.id);
             match self.world.apps[app].db.retry_refused_write(write.id).await {

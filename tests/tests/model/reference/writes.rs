@@ -102,10 +102,12 @@ pub(super) fn effect(model: &Model, caller: Caller, call: &Call) -> Effect {
         },
         Op::ImportMissing(row) => {
             let insert = put(model, user, table, row.clone());
-            match model.get(table, &table.key_of(row)) {
-                Some(_) => Effect { value: json!(0), may_be_forbidden: insert.is_refused(), ..Effect::default() },
-                None => Effect { value: json!(1), ..insert },
+            let id = (table, table.key_of(row));
+            if model.rows.contains_key(&id) {
+                return Effect { value: json!(0), may_be_forbidden: insert.is_refused(), ..Effect::default() };
             }
+            let restore = model.trash.get(&id).map(|removed| put(model, user, table, Row::clone(removed)));
+            Effect { value: json!(1), ..restore.unwrap_or(insert) }
         }
         Op::RemoveAll(select) => {
             let rows = model.query(user, table, select);

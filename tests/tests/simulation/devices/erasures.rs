@@ -165,7 +165,7 @@ fn a_record_that_a_separated_node_has_stored_again_stays_whole() {
 }
 
 #[test]
-fn changes_that_the_removal_has_missed_are_erased() {
+fn changes_to_a_replaced_record_are_erased_and_their_copy_gets_them_back() {
     in_several_orders(async || {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         let node = cluster.node(0);
@@ -176,15 +176,12 @@ fn changes_that_the_removal_has_missed_are_erased() {
 
         cluster.take_offline(&laptop);
         copy.update_record::<Card>((TEAM, 1), |card| card.text.push_str(SECRET)).await?;
-        // If the remover got that text, it would undo its removal.
-        let remover = start(&cluster, &Device::default()).await?;
-        remover.synced().await?;
-        remover.remove_record::<Card>((TEAM, 1)).await?;
-        remover.synced().await?;
-        remover.shutdown().await?;
+        node.remove_record::<Card>((TEAM, 1)).await?;
+        node.insert_record(card(1, "new")).await?;
         cluster.heal();
         sleep(SYNC).await;
-        assert_eq!(node.get_record::<Card>((TEAM, 1)).await?, None);
+        assert_eq!(stored(&copy, 1).await?, card(1, "new"));
+        assert_eq!(copy.refused_writes::<Card>().await?[0].record, Some(card(1, SECRET)));
         assert!(has_secret(&node).await?);
 
         node.forget_history().await?;

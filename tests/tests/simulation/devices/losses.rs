@@ -235,7 +235,7 @@ fn a_device_does_not_repeat_the_removal_of_a_node() {
 
         restore(&mut cluster, backup).await?;
         synced(&db, &cluster.node(0), 400).await?;
-        assert_eq!(db.query(Card::all()).await?, [card(1, "kept")]);
+        assert_eq!(db.query(Card::all()).await?, [Card { rank: 1, ..card(1, "kept") }]);
         Ok(())
     });
 }

@@ -108,13 +108,14 @@ async fn a_refused_move_changes_nothing(kind: HandleKind) -> Result<()> {
     assert!(matches!(move_to(1, 1).await, Err(Error::InvalidCall { call: "move_record", .. })));
     assert!(matches!(move_to(1, 2).await, Err(Error::AlreadyExists { .. })));
 
-    // An unchanged record may return to its key.
+    // A record may return to its key.
     for (from, to) in [(1, 3), (3, 1), (1, 4)] {
         assert_eq!(move_to(from, to).await?.map(|(_, card)| card), Some(card(to, "one")));
     }
     append(&db, 4, "!").await?;
-    assert!(matches!(move_to(4, 1).await, Err(Error::InvalidCall { reason, .. }) if reason.contains("unused key")));
-    assert_eq!(db.query(Card::all()).await?, [card(2, "two"), card(4, "one!")]);
+    move_to(4, 1).await?;
+    assert_eq!(db.query(Card::all()).await?, [card(1, "one!"), card(2, "two")]);
+    assert!(db.trash(Card::all()).await?.is_empty());
     Ok(())
 }
 

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use netabase::testing::{Cluster, Device};
-use netabase::{ClientRules, Netabase, RemovedRecord, Result, ScopeAccess};
+use netabase::{ClientRules, Netabase, RemovedRecord, Result, ScopeAccess, WriteRefusal};
 use netabase_tests::boards::{Boards, Card};
 use netabase_tests::wait_until;
 use tokio::time::sleep;
 
 use super::{TEAM, card, simulate, start, stored, synced};
 
-/// Makes calls on a device and on a node that are apart. Both begin with card 1. Then checks the card `id`.
+/// Makes calls on a device and on a node that are apart. Both begin with card 1. The device retries what it gets back. Then checks
+/// the card `id`.
 fn while_apart(
     calls: impl AsyncFn(&Netabase<Boards>, &Netabase<Boards>) -> Result<()>,
     id: u64,
@@ -29,6 +30,8 @@ fn while_apart(
         calls(&device, &node).await?;
         cluster.heal();
         synced(&device, &node, 30).await?;
+        retry_all(&device).await?;
+        synced(&device, &node, 30).await?;
 
         let card = stored(&node, id).await?;
         let mut found: Vec<_> = card.text.split_whitespace().collect();
@@ -36,6 +39,15 @@ fn while_apart(
         assert_eq!((&found[..], card.count.value()), (words, count));
         Ok(())
     });
+}
+
+async fn retry_all(device: &Netabase<Boards>) -> Result<()> {
+    for write in device.refused_writes::<Card>().await? {
+        if write.record.is_some() {
+            device.retry_refused_write(write.id).await?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn append(db: &Netabase<Boards>, id: u64, word: &'static str) -> Result<()> {
@@ -108,7 +120,7 @@ fn a_removal_ends_only_what_its_copy_has_seen_whatever_the_clocks_say() {
 }
 
 #[test]
-fn a_member_undoes_the_removal_for_an_editor_that_has_left() {
+fn a_removal_keeps_the_change_of_an_editor_that_has_left() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         let node = cluster.node(0);
@@ -127,6 +139,12 @@ fn a_member_undoes_the_removal_for_an_editor_that_has_left() {
         cluster.heal();
         synced(&remover, &node, 30).await?;
         assert_eq!(stored(&node, 1).await?, Card { rank: 1, ..card(1, "agendas") });
+
+        let refused = remover.refused_writes::<Card>().await?;
+        assert!(matches!(&refused[..], [write] if write.record.is_none() && write.reason == WriteRefusal::Changed));
+        remover.retry_refused_write(refused[0].id).await?;
+        synced(&remover, &node, 30).await?;
+        assert_eq!(node.get_record::<Card>((TEAM, 1)).await?, None);
         Ok(())
     });
 }
@@ -235,15 +253,13 @@ fn an_undo_brings_back_no_forbidden_text() {
 }
 
 #[test]
-fn a_copy_keeps_its_template_although_an_equal_one_was_removed() {
+fn a_creation_shows_nothing_of_a_concurrent_one_that_was_removed() {
     let calls = async |device: &Netabase<Boards>, node: &Netabase<Boards>| {
-        node.insert_record(Card { id: 2, ..stored(node, 1).await? }).await?;
-        append(node, 2, "removed ").await?;
+        node.insert_record(card(2, "removed ")).await?;
         node.remove_record::<Card>((TEAM, 2)).await?;
-        sleep(Duration::from_secs(1)).await;
-        device.insert_record(Card { id: 2, ..stored(device, 1).await? }).await.map(drop)
+        device.insert_record(card(2, "new ")).await.map(drop)
     };
-    while_apart(calls, 2, &["agenda"], 5);
+    while_apart(calls, 2, &["new"], 5);
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn a_retry_stores_a_refused_write_as_it_is_shown() {
 
 /// Regression test: the later write to a plain field hid the new text, and brought the removed one back.
 #[test]
-fn a_write_to_a_plain_field_does_not_decide_which_text_exists() {
+fn a_late_write_to_a_plain_field_stays_out_of_the_next_record() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         let (node, phone) = (cluster.node(0), Device::default());
@@ -126,7 +126,9 @@ fn a_write_to_a_plain_field_does_not_decide_which_text_exists() {
             offline.update_record::<Card>((TEAM, id), |card| card.rank = 1).await?;
             cluster.heal();
             synced(&offline, &node, 30).await?;
-            assert_eq!(stored(&node, id).await?, Card { rank: 1, ..card(id, "third") });
+            assert_eq!(stored(&node, id).await?, card(id, "third"));
+            let refused = offline.refused_writes::<Card>().await?.pop().and_then(|write| write.record);
+            assert_eq!(refused, Some(Card { rank: 1, ..card(id, "first") }));
         }
         synced(&laptop, &node, 30).await
     });
@@ -134,7 +136,7 @@ fn a_write_to_a_plain_field_does_not_decide_which_text_exists() {
 
 /// Regression test: a member dropped the removal of a record that was removed already.
 #[test]
-fn the_last_removal_wins_against_an_edit_after_an_earlier_one() {
+fn a_later_removal_does_not_end_a_put_that_it_has_not_seen() {
     simulate(async |_| {
         let mut cluster = Cluster::<Boards>::start(1).await?;
         let node = cluster.node(0);
@@ -158,7 +160,7 @@ fn the_last_removal_wins_against_an_edit_after_an_earlier_one() {
         synced(&remover, &node, 30).await?;
         cluster.heal();
         synced(&editor, &node, 30).await?;
-        assert_eq!(node.query(Note::all()).await?, []);
+        assert_eq!(node.query(Note::all()).await?, [Note::of(TEAM, 1, "edited")]);
         Ok(())
     });
 }

@@ -59,9 +59,19 @@ pub fn placeholder_of<R: Record>(record: &R) -> Option<Vec<u8>> {
 pub fn put_would_create(record: &str) -> Error {
     let reason = format!(
         "this `{record}` has the placeholder of a generated key, so new records would replace each other: store it with \
-         `create_record` or `create_records`, or with `insert_record` to keep this key"
+         `create_record` or `create_records`. To keep this key, use `insert_record`, or `import_records` for an eventually \
+         consistent type"
     );
     Error::InvalidCall { call: "put_record", reason }
+}
+
+/// The error for the insert of an eventually consistent record under the placeholder.
+pub fn insert_would_merge(record: &str) -> Error {
+    let reason = format!(
+        "this `{record}` has the placeholder of a generated key, so the new records of two copies would merge: store it with \
+         `create_record`, or with `import_records` to keep this key"
+    );
+    Error::InvalidCall { call: "insert_record", reason }
 }
 
 /// Refuses a second record with the placeholder in one call. Even if that key has a record, only one of them could be stored.

@@ -69,7 +69,8 @@ pub use self::evolution::{ValueVersion, VersionGap, encode_without_loss, invisib
 pub use self::expiry::{EXPIRY, Expiry, expiry_form, expiry_key, expiry_of_key};
 pub use self::fingerprint::Fingerprint;
 pub use self::generated::{
-    Generated, Generator, OnePlaceholder, is_placeholder, placeholder_of, put_would_create, with_key,
+    Generated, Generator, OnePlaceholder, insert_would_merge, is_placeholder, placeholder_of, put_would_create,
+    with_key,
 };
 pub use self::group_order::{GroupOrder, order_is_for_records};
 pub use self::ids::{IndexId, RecordId};

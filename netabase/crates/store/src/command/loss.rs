@@ -11,10 +11,6 @@ pub enum LossOfChanges {
     PutOverMergedFields,
     #[error("it has values in newer fields that this program cannot read: move it with an updated app")]
     IncompleteMove,
-    #[error(
-        "its new key has had another record within the last 30 days, which others may still be editing: choose an unused key"
-    )]
-    MoveToRemovedKey,
     #[error("its key has another record by now: store the refused one under a new key, and dismiss it")]
     RetryInOtherRecord,
 }
@@ -23,7 +19,7 @@ impl LossOfChanges {
     pub(super) fn call(self) -> &'static str {
         match self {
             LossOfChanges::PutOverMergedFields => "put_record",
-            LossOfChanges::IncompleteMove | LossOfChanges::MoveToRemovedKey => "move_record",
+            LossOfChanges::IncompleteMove => "move_record",
             LossOfChanges::RetryInOtherRecord => "retry_refused_write",
         }
     }

@@ -3,7 +3,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::row::Generation;
+use super::local_copy::stored_times;
+use super::row::{CurrentWrite, Generation, HybridTime};
+use crate::error::Result;
+use crate::schema::ValueVersion;
+use crate::storage::Rows;
 
 /// `V` is a stored value, or its hash in a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +22,8 @@ pub enum Basis<V = Bytes> {
     Restore(RecordIdentity),
     /// The insert of a move. It also removes the record under this key, which must still have this value.
     Move { key: Bytes, stored: V },
+    /// The insert of a record whose original cannot return.
+    Copy,
 }
 
 impl Basis {
@@ -31,6 +37,7 @@ impl Basis {
             Basis::Nothing => Basis::Nothing,
             Basis::Stored(stored) => Basis::Stored(hash(stored)),
             Basis::Import => Basis::Import,
+            Basis::Copy => Basis::Copy,
             Basis::Restore(identity) => Basis::Restore(identity),
             Basis::Move { key, stored } => Basis::Move { key, stored: hash(stored) },
         }
@@ -44,6 +51,8 @@ pub struct RecordIdentity {
     pub(super) version: u8,
     /// Only a record with merged fields has one.
     pub(super) generation: Option<Generation>,
+    /// When its plain fields were last changed.
+    pub(super) changed_at: HybridTime,
 }
 
 /// What a program needs next to the value of a record, to restore it after a removal.
@@ -52,4 +61,15 @@ pub struct RecordFacts {
     pub identity: RecordIdentity,
     /// The plain fields, if a program with a later version has written them.
     pub later_fields: Option<Bytes>,
+}
+
+impl RecordFacts {
+    /// Returns those of the current write to a key, for a program with this version of the record type.
+    pub(super) fn of(rows: &dyn Rows, write: CurrentWrite, version: u8) -> Result<RecordFacts> {
+        let changed_at = write.times(stored_times(rows, write.position())?).last();
+        Ok(RecordFacts {
+            identity: RecordIdentity { version, generation: write.generation, changed_at },
+            later_fields: write.original.filter(|written| ValueVersion::of(written) > version),
+        })
+    }
 }

@@ -2,6 +2,7 @@
 //! (`committer/thread.rs`). [`Committer`] starts and ends that thread.
 
 mod pruner;
+mod refused;
 mod texts;
 mod thread;
 mod unsent;
@@ -16,11 +17,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::pruner::{FreeBytes, Pruner};
 use self::thread::{Apply, CommitterThread, DiskRefusal, QUEUE_MAX, Request, RequestKind};
 pub(super) use self::unsent::Unsent;
-use super::basis::{Basis, RecordFacts, RecordIdentity};
+use super::basis::{Basis, RecordFacts};
 use super::checkpoint::META_CHECKPOINTS;
 use super::content_hash;
 use super::layout::{self, WriteKind};
-use super::local_copy::{Batch, FormCheck, LocalCopy, MoveSource, PushOutcome, Received, Rights, load_unread};
+use super::local_copy::{
+    Batch, FormCheck, LocalCopy, MoveSource, PushOutcome, Received, Rights, TrashPage, TrashQuery, load_unread,
+};
 use super::message::Page;
 use super::row::{Row, Vector};
 use super::scopes::EarlierForms;
@@ -34,7 +37,7 @@ use crate::machine::ArchiveSource;
 use crate::memory::Memory;
 use crate::network::ClusterId;
 use crate::schema::evolution::{Upgrade, Writer};
-use crate::schema::{Catalog, Plan, RecordId, RecordVtable, ValueVersion};
+use crate::schema::{Catalog, Plan, RecordId, RecordVtable};
 use crate::storage::{Engine, Rows, View, Views};
 use crate::tasks::{self, Thread};
 use crate::timing::Histogram;
@@ -132,7 +135,7 @@ impl EventualRecords {
     }
 
     /// `retried` is the id of the refused write that this one repeats.
-    pub(super) async fn write_or_retry(
+    async fn write_or_retry(
         &self,
         author: Author,
         request: Option<WriteRequest>,
@@ -183,11 +186,16 @@ impl EventualRecords {
 
     /// Returns the facts of a record for a program with this version of its type. `None` if the key has never had one.
     pub fn facts(&self, record: RecordId, key: &[u8], version: u8) -> Result<Option<RecordFacts>> {
-        let row = Rows::get(&self.view(), &layout::timestamp_key(record, key))?;
-        Ok(row.and_then(|row| layout::split_timestamp_value(&row)).map(|write| RecordFacts {
-            identity: RecordIdentity { version, generation: write.generation },
-            later_fields: write.original.filter(|written| ValueVersion::of(written) > version),
-        }))
+        let view = self.view();
+        let row = Rows::get(&view, &layout::timestamp_key(record, key))?;
+        let write = row.and_then(|row| layout::split_timestamp_value(&row));
+        write.map(|write| RecordFacts::of(&view, write, version)).transpose()
+    }
+
+    /// Returns the next records in the trash that a user may read.
+    pub async fn trash_page(&self, rights: Rights, query: TrashQuery, vtable: RecordVtable) -> Result<TrashPage> {
+        let read = move |batch: &mut Batch<'_>| batch.with_rights(rights, |batch| batch.trash_page(&query, &vtable));
+        self.result(self.queue(RequestKind::Read, read).await?).await?
     }
 
     /// Stores a removed record again. This program shows the value of the write, and other nodes get its `later` fields.
@@ -230,17 +238,19 @@ impl EventualRecords {
         self.result(self.queue(RequestKind::Removal, |_| Ok(())).await?).await
     }
 
-    /// Drops the history before this round and the plain fields of removed records, durably.
+    /// Drops the history before this round, durably.
     pub async fn forget_changes_before(&self, round: u64) -> Result<()> {
-        let drop_remains = |batch: &mut Batch<'_>| {
-            batch.drop_remains();
-            Ok(())
-        };
-        self.result(self.queue(RequestKind::ForgetChangesBefore(round), drop_remains).await?).await
+        self.result(self.queue(RequestKind::ForgetChangesBefore(round), |_| Ok(())).await?).await
     }
 
-    /// Erases the merged fields of all removed records, durably. Other writes continue between its steps.
+    /// Empties the trash, and erases the merged fields of all removed records, durably. Other writes continue between its steps.
     pub async fn erase_removed_fields(&self) -> Result<()> {
+        // On a node, each one is a removed record.
+        for refused in self.refused()? {
+            self.dismiss(refused.id).await?;
+        }
+        while self.change(|batch| batch.erase_removed_values()).await? {}
+
         let mut after = None;
         loop {
             let step = self.queue(RequestKind::Removal, move |batch| batch.erase_next(after.as_ref())).await?;

@@ -32,6 +32,7 @@ pub(super) fn of(view: &View) -> Result<[u8; 32]> {
                 let converted = merge::plain(&joined).ok_or_else(damaged)?;
                 [&plain[..], &joined[converted.len()..]].concat().into()
             }
+            (Some(_), None) if is_in_trash(view, &row_key)? => continue,
             (Some(original), _) => original,
             // The round and the stamp differ between the nodes.
             (None, Some((_, record))) => {
@@ -44,6 +45,11 @@ pub(super) fn of(view: &View) -> Result<[u8; 32]> {
         update(&value);
     }
     Ok(*hasher.finalize().as_bytes())
+}
+
+fn is_in_trash(view: &View, timestamp_key: &Bytes) -> Result<bool> {
+    let (record, key) = layout::split_timestamp_key(timestamp_key).ok_or_else(damaged)?;
+    Ok(Rows::get(view, &layout::trash_key(record, &key))?.is_some())
 }
 
 fn damaged() -> Error {

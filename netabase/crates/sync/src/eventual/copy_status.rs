@@ -32,7 +32,8 @@ impl ExchangedRecords {
             None => ScopeState::Syncing,
         };
         let is_downloaded = are_downloaded(&self.records, vec![(ScopeId::of(&[]), unsent.is_some())]).await?;
-        Ok(CopyStatus { state, unsent, refused: 0, is_downloaded })
+        let refused = refused_after(&self.records.view(), 0)?.count() as u64;
+        Ok(CopyStatus { state, unsent, refused, is_downloaded })
     }
 
     /// Lets any copy compare its records.

@@ -1,4 +1,4 @@
-//! When each plain field of a record was last changed, and which program has edited a record of a newer one.
+//! When each plain field of a record was last changed. A few further entries say what else is known about the write.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,26 @@ pub(super) struct FieldId([u8; 4]);
 impl FieldId {
     /// Has a record version in the place of its time. That is earlier than any write.
     const PROGRAM: FieldId = FieldId([0; 4]);
-    /// The first entry in the times of a tombstone. A move of 0.1.x has a hash of its new key there.
+    /// The first entry in the times of a tombstone. A move of 0.1.x has a hash of its new key there instead.
     const REMOVAL: FieldId = FieldId([0, 0, 0, 1]);
+    /// A restore changes no field. This entry makes it a change that no earlier removal has seen.
+    const RETURN: FieldId = FieldId([0, 0, 0, 2]);
+    /// Has the `rest` of the removed record under the same key.
+    const REPLACED: FieldId = FieldId([0, 0, 0, 4]);
 
     pub(super) fn named(name: &str) -> Self {
         let [a, b, c, d, ..] = *blake3::hash(name.as_bytes()).as_bytes();
         FieldId([a, b, c, d])
     }
 
-    /// Returns an id that does not sort before `first`, which must stay the first entry of a tombstone. Two fields rarely get the same one.
-    fn after(self, first: FieldId) -> Self {
-        FieldId(std::array::from_fn(|index| self.0[index] | first.0[index]))
+    /// Returns the id in a tombstone, where none may sort before `REMOVAL`. Two fields rarely get the same one.
+    fn in_tombstone(self) -> Self {
+        let FieldId([a, b, c, d]) = self;
+        FieldId([a, b, c, d | 1])
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FieldTimes {
     /// The time of all other fields, also of those that this program lacks.
     rest: HybridTime,
@@ -42,37 +47,64 @@ impl FieldTimes {
 
     /// Returns the times for a tombstone, whose writer has `seen` a record with these.
     pub(super) fn of_removal(seen: &FieldTimes) -> Self {
-        FieldTimes::marked(FieldId::REMOVAL, seen)
-    }
-
-    fn marked(first: FieldId, seen: &FieldTimes) -> Self {
-        let mut times = FieldTimes { rest: seen.rest, changed: [(first, HybridTime::default())].into() };
+        let mut times = FieldTimes { rest: seen.rest, changed: [(FieldId::REMOVAL, HybridTime::default())].into() };
         for field in seen.changed.keys().filter(|field| seen.is_changed(**field)) {
-            times.set(field.after(first), seen.of(*field));
+            times.set(field.in_tombstone(), seen.of(*field));
         }
-        times
+        times.with_replaced(seen.replaced())
     }
 
-    /// Returns the times of a tombstone, without those of fields that have none of these names.
-    pub(super) fn of_removal_within(&self, names: &[&str]) -> Option<FieldTimes> {
-        let first = *self.changed.keys().next()?;
+    /// Returns whether these are the times of a tombstone that states what its writer has seen.
+    pub(super) fn is_of_removal(&self) -> bool {
+        self.changed.keys().next() == Some(&FieldId::REMOVAL)
+    }
+
+    /// Returns the times that the writer of this tombstone has seen of the fields with these names.
+    pub(super) fn seen_by_removal(&self, names: &[&str]) -> FieldTimes {
         let mut seen = FieldTimes::all(self.rest);
-        for field in names.iter().map(|name| FieldId::named(name)) {
-            seen.set(field, self.of(field.after(first)));
+        for field in names.iter().map(|name| FieldId::named(name)).chain([FieldId::RETURN]) {
+            if self.is_changed(field.in_tombstone()) {
+                seen.set(field, self.of(field.in_tombstone()));
+            }
         }
-        Some(FieldTimes::marked(first, &seen))
+        seen.with_replaced(self.replaced())
     }
 
-    /// Returns whether the removal with this tombstone is known to have missed a change with these times.
+    /// Returns whether the writer of this tombstone has missed a change with these times.
     pub(super) fn has_missed(&self, times: &FieldTimes) -> bool {
-        let Some(first) = self.changed.keys().next() else { return false };
-        let is_unseen = |field: &FieldId| times.of(*field) > self.of(field.after(*first));
-        self.rest != HybridTime::default() && (times.rest > self.rest || times.changed.keys().any(is_unseen))
+        times.rest > self.rest || times.changed.keys().any(|field| times.of(*field) > self.of(field.in_tombstone()))
     }
 
-    /// Returns whether these are the times of a tombstone with which 0.1.x has ended a move.
-    pub(super) fn is_earlier_move(&self) -> bool {
-        self.changed.keys().next() != Some(&FieldId::REMOVAL)
+    /// Returns whether a record with these times has each change of one with the other times, or a later one.
+    pub(super) fn covers(&self, other: &FieldTimes) -> bool {
+        other.rest <= self.rest && other.changed.keys().all(|field| other.of(*field) <= self.of(*field))
+    }
+
+    /// Returns when the record was last restored.
+    pub(super) fn returned_at(&self) -> Option<HybridTime> {
+        self.is_changed(FieldId::RETURN).then(|| self.of(FieldId::RETURN))
+    }
+
+    pub(super) fn with_return(mut self, time: Option<HybridTime>) -> Self {
+        if let Some(time) = time.max(self.returned_at()) {
+            self.set(FieldId::RETURN, time);
+        }
+        self
+    }
+
+    /// Returns the `rest` of the removed record that this one has replaced. Only a record without merged fields has that.
+    pub(super) fn replaced(&self) -> Option<HybridTime> {
+        self.changed.get(&FieldId::REPLACED).copied().filter(|time| *time < self.rest)
+    }
+
+    pub(super) fn with_replaced(mut self, rest: Option<HybridTime>) -> Self {
+        self.changed.extend(rest.map(|rest| (FieldId::REPLACED, rest)));
+        self
+    }
+
+    /// Returns whether this record was created after the removal of the one with the other times.
+    pub(super) fn has_replaced(&self, other: &FieldTimes) -> bool {
+        self.replaced() >= Some(other.rest)
     }
 
     /// Returns when all fields were last set together: by the creation of the record, or by a put.
@@ -93,6 +125,12 @@ impl FieldTimes {
         self.changed.insert(field, time);
     }
 
+    /// Returns the times after a change to each field with one of these names.
+    pub(super) fn with_all(mut self, names: &[&str], time: HybridTime) -> Self {
+        self.changed.extend(names.iter().map(|name| (FieldId::named(name), time)));
+        self
+    }
+
     /// Returns the record version of the program that has made the write, if it names one (`local_copy/versions/old_edits.rs`).
     pub(super) fn program(&self) -> Option<u8> {
         self.changed.get(&FieldId::PROGRAM)?.0.try_into().ok()
@@ -107,21 +145,17 @@ impl FieldTimes {
         self.changed.values().copied().fold(self.rest, Ord::max)
     }
 
-    /// Returns the times of the fields with these names, none of them later than `last`.
+    /// Returns the times without those of the fields that have none of these names. None is later than `last`.
     pub(super) fn within(&self, names: &[&str], last: HybridTime) -> FieldTimes {
-        let time = |field| Some((field, last.min(*self.changed.get(&field)?)));
-        let changed = names.iter().filter_map(|name| time(FieldId::named(name))).collect();
-        FieldTimes { rest: self.rest.min(last), changed }
+        let kept = names.iter().map(|name| FieldId::named(name)).chain([FieldId::RETURN, FieldId::REPLACED]);
+        let changed = kept.filter_map(|field| Some((field, *self.changed.get(&field)?))).collect();
+        FieldTimes { rest: self.rest, changed }.until(last)
     }
 
-    /// Returns the times right before each change, and `rest` for the other fields.
-    pub(super) fn just_before(&self, rest: HybridTime) -> FieldTimes {
-        let earlier = |field: &FieldId| (*field, HybridTime(self.of(*field).0.saturating_sub(1)));
-        let mut times = FieldTimes { rest, changed: self.changed.keys().map(earlier).collect() };
-        if let Some(version) = self.program() {
-            times.set_program(version);
-        }
-        times
+    /// Returns the same times, but none that is later than `last`.
+    pub(super) fn until(&self, last: HybridTime) -> FieldTimes {
+        let changed = self.changed.iter().map(|(field, time)| (*field, last.min(*time))).collect();
+        FieldTimes { rest: self.rest.min(last), changed }
     }
 
     /// Returns the later time of each field.
@@ -129,7 +163,8 @@ impl FieldTimes {
         let rest = self.rest.max(other.rest);
         let fields = self.changed.keys().chain(other.changed.keys());
         let times = fields.map(|field| (*field, self.of(*field).max(other.of(*field))));
-        FieldTimes { rest, changed: times.filter(|(_, time)| *time > rest).collect() }
+        let joined = FieldTimes { rest, changed: times.filter(|(_, time)| *time > rest).collect() };
+        joined.with_replaced(self.replaced().max(other.replaced()))
     }
 
     /// The approximate size in a message.
@@ -144,27 +179,31 @@ mod tests {
     use super::*;
     use crate::schema::codec;
 
-    /// The fixture of a tombstone of 0.1.5.
+    /// The fixtures of the tombstones with which 0.1.5 and 0.1.6 have ended a move.
     #[test]
-    fn stored_destinations_stay_valid() {
-        let times: FieldTimes = codec::decode(&[0, 1, 0, 0, 0, 7, 0]).expect("field times");
-        assert!(times.is_earlier_move());
-        assert!(!times.has_missed(&FieldTimes::all(HybridTime(9))));
+    fn stored_moves_stay_valid() {
+        for stored in [&[0, 1, 0, 0, 0, 7, 0][..], &[3, 2, 0, 0, 0, 6, 0, 0, 0, 0, 7, 5]] {
+            assert!(!codec::decode::<FieldTimes>(stored).expect("field times").is_of_removal());
+        }
     }
 
-    /// The fixtures of tombstones with the times that their writers have seen.
+    /// The fixture of a tombstone with the times that its writer has seen.
     #[test]
     fn stored_seen_times_stay_valid() {
         let field = FieldId([0, 0, 0, 3]);
         let changed_at = |time| FieldTimes { rest: HybridTime(3), changed: [(field, HybridTime(time))].into() };
-        let of_move: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 6, 0, 0, 0, 0, 7, 5]).expect("field times");
         let removal: FieldTimes = codec::decode(&[3, 2, 0, 0, 0, 1, 0, 0, 0, 0, 3, 5]).expect("field times");
 
         assert_eq!(removal, FieldTimes::of_removal(&changed_at(5)));
-        assert!(of_move.is_earlier_move() && !removal.is_earlier_move());
-        for times in [of_move, removal] {
-            assert_eq!([4, 5, 6].map(|time| times.has_missed(&changed_at(time))), [false, false, true]);
-        }
+        assert_eq!([4, 5, 6].map(|time| removal.has_missed(&changed_at(time))), [false, false, true]);
+    }
+
+    /// The fixture of both entries.
+    #[test]
+    fn stored_returns_and_replacements_stay_valid() {
+        let times: FieldTimes = codec::decode(&[5, 2, 0, 0, 0, 2, 9, 0, 0, 0, 4, 3]).expect("field times");
+        assert_eq!((times.returned_at(), times.replaced()), (Some(HybridTime(9)), Some(HybridTime(3))));
+        assert_eq!(times.join(&times), times);
     }
 
     /// The fixture of this entry.

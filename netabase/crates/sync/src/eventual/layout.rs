@@ -16,7 +16,7 @@
 //! finish       [0x12]                                -> codec(Finish)               the session that is being finished
 //! request      [0x13][request id 16]                 -> [milliseconds BE8][round BE8][1: the record existed before]
 //!                                                       [RecordId BE4][1: a removal][codec(CallHashes), if it has one]
-//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           of an update, a removal or an old edit
+//! field times  [0x14][writer BE8][sequence BE8]      -> codec(FieldTimes)           unless the write has set all fields
 //! returned     [0x15][RecordId BE4][key]             -> [milliseconds BE8][round BE8]   may lack contributions
 //! fold         [0x16][RecordId BE4][key]             -> [checksum 8][codec(Fold)]   of all contributions to the record
 //! relay        [0x17][RecordId BE4][key][author BE8] -> [writer BE8][sequence BE8]  the write of a relayed contribution
@@ -33,12 +33,11 @@
 //! kept         [0x21][id BE8]                        -> codec(Vec<Kept>)            the contributions of a refused write
 //! kept times   [0x21][id BE8][0]                     -> codec(KeptTimes)            its field times
 //! kept edits   [0x21][id BE8][1]                     -> codec(Set<FieldId>)         the plain fields that it has edited
-//! saved        [0x22][RecordId BE4][key]             -> [time BE8][time BE8]        see `local_copy/merged/late_saves.rs`
-//! erased       [0x23][number BE8]                    -> [codec(Erased)]             only from 0.1.x: a start drops it
-//! own removal  [0x24][RecordId BE4][key]             -> [unused 8][codec(Seen)]     see `local_copy/merged/own_removals.rs`
-//! remains      [0x25][hash BE8]                      -> [codec(Remains)]            see `local_copy/merged/remains.rs`
-//! seen text    [0x26][RecordId BE4][key]             -> codec(OwnRemoval), …        only from 0.1.6: a start replaces it
 //! edited       [0x27][hash BE8]                      -> codec(Set<FieldId>)         see `local_copy/device/edited.rs`
+//! trash        [0x28][RecordId BE4][key]             -> [milliseconds BE8]          since when this copy hides the record
+//! removed      [0x29][RecordId BE4][key]             -> [value]                     see `local_copy/versions/removed_values.rs`
+//!
+//! A start drops the rows in the spaces 0x22 to 0x26, which only 0.1.x reads.
 //!
 //! declaration: a removal of the type `RecordId::SCOPES` with the key [ScopeId 16][writer BE8]
 //! timestamp and generation: [time BE8][writer BE8]
@@ -75,12 +74,10 @@ const SPACE_UPLOADED: u8 = 0x1c;
 const SPACE_STUCK: u8 = 0x1e;
 const SPACE_DOUBT: u8 = 0x20;
 const SPACE_KEPT: u8 = 0x21;
-const SPACE_SAVED: u8 = 0x22;
-const SPACE_ERASED: u8 = 0x23;
-const SPACE_OWN_REMOVAL: u8 = 0x24;
-const SPACE_REMAINS: u8 = 0x25;
-const SPACE_SEEN_TEXT: u8 = 0x26;
+pub(super) const UNUSED_SPACES: std::ops::RangeInclusive<u8> = 0x22..=0x26;
 const SPACE_EDITED: u8 = 0x27;
+const SPACE_TRASH: u8 = 0x28;
+const SPACE_REMOVED_VALUE: u8 = 0x29;
 
 pub(super) fn timestamp_prefix() -> [u8; 1] {
     [SPACE_TIMESTAMP]
@@ -410,21 +407,17 @@ pub(super) fn refused_key(id: u64) -> Bytes {
     [&[SPACE_REFUSED][..], &id.to_be_bytes()].concat().into()
 }
 
-pub(super) fn saved_key(record: RecordId, key: &[u8]) -> Bytes {
-    row_key(SPACE_SAVED, record, &[key])
+/// [`split_timestamp_key`] also splits this key.
+pub(super) fn trash_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_TRASH, record, &[key])
 }
 
-pub(super) fn own_removal_key(record: RecordId, key: &[u8]) -> Bytes {
-    row_key(SPACE_OWN_REMOVAL, record, &[key])
+pub(super) fn removed_value_key(record: RecordId, key: &[u8]) -> Bytes {
+    row_key(SPACE_REMOVED_VALUE, record, &[key])
 }
 
-pub(super) fn own_removal_prefix() -> [u8; 1] {
-    [SPACE_OWN_REMOVAL]
-}
-
-/// The keys of these rows split like those of timestamp rows.
-pub(super) fn seen_text_prefix() -> [u8; 1] {
-    [SPACE_SEEN_TEXT]
+pub(super) fn removed_values_prefix() -> [u8; 1] {
+    [SPACE_REMOVED_VALUE]
 }
 
 pub(super) fn edited_key(hash: u64) -> Bytes {
@@ -435,24 +428,12 @@ pub(super) fn kept_edits_key(id: u64) -> Bytes {
     [&kept_key(id)[..], &[1]].concat().into()
 }
 
-pub(super) fn remains_key(hash: u64) -> Bytes {
-    [&[SPACE_REMAINS][..], &hash.to_be_bytes()].concat().into()
-}
-
-pub(super) fn remains_prefix() -> [u8; 1] {
-    [SPACE_REMAINS]
-}
-
 pub(super) fn kept_key(id: u64) -> Bytes {
     [&[SPACE_KEPT][..], &id.to_be_bytes()].concat().into()
 }
 
 pub(super) fn kept_times_key(id: u64) -> Bytes {
     [&kept_key(id)[..], &[0]].concat().into()
-}
-
-pub(super) fn erased_prefix() -> [u8; 1] {
-    [SPACE_ERASED]
 }
 
 /// Returns the key of the timestamp row or of the contribution that this write has, without its first byte.
@@ -494,4 +475,17 @@ fn split_timestamp(bytes: &[u8]) -> Option<(Timestamp, &[u8])> {
 fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (number, rest) = bytes.split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*number), rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixture of this format.
+    #[test]
+    fn stored_trash_rows_stay_valid() {
+        assert_eq!(trash_key(RecordId(7), b"key"), [&[0x28, 0, 0, 0, 7][..], b"key"].concat());
+        assert_eq!(removed_value_key(RecordId(7), b"key"), [&[0x29, 0, 0, 0, 7][..], b"key"].concat());
+        assert_eq!(split_number_value(&[0, 0, 0, 0, 0, 0, 1, 2]), Some(258));
+    }
 }

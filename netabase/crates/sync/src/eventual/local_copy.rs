@@ -10,7 +10,7 @@
 //!
 //! Invariants:
 //! - A row of another node changes the copy only if its timestamp is greater than that of the current write to the key, or
-//!   if it has a later change to a field (`local_copy/merged/fields.rs`). Only an audit replaces a damaged value of the same write.
+//!   if it wins for another reason (`local_copy/precedence.rs`). Only an audit replaces a damaged value of the same write.
 //! - A key has one timestamp row and one write row, also after its record was removed: the tombstone. So a late write
 //!   cannot bring the record back.
 //! - If this node has received a write, and has neither that write nor a later one to its key, the record was removed and
@@ -34,6 +34,7 @@ mod moves;
 mod own_writers;
 mod own_writes;
 mod parts;
+mod precedence;
 mod program;
 mod removal;
 mod replication;
@@ -42,6 +43,7 @@ mod rights;
 mod scopes;
 mod stored;
 mod tombstones;
+mod trash_pages;
 mod versions;
 mod writes;
 
@@ -63,7 +65,7 @@ use self::draft::{CopyDraft, Rounds};
 #[cfg(any(test, feature = "testing"))]
 pub use self::lost::lose_records;
 pub use self::merged::MERGED_BYTES_MAX;
-use self::merged::{ChangedRecords, Merges, replace_earlier_rows};
+use self::merged::{ChangedRecords, Merges};
 pub(super) use self::merged::{record_version, returned_records};
 pub(super) use self::moves::MoveSource;
 use self::own_writers::OwnWriters;
@@ -81,10 +83,12 @@ pub use self::rights::{Rights, UserRights};
 pub(crate) use self::scopes::CopyRole;
 pub use self::scopes::UploadRules;
 pub(super) use self::scopes::{scope_names, scope_page, scope_vector};
-pub(super) use self::stored::stored_contribution;
+use self::stored::next_rows;
+pub(super) use self::stored::{stored_contribution, stored_times};
 #[cfg(any(test, feature = "testing"))]
 pub use self::tombstones::keep_tombstones;
 pub(super) use self::tombstones::tombstones_kept;
+pub use self::trash_pages::{TrashPage, TrashQuery, TrashedRecord};
 pub(super) use self::versions::load_unread;
 use self::versions::{
     Conversion, META_MARKED, apply_next_fates, begin_conversion, can_be_stuck, convert_rows, log_stuck,
@@ -172,8 +176,25 @@ impl LocalCopy {
         copy.convert(&stored_versions)?;
         copy.retry_stuck()?;
         copy.apply_fates()?;
-        copy.step(|parts| replace_earlier_rows(&mut parts.draft))?;
+        copy.drop_unused_rows()?;
         Ok(copy)
+    }
+
+    /// Some of these rows of 0.1.x have the values of removed records.
+    fn drop_unused_rows(&mut self) -> Result<()> {
+        for space in layout::UNUSED_SPACES {
+            loop {
+                let (rows, _) = next_rows(&self.store.view(), &[space], None)?;
+                if rows.is_empty() {
+                    break;
+                }
+                self.step(|parts| {
+                    rows.into_iter().for_each(|(row_key, _)| parts.draft.set_row(row_key, None));
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// A copy of 0.1.3 has stored the fates of newer peers without applying them.

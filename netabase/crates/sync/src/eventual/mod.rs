@@ -17,7 +17,7 @@
 //!
 //! Invariants:
 //! - A write is on disk before its call returns, and before another node sees it.
-//! - The write with the greatest timestamp of a key wins on every node, in whatever order they arrive.
+//! - All nodes end with the same write to a key, in whatever order they arrive (`local_copy/precedence.rs`).
 //! - A node adopts the vector of another one only after it has stored all rows that the vector covers.
 //! - Nothing that a peer sends causes a panic, and a refused row changes nothing.
 //! - Whether a row is refused does not depend on the record types of the program (`local_copy/versions/unread.rs`).
@@ -76,8 +76,8 @@ pub use self::committer::{Author, EventualRecords};
 pub use self::copy_status::CopyStatus;
 pub use self::events::{SyncEvent, SyncEvents};
 pub use self::local_copy::{
-    MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, UploadRules, UserRights, check_not_stuck, reset_pending_versions,
-    stuck_reasons, stuck_records,
+    MERGED_BYTES_MAX, REMOVAL_KEYS_MAX, Rights, TrashPage, TrashQuery, TrashedRecord, UploadRules, UserRights,
+    check_not_stuck, reset_pending_versions, stuck_reasons, stuck_records,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use self::local_copy::{keep_tombstones, lose_records};

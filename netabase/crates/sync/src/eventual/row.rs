@@ -67,14 +67,22 @@ impl HybridTime {
         HybridTime(now_ms.min(HybridTime::CLOCK_MAX.0 >> COUNTER_BITS) << COUNTER_BITS)
     }
 
+    pub(super) fn milliseconds(self) -> u64 {
+        self.0 >> COUNTER_BITS
+    }
+
     /// Returns the time of the next write: that of the clock, but later than `self`.
     pub(super) fn next(self, now_ms: u64) -> Self {
         HybridTime(self.0.saturating_add(1)).max(HybridTime::of_clock(now_ms))
     }
 }
 
-/// The removal after which a record was created again, or else the default. Up to 0.1.3, a record that was stored whole got the
-/// time of that write. `local_copy/merged/fate.rs` decides which generations count.
+/// Tells a record with merged fields from the others that its key has had.
+///
+/// Its time is an *epoch*: 0, and a greater one for a record that was created after a removal. Only the greatest epoch of a key is shown.
+/// Its writer is random, or the hash of a copied value. So a removal can name the creations that it has seen.
+///
+/// 0.1.x has used the timestamp of the last removal, and up to 0.1.3 also that of a put.
 pub type Generation = Timestamp;
 
 /// A write, as nodes exchange it.
@@ -88,7 +96,7 @@ pub struct Row {
     /// The number of the write among those of its writer, from 1.
     pub sequence: u64,
     pub content: Content,
-    /// Only for an update, an undo, a removal or the edit of an old copy. Audits do not get them.
+    /// `None` if the write has set all fields, and states nothing else. Audits do not get them.
     pub field_times: Option<FieldTimes>,
     /// Only for a contribution that a node has *relayed* as a write of its own: the write that made it. Its writer is
     /// that of a device, or a further author of this node (`local_copy/merged/authors.rs`).
@@ -243,9 +251,9 @@ impl CurrentWrite {
         rank(self.timestamp, self.sequence, self.author)
     }
 
-    /// Returns the generation of the next write. A removal has no generation, and begins the next one.
-    pub(super) fn next_generation(&self) -> Generation {
-        self.generation.unwrap_or(self.timestamp)
+    /// Returns the times of its plain fields, if `stored` are those that it has carried.
+    pub(super) fn times(&self, stored: Option<FieldTimes>) -> FieldTimes {
+        stored.unwrap_or(FieldTimes::all(self.timestamp.time))
     }
 }
 

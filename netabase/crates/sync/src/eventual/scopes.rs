@@ -80,7 +80,7 @@ impl WriterSecret {
     }
 }
 
-fn hash<const N: usize>(purpose: &[u8], bytes: &[u8]) -> [u8; N] {
+pub(super) fn hash<const N: usize>(purpose: &[u8], bytes: &[u8]) -> [u8; N] {
     let mut hash = [0; N];
     blake3::Hasher::new().update(purpose).update(bytes).finalize_xof().fill(&mut hash);
     hash

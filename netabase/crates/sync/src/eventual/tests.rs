@@ -33,12 +33,12 @@ use crate::error::Result;
 use crate::eventual::Basis;
 use crate::schema::{Catalog, Key, QueryInternal as _, Record, RecordId};
 use crate::storage::{Engine, MemoryEngine, RowsExt};
-use crate::testing::Random;
+use crate::testing::{Random, seed_count};
 
 /// Returns this many seeds, unless `NETABASE_SEEDS` sets another number.
 fn seeds(count: u64) -> Range<u64> {
     let (first, _) = Random::from_environment();
-    first..first + std::env::var("NETABASE_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(count)
+    first..first + seed_count(count)
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, crate::NetabaseSchema)]

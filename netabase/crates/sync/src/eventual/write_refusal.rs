@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Why the members did not accept a write that a device had made in its copy. See `RefusedWrite`.
+/// Why a write that a copy had stored does not count. See `RefusedWrite`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteRefusal {
@@ -15,8 +15,8 @@ pub enum WriteRefusal {
     /// The write rule of the record type has returned `false`, or there is none.
     #[error("the rules of the cluster do not allow this change")]
     NotAllowed,
-    /// The write has changed merged fields of a record that someone else has removed.
-    #[error("the record was removed meanwhile: create it again")]
+    /// The write has changed a record that someone else has removed.
+    #[error("the record was removed meanwhile: retry the write to bring it back, or dismiss it")]
     Removed,
     /// The scope has reached its size limit.
     #[error("the scope is full ({bytes_max} bytes): remove records, or raise `ScopeLimits::scope_bytes_max`")]
@@ -30,4 +30,9 @@ pub enum WriteRefusal {
         /// The cause.
         reason: String,
     },
+    /// The write has removed a record that had a change which this device had not received. The record stays whole.
+    #[error(
+        "the record was changed meanwhile, so it was not removed: retry the write to remove it anyway, or dismiss it"
+    )]
+    Changed,
 }

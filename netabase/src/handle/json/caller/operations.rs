@@ -189,7 +189,7 @@ impl Caller {
             }
             OperationKind::Put { key: expected, record: json } => {
                 self.refuse_bytes(record_type, json)?;
-                let (key, value) = self.records.checked_put(record_type, json).await?;
+                let (key, value) = self.records.checked(record_type, json, None).await?;
                 if expected.as_ref().map(|key| record_type.key(key)).transpose()?.is_some_and(|other| other != key) {
                     return Err(Error::abort(Rejection::OtherKey(record_type.key_to_json(&key)?)));
                 }

@@ -34,17 +34,6 @@ impl JsonRecords {
         self.check_all(record_type, from_ref(record), before).await?.pop().expect("each record has a result")
     }
 
-    /// A text counts as read, so a put that is repeated at another node creates it once. Two first likes must add up.
-    pub(in crate::handle::json) async fn checked_put(
-        &self,
-        record_type: RecordType<'_>,
-        record: &Value,
-    ) -> Result<Checked> {
-        let is_text = |name: &str| record[name].as_str().is_some_and(|text| !text.is_empty());
-        let has_text = record_type.newest()?.merged_names().any(is_text);
-        self.checked(record_type, record, has_text.then_some(record)).await
-    }
-
     pub(super) async fn check_all(
         &self,
         record_type: RecordType<'_>,

@@ -9,8 +9,9 @@ use crate::Netabase;
 use crate::command::Write;
 use crate::error::{Error, Result};
 use crate::handle::import::insert_missing;
-use crate::handle::json::{JsonRecords, RecordType, invalid};
+use crate::handle::json::{JsonQuery, JsonRecords, RecordType, invalid};
 use crate::handle::save::{Change, key_is_kept, nothing_to_save, save};
+use crate::handle::trash::Trash;
 use crate::handle::undo::{Token, read_with_token, restore, take};
 use crate::handle::{Receipt, RemovedRecord};
 use crate::read::StoredType;
@@ -119,7 +120,7 @@ impl JsonRecords {
         take(origin, stored_type, found).await
     }
 
-    /// Undoes that removal, as [`Netabase::restore_record`] does.
+    /// Brings a removed record back, as [`Netabase::restore_record`] does.
     ///
     /// # Cancel safety
     /// If you drop the future, the write may still happen, at most once.
@@ -130,6 +131,37 @@ impl JsonRecords {
         self.refuse_request_id("restore_record")?;
         self.origin("restore_record")?;
         self.restore(removed.token.clone()).await
+    }
+
+    /// Returns the removed records that can still be restored, as [`Netabase::trash`] does.
+    ///
+    /// # Cancel safety
+    /// It changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::trash`] and of [`query`](Self::query).
+    pub async fn trash(&self, record_type: &str, query: &JsonQuery) -> Result<Vec<RemovedRecord<Value>>> {
+        let record_type = self.record_type(record_type)?;
+        let plan = query.plan(self, record_type, self.read_version(record_type)?)?;
+        self.trash_of("trash", record_type)?.list("trash", plan, |value| Ok(record_type.to_json(value))).await
+    }
+
+    /// Restores the record with this key, as [`Netabase::restore_from_trash`] does.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the write may still happen, at most once.
+    ///
+    /// # Errors
+    /// Those of [`Netabase::restore_from_trash`].
+    pub async fn restore_from_trash(&self, record_type: &str, key: &Value) -> Result<Option<Receipt>> {
+        self.refuse_request_id("restore_from_trash")?;
+        let record_type = self.record_type(record_type)?;
+        self.trash_of("restore_from_trash", record_type)?.restore(record_type.key(key)?).await
+    }
+
+    fn trash_of(&self, call: &'static str, record_type: RecordType<'_>) -> Result<Trash> {
+        let has_merged_fields = record_type.newest()?.has_merged_fields();
+        Ok(Trash { origin: self.origin(call)?, record_type: record_type.stored_type(), has_merged_fields })
     }
 
     /// Stores those of these records whose key has none, as [`Netabase::import_records`] does.

@@ -75,6 +75,14 @@ async fn check_renames<S: netabase::Schema>(record: serde_json::Value) -> Result
             }
             phone.resume_sync()?;
             spread().await;
+            // The node has had the removal first.
+            for write in app.refused_writes("note").await? {
+                match write["id"].as_u64().expect("it has an id") {
+                    id if write["record"].is_null() => app.dismiss_refused_write(id).await?,
+                    id => app.retry_refused_write(id).await?,
+                }
+            }
+            spread().await;
 
             for db in [&node, &app] {
                 let stored = db.get_record("note", key).await?.expect("it has returned");
@@ -93,31 +101,6 @@ fn an_undo_keeps_a_concurrent_rename() {
         check_renames::<Note>(json!(note("ada", ""))).await?;
         check_renames::<Item>(json!({"id": 1, "owner": "ada", "body": "tea"})).await?;
         check_renames::<Page>(json!({"id": 1, "owner": "ada", "body": "tea"})).await
-    });
-}
-
-#[test]
-fn forget_history_drops_the_plain_fields_of_a_removed_record() {
-    simulate(async |_| {
-        for (forgets, owner) in [(false, "bob"), (true, "ada")] {
-            let mut cluster = Cluster::<Item>::start(1).await?;
-            cluster.node(0).put_record(Item { id: 1, owner: "ada".into(), body: "tea".into() }).await?;
-            let phone = phone(&cluster).await?;
-            phone.pause_sync()?;
-            let removed = phone.take_record::<Item>(1).await?.expect("it exists");
-            cluster.node(0).update_record::<Item>(1, |item| item.owner = "bob".into()).await?;
-            cluster.node(0).remove_record::<Item>(1).await?;
-            if forgets {
-                cluster.node(0).forget_history().await?;
-            }
-            cluster.crash(0).await;
-            cluster.restart(0).await?;
-
-            let node = cluster.node(0);
-            node.restore_record(&removed).await?;
-            assert_eq!(node.get_record::<Item>(1).await?.expect("it has returned").owner, owner);
-        }
-        Ok(())
     });
 }
 

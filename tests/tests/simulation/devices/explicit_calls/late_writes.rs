@@ -160,6 +160,9 @@ fn the_edit_of_a_device_never_shows_a_removed_record_without_its_text() {
         sleep(step).await;
         bob.update_record::<Note>(KEY, |note| note.owner = "bob".into()).await?;
         while node.get_record::<Note>(KEY).await?.is_none_or(|note| note.owner == "ada") {
+            if let Some(write) = bob.refused_writes::<Note>().await?.pop() {
+                bob.retry_refused_write(write.id).await?;
+            }
             sleep(step).await;
         }
         assert_eq!(read(node).await?, note("bob", "tea"));

@@ -98,9 +98,11 @@ async fn the_nil_uuid_is_a_placeholder(kind: HandleKind) -> Result<()> {
     assert_refused(db.put_record(idea()).await, "`create_record`");
     assert_refused(failure_at(0, db.put_records([idea(), idea()]).await), "`create_records`");
     assert_refused(db.save_changes(&Idea::default(), &idea()).await, "nothing was stored");
+    assert_refused(db.insert_record(idea()).await, "would merge");
+    assert_refused(db.json()?.insert_record("idea", &json!(idea())).await, "would merge");
     assert_eq!(db.count(Idea::all()).await?, 0);
 
-    db.insert_record(idea()).await?;
+    assert_eq!(db.import_records([idea()]).await?, 1);
     assert!(db.put_record(idea()).await?.existed());
     cluster.shutdown().await
 }

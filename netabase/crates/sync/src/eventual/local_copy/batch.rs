@@ -10,14 +10,14 @@ use super::device::decisions::settle;
 use super::device::doubts::{end_doubt, note_cluster};
 use super::device::download::{compare_names, receive_scope};
 use super::device::edited::noting_edits;
-use super::device::kept::{Retry, restore_kept};
+use super::device::kept::{Retry, restore_kept, restore_record_of};
 use super::device::kept_times::KeptTimes;
 use super::device::later_writes::{add_later_fields, fetch_unknown_forms, note_forms, note_gaps, show_form};
 use super::device::recovery::{Recovery, recover};
 use super::device::subscriber::Subscriber;
 use super::device::subscription::scope_error;
 use super::merged::{drop_rested_text, read_text, save_text};
-use super::merged::{drop_returns, erase_next, undo_incomplete_removals};
+use super::merged::{drop_returns, erase_next};
 use super::moves::{MoveSource, move_refusal};
 use super::own_writes;
 use super::parts::Parts;
@@ -27,13 +27,14 @@ use super::requests::{drop_requests, earlier_result, store_request};
 use super::rights::{Rights, User};
 use super::scopes::{UploadRules, decide};
 use super::tombstones::{drop_tombstones, tombstones_kept};
-use super::versions::complete_write;
+use super::trash_pages::{TrashPage, TrashQuery, trash_page};
+use super::versions::{complete_write, erase_removed_values};
 use crate::command::{Applied, Outcome, Refusal, Write, WriteRequest};
 use crate::error::{Error, Result};
 use crate::eventual::layout::WriteKind;
 use crate::eventual::message::Page;
-use crate::eventual::row::{HybridTime, Row, Vector, WritePosition};
-use crate::eventual::scopes::{Decided, EarlierForms, ScopeId, ScopeNames, ScopePage, Upload};
+use crate::eventual::row::{Row, Vector, WritePosition};
+use crate::eventual::scopes::{Decided, EarlierForms, Refused, ScopeId, ScopeNames, ScopePage, Upload};
 use crate::eventual::{Basis, TextField, TextOutcome, TextRead, TextSave, TextSaved, layout};
 use crate::network::ClusterId;
 use crate::schema::evolution::Writer;
@@ -54,8 +55,7 @@ impl<'c> Batch<'c> {
     }
 
     /// Publishes the changes to readers, if there are any, and returns the writes of this node.
-    pub(in crate::eventual) fn install(mut self) -> Result<Vec<Row>> {
-        undo_incomplete_removals(&mut self.parts)?;
+    pub(in crate::eventual) fn install(self) -> Result<Vec<Row>> {
         let Parts { mut draft, writes, merges, own } = self.parts;
         merges.join_changed(&mut draft, writes)?;
 
@@ -115,7 +115,7 @@ impl<'c> Batch<'c> {
     pub(in crate::eventual) fn write_in_part(&mut self, by: Writer, basis: &Basis, write: &Write) -> Result<Outcome> {
         let Parts { draft, writes, merges, .. } = &mut self.parts;
         merges.join_replaced(draft, writes, write)?;
-        match complete_write(draft, by, write)? {
+        match complete_write(draft, by, basis, write)? {
             Ok(write) => self.write(basis, &write),
             // The reason must not tell a user about a record that the rules protect.
             _ if !self.user.may_write(draft, write)? => Ok(Err(Refusal::NotAllowed { record: write.record() })),
@@ -133,7 +133,7 @@ impl<'c> Batch<'c> {
             return Ok(Err(refusal));
         }
         match insert(self)? {
-            Ok(_) => self.write(&Basis::Nothing, &source.removal()),
+            Ok(_) => self.write(&source.basis(), &source.removal()),
             refusal => Ok(refusal),
         }
     }
@@ -174,6 +174,14 @@ impl<'c> Batch<'c> {
         keys: Vec<Bytes>,
     ) -> Result<Result<Applied>> {
         remove_selected(&mut self.parts, &self.user, plan, vtable, keys)
+    }
+
+    pub(in crate::eventual) fn trash_page(
+        &mut self,
+        query: &TrashQuery,
+        vtable: &RecordVtable,
+    ) -> Result<Result<TrashPage>> {
+        trash_page(&mut self.parts, &self.user, query, vtable)
     }
 
     pub(in crate::eventual) fn decide(&mut self, uploads: &[(Upload, UploadRules)]) -> Result<Vec<Decided>> {
@@ -313,6 +321,14 @@ impl<'c> Batch<'c> {
         self.parts.draft.set_row(layout::kept_edits_key(id), None);
     }
 
+    pub(in crate::eventual) fn restore_record_of(&mut self, refused: &Refused) -> Result<Result<()>> {
+        let write = Write::Remove { record: refused.record, key: refused.key.clone() };
+        match self.scope_error(&Basis::Nothing, &write)? {
+            Some(error) => Ok(Err(error)),
+            None => restore_record_of(&mut self.parts, refused).map(Ok),
+        }
+    }
+
     /// Makes the refused write with this id again, through `store`.
     pub(in crate::eventual) fn retry_refused(
         &mut self,
@@ -372,12 +388,13 @@ impl<'c> Batch<'c> {
         drop_rested_text(&mut self.parts)
     }
 
-    pub(in crate::eventual) fn drop_remains(&mut self) {
-        self.parts.writes.remains_mut().drop_until(&mut self.parts.draft, HybridTime::MAX);
-    }
-
     pub(in crate::eventual) fn erase_next(&mut self, after: Option<&Bytes>) -> Result<Option<Bytes>> {
         erase_next(&mut self.parts, after)
+    }
+
+    /// Returns whether there may be more.
+    pub(in crate::eventual) fn erase_removed_values(&mut self) -> Result<bool> {
+        erase_removed_values(&mut self.parts.draft)
     }
 
     pub(in crate::eventual) fn remove_first(&mut self, record: crate::schema::RecordId) -> Result<bool> {

@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use super::device::later_writes::value_to_read;
 use super::draft::CopyDraft;
-use super::merged::Join;
+use super::merged::{Join, Life};
 use super::versions::new_stuck_mark;
 use crate::command::Write;
 use crate::error::Result;
+use crate::eventual::layout;
 use crate::eventual::row::{Content, Row};
 use crate::schema::merge::without_stamp;
 use crate::schema::{RecordId, merge};
@@ -59,15 +60,56 @@ impl Effect {
 
     /// Returns what a write changes that replaces the record or removes it.
     pub(super) fn of_content(draft: &CopyDraft<'_>, record: RecordId, key: &Bytes, content: &Content) -> Result<Self> {
-        let value = joined_value(draft, record, key, content)?;
-        Effect::of_value(draft, draft.rows(), record, key, content, value)
+        Effect::in_rows(draft, draft.rows(), record, key, content)
     }
 
     /// Returns what a write changes if its key has no record.
     pub(super) fn of_first(draft: &CopyDraft<'_>, row: &Row) -> Result<Self> {
         let rows = Without { rows: draft.rows(), missing: store_layout::record_key(row.record, &row.key) };
-        let value = joined_value(draft, row.record, &row.key, &row.content)?;
-        Effect::of_value(draft, &rows, row.record, &row.key, &row.content, value)
+        Effect::in_rows(draft, &rows, row.record, &row.key, &row.content)
+    }
+
+    fn in_rows(
+        draft: &CopyDraft<'_>,
+        rows: &dyn Rows,
+        record: RecordId,
+        key: &Bytes,
+        content: &Content,
+    ) -> Result<Self> {
+        let value = match (content, draft.program().merged_fields(record)) {
+            (Content::Record(value), None) => Some(value_to_read(draft, record, key, value)?),
+            (Content::PlainFields { generation, .. }, Some(fields)) => {
+                let mut join = Join::load(draft.rows(), fields, record, key, *generation)?;
+                return Effect::of_join(draft, rows, record, key, content, &mut join);
+            }
+            _ => None,
+        };
+        Effect::of_value(draft, rows, record, key, content, value)
+    }
+
+    /// Returns what these plain fields change in `rows`, together with the contributions to their record.
+    pub(super) fn of_join(
+        draft: &CopyDraft<'_>,
+        rows: &dyn Rows,
+        record: RecordId,
+        key: &Bytes,
+        content: &Content,
+        join: &mut Join,
+    ) -> Result<Self> {
+        let is_live = join.verdict.life == Life::Live;
+        let plain = content.value().filter(|_| is_live).map(|written| value_to_read(draft, record, key, written));
+        let value = plain.transpose()?.and_then(|plain| join.fields.value(&plain).ok());
+        let mut effect = Effect::of_value(draft, rows, record, key, content, value)?;
+
+        let was_shown = effect.changes.change.as_ref().is_some_and(|change| change.before.is_some());
+        let trash_key = layout::trash_key(record, key);
+        let is_in_trash = !was_shown && draft.rows().get(&trash_key)?.is_some();
+        if is_live && is_in_trash {
+            effect.changes.remove(trash_key);
+        } else if !is_live && !is_in_trash {
+            effect.changes.put(trash_key, layout::number_value(draft.now_ms()));
+        }
+        Ok(effect)
     }
 
     /// Returns what a write changes in `rows` if the record gets this value. Without one, it is not shown.
@@ -128,18 +170,6 @@ pub(super) fn hide(draft: &CopyDraft<'_>, record: RecordId, key: &Bytes) -> Resu
     // This is refused only if the record type is unknown. Then there is nothing to hide.
     let (changes, _) = draft.changes_of(&Write::Remove { record, key: key.clone() })?;
     Ok(changes)
-}
-
-/// Returns the value of a write with the stored contributions. `None` if it has none that fits the record type.
-fn joined_value(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], content: &Content) -> Result<Option<Bytes>> {
-    Ok(match (content, draft.program().merged_fields(record)) {
-        (Content::Record(value), None) => Some(value_to_read(draft, record, key, value)?),
-        (Content::PlainFields { generation, value }, Some(fields)) => {
-            let plain = value_to_read(draft, record, key, value)?;
-            Join::load(draft.rows(), fields, record, key, *generation)?.fields.value(&plain).ok()
-        }
-        _ => None,
-    })
 }
 
 /// Rows without the one with this key, which is known to be missing: that saves a search on the disk.

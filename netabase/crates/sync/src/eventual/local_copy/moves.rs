@@ -10,6 +10,7 @@ use super::rights::User;
 use super::versions::refuse_unread;
 use crate::command::{LossOfChanges, Refusal, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::schema::RecordId;
 
 /// The record under its old key.
@@ -25,6 +26,10 @@ pub(in crate::eventual) struct MoveSource<'m> {
 impl MoveSource<'_> {
     pub(super) fn removal(&self) -> Write {
         Write::Remove { record: self.record, key: self.key.clone() }
+    }
+
+    pub(super) fn basis(&self) -> Basis {
+        Basis::Move { key: self.key.clone(), stored: self.stored.clone() }
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) fn next_time(
     replaced: Option<&CurrentWrite>,
 ) -> HybridTime {
     let replaced = replaced.map(|write| write.timestamp.time).unwrap_or_default();
-    let may_combine = writes.has_field_times() || draft.program().separate_fields(record).is_some();
+    let may_combine = writes.has_field_times() || !draft.program().is_written_whole(record);
     let skipped = if may_combine { COMBINATIONS_MAX } else { 0 };
     HybridTime(replaced.0.saturating_add(skipped)).max(writes.dropped().until).next(draft.now_ms())
 }

@@ -78,17 +78,26 @@ fn checked_removals(
     Ok(removals)
 }
 
+/// Returns the index key of a record if the user may read it, and if it meets the bounds and the conditions of the plan.
+pub(super) fn position_for(
+    user: &User,
+    plan: &Plan,
+    selector: &Selector,
+    key: &[u8],
+    (stored, written): (&Bytes, &Bytes),
+) -> Result<Option<Vec<u8>>> {
+    let reader = EarlierReader::of(plan, &selector.vtable);
+    if !user.may_read(plan.record, written) || reader.is_some_and(|it| !it.can_read(&selector.vtable, written)) {
+        return Ok(None);
+    }
+    selector.position(key, if reader.is_some() { written } else { stored })
+}
+
 /// Returns whether the user would get this record from the plan, without its limit.
 fn selects(rows: &dyn Rows, user: &User, plan: &Plan, selector: &Selector, key: &[u8]) -> Result<bool> {
     let Some(stored) = stored_value(rows, plan.record, key)? else { return Ok(false) };
     let written = as_written(rows, plan.record, &selector.vtable, key, stored.clone())?;
-    let reader = EarlierReader::of(plan, &selector.vtable);
-    if !user.may_read(plan.record, &written) || reader.is_some_and(|it| !it.can_read(&selector.vtable, &written)) {
-        return Ok(false);
-    }
-
-    let value = if reader.is_some() { written } else { stored };
-    let Some(index_key) = selector.position(key, &value)? else { return Ok(false) };
+    let Some(index_key) = position_for(user, plan, selector, key, (&stored, &written))? else { return Ok(false) };
 
     // In an index, a change can move the record before the start of the plan.
     let start = if plan.sorted_by().is_some() { rows.start_of(plan, &selector.vtable)? } else { None };

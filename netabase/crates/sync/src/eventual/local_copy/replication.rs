@@ -18,6 +18,8 @@ pub(in crate::eventual) use self::range_sums::{
     LEVELS, compare_sums, covered_rows, lacking_rows, other_rows, range_sums,
 };
 pub(in crate::eventual) use self::received::{RefusedRow, RowOutcome};
-pub(super) use self::received::{Replaced, adopt, check_row_size, merge_row, prepare_row, store_as_own};
+pub(super) use self::received::{
+    Replaced, adopt, check_row_size, in_order_of_storing, may_combine, merge_row, prepare_row, store_as_own,
+};
 pub(super) use self::repair::repair;
 pub(super) use self::spans::{Span, find_unnamed};

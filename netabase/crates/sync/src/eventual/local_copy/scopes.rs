@@ -2,6 +2,7 @@
 
 mod pages;
 mod preview;
+mod removals;
 mod sizes;
 mod uploads;
 mod waiting;
@@ -10,6 +11,6 @@ mod writers;
 pub(super) use self::pages::sequences;
 pub(in crate::eventual) use self::pages::{scope_names, scope_page, scope_vector};
 pub use self::uploads::UploadRules;
-pub(super) use self::uploads::decide;
+pub(super) use self::uploads::{decide, is_only_removal};
 pub(crate) use self::writers::CopyRole;
 pub(super) use self::writers::Scopes;

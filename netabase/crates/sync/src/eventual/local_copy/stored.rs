@@ -80,7 +80,10 @@ pub(super) fn current_write(rows: &dyn Rows, record: RecordId, key: &[u8]) -> Re
 }
 
 /// Returns the field times that are stored with a write.
-pub(super) fn stored_times(rows: &dyn Rows, (writer, sequence): WritePosition) -> Result<Option<FieldTimes>> {
+pub(in crate::eventual) fn stored_times(
+    rows: &dyn Rows,
+    (writer, sequence): WritePosition,
+) -> Result<Option<FieldTimes>> {
     let row = rows.get(&layout::field_times_key(writer, sequence))?;
     row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::draft::CopyDraft;
-use super::merged::{can_be_undone, drop_contributions, drop_deleted_text, forget_own_removal};
+use super::merged::{drop_contributions, drop_deleted_text, purge_if_old};
 use super::parts::Parts;
 use super::scopes::CopyRole;
 use super::stored::{STEP_BYTES, damaged, next_rows};
 use super::writes::drops_tombstones;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::row::{CurrentWrite, Generation, HybridTime};
+use crate::eventual::row::{CurrentWrite, HybridTime};
 use crate::schema::RecordId;
 use crate::storage::layout as store_layout;
 
@@ -28,11 +28,6 @@ pub(in crate::eventual) fn tombstones_kept() -> Duration {
     Duration::from_millis(KEPT_MS.load(Ordering::Relaxed))
 }
 
-/// Returns whether all copies still have the contributions that a removal at this time has ended.
-pub(super) fn is_recent(draft: &CopyDraft<'_>, removal: HybridTime) -> bool {
-    removal >= HybridTime::of_clock(draft.now_ms().saturating_sub(KEPT_MS.load(Ordering::Relaxed)))
-}
-
 /// Changes for how long all nodes in this process keep the tombstones of eventually consistent records. Without this call,
 /// it is 30 days. A node that was away for longer compares all its records with those of another node.
 #[cfg(any(test, feature = "testing"))]
@@ -42,36 +37,35 @@ pub fn keep_tombstones(time: Duration) {
 
 /// Drops the tombstones among the next timestamp rows that are older than `retention`. Returns the row after which the
 /// next call must start, or `None` if there are no more. On its way, a member moves old writes into their scopes, and a node
-/// drops deleted text.
+/// purges the trash, and drops deleted text.
 pub(super) fn drop_tombstones(
     parts: &mut Parts<'_>,
     start: Option<Bytes>,
     retention: Duration,
 ) -> Result<Option<Bytes>> {
-    let Parts { draft, writes, .. } = parts;
+    let draft = &parts.draft;
     let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
     let before = HybridTime::of_clock(draft.now_ms().saturating_sub(retention_ms));
-    writes.remains_mut().drop_until(draft, before);
 
     let (rows, next) = next_rows(draft.rows(), &layout::timestamp_prefix(), start.as_ref())?;
     let mut text_bytes = 0;
     for (row_key, row) in rows {
-        let Parts { draft, writes, merges, own } = parts;
         let (record, key) = layout::split_timestamp_key(&row_key).ok_or_else(damaged)?;
-        let write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
-        if own.move_record_into_scope(draft, writes, record, &key, &write)? {
+        let mut write = layout::split_timestamp_value(&row).ok_or_else(damaged)?;
+        if parts.own.move_record_into_scope(&mut parts.draft, parts.writes, record, &key, &write)? {
             continue;
         }
 
-        let is_merged = draft.program().merged_fields(record).is_some();
-        if is_merged && write.generation.is_none() && !can_be_undone(draft, record, &key, &write)? {
-            forget_own_removal(draft, record, &key)?;
+        let may_be_in_trash = write.generation.is_some() && write.original.is_some();
+        if may_be_in_trash && parts.writes.changed_records().is_some() && purge_if_old(parts, record, &key, before)? {
+            write = parts.draft.current(record, &key)?.ok_or_else(damaged)?;
         }
 
-        // A device could not get them back: its removal may be refused, and it takes no part in audits.
-        let drops_contributions = is_merged && writes.scopes().role() != CopyRole::Device;
-        let generation = write.next_generation();
-        if drops_contributions && generation != Generation::default() && generation.time < before {
+        // A device takes no part in audits, so it could not get them back.
+        let Parts { draft, writes, merges, .. } = parts;
+        let is_merged = draft.program().merged_fields(record).is_some();
+        let began = write.generation.map_or(write.timestamp.time, |generation| generation.time);
+        if is_merged && writes.scopes().role() != CopyRole::Device && began != HybridTime::default() && began < before {
             drop_contributions(draft, writes, merges, record, &key, &write, before)?;
         }
 

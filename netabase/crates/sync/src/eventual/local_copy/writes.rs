@@ -14,12 +14,12 @@ use super::device::uploaded::pass_mark_on;
 use super::draft::CopyDraft;
 use super::effect::{Effect, hide, use_written_values};
 use super::gap::Gap;
-use super::merged::{ChangedRecords, Folds, KeptRemains, valid_times};
+use super::merged::{ChangedRecords, Folds, valid_times};
 use super::program::Program;
 use super::replication::{load_dropped, load_vector};
 use super::scopes::{CopyRole, Scopes};
 use super::stored::{contribution_by, damaged};
-use super::versions::{count_unread, may_have_mark};
+use super::versions::{count_unread, keeps_removed_values, may_have_mark, note_removed_value};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::row::{Content, Contribution, CurrentWrite, DroppedTombstones, HybridTime, Row, Vector, WriterId};
@@ -37,7 +37,6 @@ pub(super) struct Writes {
     has_field_times: bool,
     folds: Folds,
     scopes: Scopes,
-    remains: KeptRemains,
     /// Only a node has them, and drops deleted text.
     changed_records: Option<ChangedRecords>,
 }
@@ -54,7 +53,6 @@ impl Writes {
             has_field_times: view.scan_prefix(&layout::field_times_prefix())?.next().is_some(),
             folds: Folds::load(store, writer)?,
             scopes: Scopes::load(&view)?,
-            remains: KeptRemains::load(&view)?,
             changed_records: None,
         })
     }
@@ -89,14 +87,6 @@ impl Writes {
 
     pub(super) fn scopes_mut(&mut self) -> &mut Scopes {
         &mut self.scopes
-    }
-
-    pub(super) fn remains(&self) -> &KeptRemains {
-        &self.remains
-    }
-
-    pub(super) fn remains_mut(&mut self) -> &mut KeptRemains {
-        &mut self.remains
     }
 
     pub(super) fn track_changed_records(&mut self, changed: ChangedRecords) {
@@ -156,9 +146,6 @@ impl Writes {
         mut effect: Effect,
     ) -> Result<()> {
         if let Some(write) = &replaced {
-            if row.content == Content::Removal {
-                self.remains.on_removal(draft, self.scopes.role(), row, write)?;
-            }
             effect.changes.remove(layout::checksum_key(write.position()));
             if self.scopes.role() == CopyRole::Device {
                 pass_mark_on(draft.rows(), write.position(), row, &mut effect.changes)?;
@@ -187,7 +174,7 @@ impl Writes {
         }
 
         let mut changes = effect.changes;
-        if let Some(write) = replaced {
+        if let Some(write) = &replaced {
             changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
         }
         changes.put(layout::write_key(row.timestamp.writer, row.sequence), layout::write_value(row.record, &row.key));
@@ -195,6 +182,9 @@ impl Writes {
         self.scopes.note_stored(row, changes.change.as_ref());
         if let Some(change) = &mut changes.change {
             use_written_values(draft, change, original.as_ref())?;
+        }
+        if replaced.is_some() && self.changed_records.is_some() && keeps_removed_values(draft.program(), row.record) {
+            note_removed_value(row, &mut changes);
         }
         draft.write(changes);
         Ok(())
@@ -255,10 +245,7 @@ impl Writes {
         effect.changes.put(row_key, layout::timestamp_value(&write));
 
         if write.generation.is_none() && replaced.is_some_and(|replaced| replaced.generation.is_some()) {
-            effect.changes.remove(layout::saved_key(record, key));
-        }
-        if write.generation.is_some() && replaced.is_some_and(|replaced| replaced.generation.is_none()) {
-            effect.changes.remove(layout::own_removal_key(record, key));
+            effect.changes.remove(layout::trash_key(record, key));
         }
         if let Some(mark) = effect.stuck.take() {
             effect.changes.put(layout::stuck_key(record, key), mark);
@@ -290,7 +277,7 @@ impl Writes {
         key: &[u8],
         write: &CurrentWrite,
     ) {
-        draft.write(without_write(WriteSet::default(), record, key, write));
+        draft.write(without_write(draft.program(), WriteSet::default(), (record, key), write));
         self.raise_dropped(draft, write.timestamp.writer, write.sequence);
         self.raise_dropped_until(draft, write.timestamp.time);
     }
@@ -331,13 +318,10 @@ pub(super) fn erase_record(
     key: &Bytes,
     write: &CurrentWrite,
 ) -> Result<usize> {
-    let mut changes = without_write(hide(draft, record, key)?, record, key, write);
-    changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
+    let mut changes = without_write(draft.program(), hide(draft, record, key)?, (record, key), write);
     changes.remove(layout::later_write_key(record, key));
     if write.generation.is_some() {
-        changes.remove(layout::saved_key(record, key));
-    } else if draft.program().merged_fields(record).is_some() {
-        changes.remove(layout::own_removal_key(record, key));
+        changes.remove(layout::trash_key(record, key));
     }
     if may_have_mark(draft.program(), record) {
         changes.remove(layout::stuck_key(record, key));
@@ -350,11 +334,20 @@ pub(super) fn erase_record(
 }
 
 /// Adds the removal of the rows that a current write has.
-fn without_write(mut changes: WriteSet, record: RecordId, key: &[u8], write: &CurrentWrite) -> WriteSet {
+fn without_write(
+    program: &Program,
+    mut changes: WriteSet,
+    (record, key): (RecordId, &[u8]),
+    write: &CurrentWrite,
+) -> WriteSet {
+    if keeps_removed_values(program, record) {
+        changes.remove(layout::removed_value_key(record, key));
+    }
     changes.remove(layout::timestamp_key(record, key));
     changes.remove(layout::write_key(write.timestamp.writer, write.sequence));
     changes.remove(layout::checksum_key(write.position()));
     changes.remove(layout::uploaded_key(write.position()));
+    changes.remove(layout::field_times_key(write.timestamp.writer, write.sequence));
     changes
 }
 

@@ -1,4 +1,4 @@
-//! What the app of a device can ask and change: its scopes, their states, and its refused writes.
+//! What the app of a device can ask and change: its scopes and their states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -9,13 +9,11 @@ use tokio::sync::Notify;
 
 use super::ScopeId;
 use super::goal::Goals;
-use crate::command::{RequestId, Write, WriteRequest};
 use crate::error::{Error, Result};
-use crate::eventual::Basis;
-use crate::eventual::local_copy::{Batch, Subscription, check_retry, refused_after, subscriptions, to_store_again};
+use crate::eventual::local_copy::{Subscription, refused_after, subscriptions};
 use crate::eventual::progress::{Progress, SyncProgress};
 use crate::eventual::row::Vector;
-use crate::eventual::{Author, EventualRecords, downloaded};
+use crate::eventual::{EventualRecords, downloaded};
 use crate::eventual::{SyncEvent, SyncEvents, WriteRefusal};
 use crate::schema::RecordId;
 use crate::storage::Rows;
@@ -45,7 +43,7 @@ pub enum ScopeState {
     },
 }
 
-/// A write that the device has undone.
+/// A write that its copy has undone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Refused {
     pub id: u64,
@@ -225,39 +223,5 @@ impl Device {
             downloads.push((subscription.id(), is_complete));
         }
         Ok(downloads)
-    }
-
-    /// Returns the refused writes, oldest first.
-    pub fn refused(&self) -> Result<Vec<Refused>> {
-        let view = self.records.view();
-        refused_after(&view, 0)?.map(|refused| to_store_again(&view, self.records.catalog(), refused?)).collect()
-    }
-
-    /// Makes a refused write again, and dismisses it. Does nothing if it was dismissed.
-    pub async fn retry(&self, id: u64) -> Result<()> {
-        let Some(Refused { record, key, value, .. }) = self.write_to_retry(id)? else { return Ok(()) };
-        let write = value.map_or(Write::Remove { record, key }, |value| Write::Put { record, value });
-        // Overlapping calls have computed the same changes, which must count once.
-        let request = WriteRequest::new(RequestId(super::hash(b"retry", &id.to_be_bytes())));
-        let outcome =
-            self.records.write_or_retry(Author::default(), Some(request), Basis::Nothing, write, Some(id)).await?;
-        outcome.map_err(|refusal| refusal.into_error(self.records.catalog()))?;
-        self.dismiss(id).await
-    }
-
-    fn write_to_retry(&self, id: u64) -> Result<Option<Refused>> {
-        let view = self.records.view();
-        let found = refused_after(&view, id.saturating_sub(1))?.next().transpose()?.filter(|refused| refused.id == id);
-        let Some(refused) = found else { return Ok(None) };
-        check_retry(&view, self.records.catalog(), &refused)?;
-        to_store_again(&view, self.records.catalog(), refused).map(Some)
-    }
-
-    pub async fn dismiss(&self, id: u64) -> Result<()> {
-        let dismiss = move |batch: &mut Batch<'_>| {
-            batch.dismiss_refused(id);
-            Ok(())
-        };
-        self.records.change(dismiss).await
     }
 }

@@ -83,7 +83,7 @@ impl DeviceGoal {
 
         let mut scopes = 0;
         for subscription in subscriptions(&view)?.iter().filter(|subscription| !subscription.is_leaving) {
-            // An upload can cause writes at the member, such as the undo of a removal. So the download must end after it.
+            // An upload can cause writes at the member, such as the combination of two edits. So the download must end after it.
             if let Some(decided_at) = self.decided_at
                 && let Some(report) = reports.of(subscription, &view)?
             {

@@ -157,6 +157,8 @@ pub struct Decision {
     pub refusal: Option<WriteRefusal>,
     /// One for each row of the record.
     pub slots: Vec<Slot>,
+    /// Whether the member has stored a removal that has missed a change. The record then stays.
+    pub is_removal_void: bool,
 }
 
 /// What the member has in the place of an uploaded row.

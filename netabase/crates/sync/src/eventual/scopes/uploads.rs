@@ -184,7 +184,7 @@ impl<'u> Uploads<'u> {
 /// Returns the records of which the member has neither refused nor discarded a row.
 fn accepted_records(upload: &Upload, decided: &Decided) -> impl Iterator<Item = (RecordId, Bytes)> {
     upload.records.iter().zip(&decided.decisions).filter_map(|(rows, decision)| {
-        let Decision { refusal, slots } = decision.as_ref()?;
+        let Decision { refusal, slots, .. } = decision.as_ref()?;
         let row = rows.first()?;
         let is_stored = slots.len() == rows.len() && !slots.iter().any(|slot| matches!(slot, Slot::Empty));
         (refusal.is_none() && is_stored).then(|| (row.record, row.key.clone()))

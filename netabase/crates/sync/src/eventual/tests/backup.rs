@@ -71,7 +71,7 @@ fn a_restored_copy_has_all_rows_and_continues_the_exchange() -> Result<()> {
     assert_eq!(nodes[0].receive(&write_tag()?)?, PushOutcome::Stored);
     let spaces: BTreeSet<u8> = nodes[0].rows().keys().map(|key| key[0]).collect();
     // Records, indexes, changes, versions, and all rows of `layout`.
-    assert_eq!(Vec::from_iter(spaces), [1, 2, 5, 7, 9, 0x0a, 0x0b, 0x0c, 0x0d, 0x0e, 0x10, 0x1b, 0x25]);
+    assert_eq!(Vec::from_iter(spaces), [1, 2, 5, 7, 9, 0x0a, 0x0b, 0x0c, 0x0d, 0x0e, 0x10, 0x14, 0x1b]);
     fetch(&mut nodes, 0, 1, usize::MAX)?;
 
     let mut restored = nodes[0].restored();

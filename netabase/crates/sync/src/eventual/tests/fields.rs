@@ -146,7 +146,7 @@ fn another_order_is_a_change_to_a_list_but_not_to_a_hashed_collection() -> Resul
 }
 
 #[test]
-fn a_combination_does_not_undo_the_removal_by_a_node_whose_clock_is_behind() -> Result<()> {
+fn a_combination_with_changes_that_a_removal_has_missed_keeps_the_record() -> Result<()> {
     let mut nodes = with_task::<4>()?;
     nodes[0].change(|task: &mut Task| task.title = "new".into())?;
     nodes[1].change(|task: &mut Task| task.steps.clear())?;
@@ -156,7 +156,7 @@ fn a_combination_does_not_undo_the_removal_by_a_node_whose_clock_is_behind() -> 
     [0, 1].into_iter().try_for_each(|from| fetch(&mut nodes, from, 3, usize::MAX))?;
     assert_eq!(nodes[3].get::<Task>()?.map(|task| (task.title, task.steps)), Some(("new".into(), vec![])));
     exchange(&mut nodes)?;
-    assert_eq!(nodes[3].get::<Task>()?, None);
+    assert_eq!(nodes[2].get::<Task>()?.map(|task| (task.title, task.done)), Some(("new".into(), true)));
     Ok(())
 }
 
@@ -225,7 +225,7 @@ fn a_row_without_field_times_needs_no_bytes_for_them() -> Result<()> {
     let bytes = codec::encode(&row).expect("it can be encoded");
     assert!(row.field_times.is_some() && codec::decode::<Row>(&bytes).is_ok_and(|decoded| decoded == row));
     let mut rows = Node::new(0).store(&Card { body: "a".into(), ..Card::default() })?;
-    rows.extend([Row { field_times: None, ..row }, node.write(&remove_of::<Task>(0))?.remove(0)]);
+    rows.push(Row { field_times: None, ..row });
     for row in rows {
         let released = codec::encode(&(row.record, &row.key, row.timestamp, row.sequence, &row.content));
         assert_eq!(codec::encode(&row).ok(), released.ok());

@@ -5,9 +5,9 @@ use super::{Node, fetch};
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::audit::Repaired;
-use crate::eventual::local_copy::{returned_records, tombstones_kept};
+use crate::eventual::local_copy::{refused_after, returned_records, tombstones_kept};
 use crate::eventual::row::HybridTime;
-use crate::eventual::{Basis, RecordIdentity};
+use crate::eventual::{Basis, RecordIdentity, Refused};
 use crate::schema::{Record as _, RecordId};
 
 /// Makes the audits that the nodes would make after a return, if all were connected. Returns their number.
@@ -34,7 +34,8 @@ fn remove_and_undo(node: &mut Node) -> Result<()> {
     node.write(&merged::remove())?;
 
     let insert = Write::Insert { record: RecordId::named(Post::NAME), value: post.__encode()?.into() };
-    node.commit(|batch| batch.write(&Basis::Restore(RecordIdentity { version: 1, generation }), &insert))?;
+    let identity = RecordIdentity { version: 1, generation, changed_at: HybridTime::default() };
+    node.commit(|batch| batch.write(&Basis::Restore(identity), &insert))?;
     node.update(|post| post.text = "kept".to_owned()).map(drop)
 }
 
@@ -140,18 +141,24 @@ fn an_undo_of_a_device_that_was_away_brings_the_whole_record_back() -> Result<()
     Ok(())
 }
 
-/// Regression: the second removal was too recent for a drop, so the node did not notice that it lacked contributions.
 #[test]
-fn a_record_also_returns_after_a_second_removal() -> Result<()> {
+fn a_node_gets_its_record_back_if_the_key_has_had_another_one_since() -> Result<()> {
     let mut nodes = after_removal()?;
     nodes[..2].iter_mut().try_for_each(Node::drop_tombstones)?;
     nodes[0].put(&new_post("again", 5))?;
     nodes[0].write(&merged::remove())?;
     exchange(&mut nodes[..2])?;
     remove_and_undo(&mut nodes[2])?;
+
+    // All rows arrive in one page.
+    let [_, sender, away] = &mut nodes;
+    assert!(away.overtake(sender)?);
     exchange(&mut nodes)?;
-    audit_returns(&mut nodes)?;
-    // The first node has replaced its like by those for the second record.
-    assert!(nodes.iter().all(|node| node.shown() == shown("kept", 2)));
+    assert!(nodes.iter().all(|node| node.shown().is_none()));
+
+    let refused = refused_after(&nodes[2].copy.durable_view(), 0)?.collect::<Result<Vec<_>>>()?;
+    let [Refused { value: Some(value), .. }] = &refused[..] else { panic!("{refused:?}") };
+    let post = Post::__decode(value)?;
+    assert_eq!((post.text.as_str(), post.likes.value()), ("kept", 3));
     Ok(())
 }

@@ -124,8 +124,6 @@ fn a_new_record_shows_nothing_of_the_removed_one() -> Result<()> {
     exchange(&mut nodes)?;
     let mut away = Node::new(0);
     away.fetch(&nodes[0], usize::MAX)?;
-    away.update(|post| post.likes.add(1))?;
-    nodes[0].fetch(&away, usize::MAX)?;
     let late = away.update(|post| post.likes.add(50))?;
     nodes[0].write(&remove())?;
     exchange(&mut nodes)?;

@@ -16,6 +16,8 @@ use crate::storage::{Engine, MemoryEngine};
 impl Node {
     /// Drops all tombstones, as if the node had run for a month. Its clock is right again afterwards.
     pub(super) fn drop_tombstones(&mut self) -> Result<()> {
+        // Only such a copy purges its trash.
+        self.copy.drop_deleted_text();
         let mut next = None;
         loop {
             let mut batch = self.copy.begin_at(u64::MAX);
@@ -38,7 +40,7 @@ impl Node {
     }
 
     /// Takes the writes of another node without a session. Returns whether that was possible.
-    fn overtake(&mut self, from: &Node) -> Result<bool> {
+    pub(super) fn overtake(&mut self, from: &Node) -> Result<bool> {
         let view = from.copy.durable_view();
         let above = load_vector(&self.copy.durable_view())?;
         let rows = page(&view, &above, false, (WriterId(0), 0), usize::MAX)?.rows;

@@ -231,13 +231,13 @@ fn counters_of_an_unknown_record_type_are_passed_on() -> Result<()> {
         assert_eq!(node.shown(), merged::shown("first", 15));
     }
     assert_same_content(&nodes);
-    // A tombstone of such a record is not dropped, because its contributions remain.
+    // Such a record stays whole in the trash.
     nodes[1].start(Program::Other)?;
     nodes[0].write(&merged::remove())?;
     sync(&mut nodes)?;
     let rows = nodes[1].all_rows()?;
     nodes[1].drop_tombstones()?;
-    assert_eq!((nodes[1].all_rows()?, nodes[1].unread()?), (rows, 0));
+    assert_eq!((nodes[1].all_rows()?, nodes[1].unread()?), (rows, 1));
     Ok(())
 }
 

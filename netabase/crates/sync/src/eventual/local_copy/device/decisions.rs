@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::edited::forget_edits;
 use super::later_writes;
-use super::refused::{hand_over, hand_over_if_hidden, hand_over_value};
+use super::refused::{hand_over, hand_over_if_hidden, hand_over_removal};
 use super::subscriber::{Subscriber, erase_write};
 use super::subscription::Subscription;
 use super::unsent::{first_part, unsent_rows};
@@ -14,9 +14,10 @@ use super::uploaded::mark_uploaded;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::{Contributions, Fate};
+use crate::eventual::local_copy::merged::Contributions;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::replication::{Replaced, check_row_size, prepare_row};
+use crate::eventual::local_copy::scopes::is_only_removal;
 use crate::eventual::local_copy::stored::stored_value;
 use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::{Decided, Decision, EarlierForms, ScopeId, Slot, Upload};
@@ -35,9 +36,8 @@ pub(in crate::eventual::local_copy) fn settle(
 
     let mut accepted = BTreeSet::new();
     for (sent, decision) in upload.records.iter().zip(decided.decisions) {
-        let Some(Decision { refusal, slots }) = decision.filter(|decision| decision.slots.len() == sent.len()) else {
-            continue;
-        };
+        let decision = decision.filter(|decision| decision.slots.len() == sent.len());
+        let Some(Decision { refusal, slots, is_removal_void }) = decision else { continue };
         let Row { record, ref key, .. } = sent[0];
         let unsent = unsent_rows(parts.draft.rows(), record, key, &own)?;
 
@@ -52,12 +52,12 @@ pub(in crate::eventual::local_copy) fn settle(
                 continue;
             }
             // Without a record, the app would take the write for a removal, and its retry would be one.
-            let has_write = sent.iter().any(|row| row.content.contribution().is_none());
+            let has_write = sent.iter().any(|row| row.content.contribution().is_none() || is_only_removal(row));
             let is_shown = has_write || has_record;
             if is_shown && sent.iter().any(|row| !subscription.handed_over.contains(&row.position())) {
-                // The tombstone has lost against a later write, so the device shows the record without its merged fields.
-                if reason == WriteRefusal::NotAllowed && unsent.iter().all(is_only_removal) {
-                    hand_over_value(&mut parts.draft, record, key, None, reason)?;
+                // A change that the removal has missed may have brought the record back.
+                if unsent.iter().all(is_only_removal) {
+                    hand_over_removal(&mut parts.draft, record, key, reason)?;
                 } else {
                     hand_over(parts, record, key, reason)?;
                 }
@@ -66,6 +66,9 @@ pub(in crate::eventual::local_copy) fn settle(
             }
             // Another member may have accepted the contribution, so its writer must make no other one in its place.
             parts.own.retire(scope);
+        }
+        if is_removal_void {
+            hand_over_removal(&mut parts.draft, record, key, WriteRefusal::Changed)?;
         }
 
         for (row, slot) in sent.iter().zip(slots) {
@@ -115,8 +118,9 @@ pub(in crate::eventual::local_copy) fn settle(
                 mark_uploaded(&mut parts.draft, position, *secret)?;
             }
         }
+        // A removal may stand again without the refused changes.
         if is_refused {
-            parts.writes.remains_mut().on_refusal(&mut parts.draft, record, key)?;
+            parts.merges.forget(record, key);
         }
     }
 
@@ -134,21 +138,11 @@ fn discarded_contributions<'r>(sent: &'r [Row], slots: &[Slot]) -> Vec<&'r Row> 
     discarded.map(|(row, _)| row).filter(|row| row.content.contribution().is_some()).collect()
 }
 
-/// Returns whether a row is a fate whose last decision is a removal.
-fn is_only_removal(row: &Row) -> bool {
-    row.content.contribution().and_then(Fate::of).is_some_and(|fate| fate.ends_with_removal())
-}
-
 /// A member discards the contributions that do not count there. If this device shows their text, the app must get it back.
 fn silent_refusal(draft: &CopyDraft<'_>, discarded: &[&Row]) -> Result<Option<WriteRefusal>> {
     let Some(Row { record, key, .. }) = discarded.first() else { return Ok(None) };
-    let mut fates = discarded.iter().filter_map(|row| Fate::of(row.content.contribution()?));
-    if fates.any(|fate| !fate.stand_ins.is_empty()) {
-        let reason = "it takes no lost changes of others: update the nodes, and retry the write";
-        return Ok(Some(WriteRefusal::Invalid { reason: reason.to_owned() }));
-    }
-
-    let Some(shown) = draft.current(*record, key)?.and_then(|write| write.generation) else { return Ok(None) };
+    let shown = stored_value(draft.rows(), *record, key)?.and(draft.current(*record, key)?);
+    let Some(shown) = shown.and_then(|write| write.generation) else { return Ok(None) };
     let stored = Contributions::load(draft.rows(), *record, key)?;
     let is_shown = stored
         .counting(shown)

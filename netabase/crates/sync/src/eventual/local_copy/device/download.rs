@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 use super::decisions::replace_row;
 use super::later_writes::note_received;
-use super::refused::{hand_over_if_hidden, hand_over_if_replaced};
+use super::refused::{hand_over, hand_over_if_hidden, hand_over_removal};
 use super::subscriber::{Subscriber, erase_write};
-use super::subscription::Subscription;
+use super::subscription::{Subscription, is_unsent};
 use super::uploaded::{is_other_removal, mark_uploaded};
 use crate::error::Result;
-use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::{erases_shown_part, is_fate, undo_earlier_removals};
+use crate::eventual::WriteRefusal;
+use crate::eventual::local_copy::merged::{erases_shown_part, is_fate};
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::replication::{RefusedRow, RowOutcome, Span, adopt, find_unnamed, merge_row};
-use crate::eventual::local_copy::stored::STEP_ROWS;
+use crate::eventual::local_copy::precedence::Precedence;
+use crate::eventual::local_copy::replication::{
+    RefusedRow, RowOutcome, Span, adopt, find_unnamed, in_order_of_storing, may_combine, merge_row, read_content,
+};
+use crate::eventual::local_copy::stored::{STEP_ROWS, stored_times};
 use crate::eventual::row::{Content, Row, Vector, WritePosition, WriterId};
 use crate::eventual::scopes::{EarlierForms, ScopeId, ScopeNames, ScopePage, WriterSecret};
 
@@ -31,35 +34,31 @@ pub(in crate::eventual::local_copy) fn receive_scope(
         return Ok(Ok(()));
     }
 
-    // First, so that the app gets nothing back that stays. An undo can add a writer to the subscription.
-    if page.rows.iter().any(is_fate) {
-        for removal in undo_earlier_removals(parts, &page.rows)? {
-            hand_over_if_replaced(parts, subscriber, scope, removal)?;
-        }
-        subscription = Subscription::load(parts.draft.rows(), scope)?.unwrap_or(subscription);
-    }
-
     // A device without rows of the scope needs none of its tombstones.
     if !subscription.writers.is_empty() {
         subscription.missed.raise_all(&page.dropped);
     }
     subscription.writers.extend(page.covered.iter().map(|(writer, _)| writer));
     for row in &page.rows {
-        if !parts.writes.covers(row)
-            && (is_fate(row) || is_later(&parts.draft, row)? || erases_shown_part(&parts.draft, row)?)
-        {
+        if parts.writes.covers(row) {
+            continue;
+        }
+        if is_fate(row) || replaces_plain_fields(parts, row, &page)? || erases_shown_part(&parts.draft, row)? {
             hand_over_if_hidden(parts, &mut subscription, row, Some(&page), forms)?;
         }
-        if !parts.writes.covers(row) {
-            renumber(parts, &mut subscription, row, forms)?;
+        match overruled_write(parts, row)? {
+            Some(Content::Removal) => hand_over_removal(&mut parts.draft, row.record, &row.key, WriteRefusal::Changed)?,
+            Some(_) => hand_over(parts, row.record, &row.key, WriteRefusal::Removed).map(drop)?,
+            None => {}
         }
+        renumber(parts, &mut subscription, row, forms)?;
     }
     let secrets: BTreeMap<WriterId, WriterSecret> =
         subscription.secrets.iter().map(|it| (it.writer(scope), *it)).collect();
     // First, since a combination with an unsent write adds a writer to it.
     subscriber.store(parts, subscription)?;
 
-    for row in &page.rows {
+    for row in in_order_of_storing(&page.rows) {
         note_received(parts, row, forms)?;
         let replaced = if secrets.is_empty() { None } else { parts.writes.replaced_by(&parts.draft, row)? };
         let replaced = replaced.filter(|write| !is_other_removal(row, write.timestamp.time));
@@ -95,9 +94,39 @@ fn renumber(parts: &mut Parts<'_>, subscription: &mut Subscription, row: &Row, f
 }
 
 /// Returns whether a row will replace the current write to a record with merged fields.
-fn is_later(draft: &CopyDraft<'_>, row: &Row) -> Result<bool> {
-    let is_merged = draft.program().merged_fields(row.record).is_some();
-    Ok(is_merged && draft.current(row.record, &row.key)?.is_some_and(|stored| stored.rank() < row.rank()))
+fn replaces_plain_fields(parts: &Parts<'_>, row: &Row, page: &ScopePage) -> Result<bool> {
+    let Parts { draft, writes, .. } = parts;
+    if row.content.contribution().is_some() || draft.program().merged_fields(row.record).is_none() {
+        return Ok(false);
+    }
+    let Some(stored) = draft.current(row.record, &row.key)?.filter(|stored| stored.rank() < row.rank()) else {
+        return Ok(false);
+    };
+
+    let is_stored_kept = Precedence::of(draft, writes, row, &stored, &page.rows)? == Precedence::Stored;
+    Ok(!is_stored_kept || !may_combine(draft, writes, row, &stored)?)
+}
+
+/// Returns the unsent write to a record without merged fields that a row will replace, and that a member would have refused.
+fn overruled_write(parts: &Parts<'_>, row: &Row) -> Result<Option<Content>> {
+    let Parts { draft, writes, .. } = parts;
+    if draft.program().merged_fields(row.record).is_some() || (row.field_times.is_none() && !writes.has_field_times()) {
+        return Ok(None);
+    }
+    let Some(stored) = draft.current(row.record, &row.key)?.filter(|stored| stored.rank() < row.rank()) else {
+        return Ok(None);
+    };
+    if !is_unsent(draft, row.record, &row.key, &stored)?
+        || Precedence::of(draft, writes, row, &stored, &[])? != Precedence::Received
+    {
+        return Ok(None);
+    }
+
+    // A tombstone also wins against a write that it has seen, if the answer to its upload was lost.
+    let times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let is_seen =
+        row.content == Content::Removal && row.field_times.as_ref().is_some_and(|it| !it.has_replaced(&times));
+    if is_seen { Ok(None) } else { read_content(draft.rows(), row.record, &row.key, &stored).map(Some) }
 }
 
 /// Removes the rows from this write on that a member has received, but does not name. Returns the write at which the next

@@ -43,7 +43,9 @@ pub(in crate::eventual::local_copy) fn noting_edits(
     {
         let named = fields.names.iter().map(|name| FieldId::named(name));
         edited.extend(named.filter(|field| times.of(*field) == write.timestamp.time));
-        set_row(draft, row_key(draft, record, &key), &edited)?;
+        if !edited.is_empty() {
+            set_row(draft, row_key(draft, record, &key), &edited)?;
+        }
     }
     Ok(outcome)
 }

@@ -3,6 +3,8 @@
 //! A retry that typed the text again would undo what others have typed since. After a restore, it would also double the text of
 //! each author who returns later.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -11,15 +13,15 @@ use super::kept_times::KeptTimes;
 use super::subscription::{Subscription, store_unsent};
 use crate::command::{LossOfChanges, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::{
-    Contributions, FATE, Fate, Join, check_size, former_times, store_fate, written_sequence,
+    Contributions, FATE, Fate, Join, Trashed, check_size, store_fate, written_sequence,
 };
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::replication::store_as_own;
-use crate::eventual::local_copy::stored::{current_write, damaged, stored_contribution, stored_value};
-use crate::eventual::local_copy::tombstones::is_recent;
+use crate::eventual::local_copy::rights::User;
+use crate::eventual::local_copy::scopes::CopyRole;
+use crate::eventual::local_copy::stored::{current_write, damaged, stored_value};
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::eventual::scopes::{Refused, WriterSecret};
 use crate::eventual::{Basis, layout};
@@ -36,57 +38,62 @@ struct Kept {
     secret: Option<WriterSecret>,
 }
 
-/// Keeps what a record shows now, and the unsent fates, for the refused write with this id. Returns their size.
+/// Keeps what a record shows now on a device, for the refused write with this id. Returns its size.
 pub(super) fn keep(parts: &mut Parts<'_>, id: u64, record: RecordId, key: &Bytes) -> Result<usize> {
     let draft = &mut parts.draft;
-    let Some(shown) = draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(0) };
-    let kept = select(draft, record, key, &Contributions::load(draft.rows(), record, key)?, shown)?;
+    let scope = draft.program().scope_of(record, key).filter(|_| parts.writes.scopes().role() == CopyRole::Device);
+    let shown = draft.current(record, key)?.and_then(|write| write.generation);
+    let Some((scope, shown)) = scope.zip(shown) else { return Ok(0) };
+
+    let subscription = Subscription::load(draft.rows(), scope)?.unwrap_or_default();
+    let mut kept = Vec::new();
+    for (author, sequence, contribution) in Contributions::load(draft.rows(), record, key)?.counting(shown) {
+        let mut secrets = subscription.secrets.iter().chain(&subscription.cleared_secrets).copied();
+        let secret = secrets.find(|secret| secret.writer(scope) == author);
+        kept.push(Kept { author, sequence, contribution: contribution.clone(), secret });
+    }
+
     let row = codec::encode(&kept).map_err(|_| damaged())?;
     let bytes = row.len();
     draft.set_row(layout::kept_key(id), Some(row.into()));
     Ok(bytes)
 }
 
-/// Returns the contributions that count with the generation `shown`, and the unsent fates.
-fn select(
-    draft: &CopyDraft<'_>,
-    record: RecordId,
-    key: &Bytes,
-    contributions: &Contributions,
-    shown: Generation,
-) -> Result<Vec<Kept>> {
-    let Some(scope) = draft.program().scope_of(record, key) else { return Ok(Vec::new()) };
-    let subscription = Subscription::load(draft.rows(), scope)?.unwrap_or_default();
-
-    let mut kept = Vec::new();
-    for (author, sequence, contribution) in contributions.counting(shown) {
-        kept.push(Kept { author, sequence, contribution: contribution.clone(), secret: None });
-    }
-    for &secret in subscription.secrets.iter().chain(&subscription.cleared_secrets) {
-        let author = secret.writer(scope);
-        kept.iter_mut().filter(|it| it.author == author).for_each(|it| it.secret = Some(secret));
-        let fate = stored_contribution(draft.rows(), record, key, author)?.filter(|(_, it)| it.generation == FATE);
-        kept.extend(fate.map(|(sequence, contribution)| Kept { author, sequence, contribution, secret: Some(secret) }));
-    }
-    Ok(kept)
-}
-
 fn load_kept(rows: &dyn Rows, id: u64) -> Result<Option<Vec<Kept>>> {
-    rows.get(&layout::kept_key(id))?.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
+    let Some(row) = rows.get(&layout::kept_key(id))? else { return Ok(None) };
+    let mut kept: Vec<Kept> = codec::decode(&row).map_err(|_| damaged())?;
+    // 0.1.x has also kept the unsent fates.
+    kept.retain(|it| it.contribution.generation != FATE);
+    Ok(Some(kept))
 }
 
-/// Returns whether the key of a refused write to a record with merged fields has got a new record since.
-pub(super) fn has_other_record(rows: &dyn Rows, id: u64, record: RecordId, key: &[u8]) -> Result<bool> {
-    let shown = current_write(rows, record, key)?.and_then(|write| write.generation);
-    let Some((kept, shown)) = load_kept(rows, id)?.zip(shown) else { return Ok(false) };
-    if shown_generations(&kept).next().is_none() {
-        return Ok(KeptTimes::generation(rows, id)?.is_some_and(|generation| generation.time != shown.time));
-    }
+/// Returns the generations of the record that a refused write has changed.
+fn generations_of(rows: &dyn Rows, id: u64) -> Result<BTreeSet<Generation>> {
+    let of_contributions = load_kept(rows, id)?.into_iter().flatten().map(|it| it.contribution.generation);
+    Ok(of_contributions.chain(KeptTimes::generation(rows, id)?).collect())
+}
 
-    // Concurrent creations can have different generations, too, but their contributions count.
-    let verdict = Contributions::load(rows, record, key)?.fate().verdict();
-    Ok(shown_generations(&kept).all(|(generation, _)| generation.time != shown.time)
-        && shown_generations(&kept).any(|(generation, author)| !verdict.counts(shown, generation, author)))
+/// Returns whether the key of a refused write has got a new record since.
+pub(super) fn has_other_record(rows: &dyn Rows, id: u64, record: RecordId, key: &[u8]) -> Result<bool> {
+    let Some(current) = stored_value(rows, record, key)?.and(current_write(rows, record, key)?) else {
+        return Ok(false);
+    };
+    let Some(shown) = current.generation else { return KeptTimes::is_replaced(rows, id, &current) };
+
+    let verdict = Contributions::load(rows, record, key)?.verdict();
+    Ok(generations_of(rows, id)?.into_iter().any(|generation| !verdict.counts(shown, generation, WriterId::default())))
+}
+
+/// Restores the record that a refused write has changed, if that is in the trash.
+pub(in crate::eventual::local_copy) fn restore_record_of(parts: &mut Parts<'_>, refused: &Refused) -> Result<()> {
+    let Refused { id, record, ref key, .. } = *refused;
+    parts.merges.join_changed(&mut parts.draft, parts.writes)?;
+    let trashed = Trashed::load(&parts.draft, record, key)?.filter(|_| refused.value.is_some());
+    let generations = generations_of(parts.draft.rows(), id)?;
+    match trashed.filter(|trashed| generations.iter().any(|generation| trashed.is_of(*generation))) {
+        Some(trashed) => trashed.restore(parts, &User::default(), record, key).map(drop),
+        None => Ok(()),
+    }
 }
 
 /// Returns whether someone has stored a copy of a lost record with this value. The kept contributions would double its merged fields.
@@ -122,7 +129,7 @@ pub(super) fn with_later_changes(
         let is_stored = stored.counting(generation).any(|(author, sequence, _)| {
             author == kept.author && written_sequence(sequence) >= written_sequence(kept.sequence)
         });
-        if !is_stored && kept.contribution.generation != FATE {
+        if !is_stored {
             join.fields.receive(kept.author.0, &kept.contribution.changes);
         }
     }
@@ -144,9 +151,7 @@ pub(in crate::eventual::local_copy) fn restore_kept(
 ) -> Result<Result<Retry, Refusal>> {
     let program = parts.draft.program();
     let record = write.record();
-    let value = write.value().map(|_| write.payload());
-    let (Some(vtable), Some(key), Some(value)) = (program.catalog().record(record), program.key_of(&write), value)
-    else {
+    let (Some(vtable), Some(key)) = (program.catalog().record(record), program.key_of(&write)) else {
         return Ok(Ok(Retry { basis: Basis::Nothing, write }));
     };
 
@@ -154,18 +159,21 @@ pub(in crate::eventual::local_copy) fn restore_kept(
     if has_other_record(parts.draft.rows(), id, record, &key)? {
         return in_other_record;
     }
+    let Some(value) = write.value().map(|_| write.payload()) else {
+        return Ok(Ok(Retry { basis: Basis::Nothing, write }));
+    };
 
     let mut is_restored = false;
     if let Some((fields, plain)) = vtable.merged.and_then(|fields| Some((fields, merge::plain(value)?)))
         && let Some(kept) = load_kept(parts.draft.rows(), id)?
         && !is_copied(parts.draft.rows(), fields, &kept, (record, &key), value)?
     {
-        is_restored = restore(parts, &kept, (record, key.clone()), plain)?;
+        is_restored = restore(parts, id, &kept, (record, key.clone()), plain)?;
     }
     parts.merges.join_changed(&mut parts.draft, parts.writes)?;
 
     let Some(stored) = stored_value(parts.draft.rows(), record, &key)? else {
-        return Ok(Ok(Retry { basis: Basis::Import, write }));
+        return Ok(Ok(Retry { basis: Basis::Copy, write }));
     };
     if let Some(fields) = vtable.merged
         && !is_restored
@@ -178,16 +186,34 @@ pub(in crate::eventual::local_copy) fn restore_kept(
 }
 
 /// Returns whether the contributions count now.
-fn restore(parts: &mut Parts<'_>, kept: &[Kept], (record, key): (RecordId, Bytes), plain: Bytes) -> Result<bool> {
+fn restore(
+    parts: &mut Parts<'_>,
+    id: u64,
+    kept: &[Kept],
+    (record, key): (RecordId, Bytes),
+    plain: Bytes,
+) -> Result<bool> {
     let program = parts.draft.program();
+    let rows = parts.draft.rows();
     let current = parts.draft.current(record, &key)?;
-    let next_generation = current.as_ref().map(|write| write.next_generation()).unwrap_or_default();
-    let time = next_time(&parts.draft, parts.writes, record, current.as_ref());
-    let stored = Contributions::load(parts.draft.rows(), record, &key)?;
-    let Some(mut fate) = fate_of_return(&parts.draft, &stored, kept, next_generation, time) else { return Ok(false) };
+    let stored = Contributions::load(rows, record, &key)?;
+    let is_removed = match &current {
+        Some(_) => stored_value(rows, record, &key)?.is_none(),
+        None => !stored.fate().removals.is_empty(),
+    };
+    let is_erased = kept.iter().any(|it| stored.is_erased(it.contribution.generation, it.author));
+    let generations = generations_of(rows, id)?;
+    let Some(generation) = KeptTimes::generation(rows, id)?.or(generations.last().copied()) else {
+        return Ok(current.is_some() && !is_removed);
+    };
+    if is_removed || is_erased {
+        return Ok(false);
+    }
 
-    if let Some(tombstone) = current.as_ref().filter(|write| write.generation.is_none()) {
-        fate.join(&rest_of_other_records(&stored, kept, tombstone.timestamp.time));
+    let mut fate = Fate::default();
+    let epochs = BTreeSet::from_iter(generations.iter().map(|generation| generation.time));
+    if current.is_none() && epochs.len() > 1 {
+        fate.opened = epochs;
     }
 
     // During a doubt, this device may still have a contribution that the members have lost.
@@ -197,7 +223,7 @@ fn restore(parts: &mut Parts<'_>, kept: &[Kept], (record, key): (RecordId, Bytes
     for lost in kept.iter().filter(|it| it.secret.is_none() && (is_doubted || is_missing(it))) {
         fate.stand_ins.insert(lost.author, (lost.sequence, lost.contribution.clone()));
     }
-    if check_size(Some(&codec::encode(&fate).map_err(|_| damaged())?.into())).is_err() {
+    if check_size(Some(&fate.encode()?)).is_err() {
         return Ok(false);
     }
 
@@ -214,64 +240,15 @@ fn restore(parts: &mut Parts<'_>, kept: &[Kept], (record, key): (RecordId, Bytes
     parts.merges.forget(record, &key);
     parts.merges.join_later(record, &key);
 
-    if current.as_ref().is_none_or(|write| write.generation.is_none()) {
-        let generation = shown_generations(kept).map(|(generation, _)| generation).max().unwrap_or(next_generation);
-        let content = Content::PlainFields { generation, value: plain.clone() };
-        let field_times = former_times(parts, (record, &key), generation, &plain)?;
-        let row = Row::new(record, key, Timestamp { time, ..Timestamp::default() }, 0, content);
-        store_as_own(parts, Row { field_times, ..row }, current.as_ref())?;
+    if current.is_none() {
+        let timestamp = Timestamp { time: next_time(&parts.draft, parts.writes, record, None), ..Timestamp::default() };
+        store_as_own(
+            parts,
+            Row::new(record, key, timestamp, 0, Content::PlainFields { generation, value: plain }),
+            None,
+        )?;
     }
     Ok(true)
-}
-
-/// The key may have had another record since the refusal. Ends the changes to it that had not reached its remover: they would show in
-/// the retried record without the text around them.
-fn rest_of_other_records(stored: &Contributions, kept: &[Kept], tombstone: HybridTime) -> Fate {
-    let newest_kept = shown_generations(kept).map(|(generation, _)| generation.time).max();
-    let mut removals = stored.rest_of_removal(tombstone).removals;
-    for removal in removals.values_mut() {
-        removal.ended.retain(|(time, _)| newest_kept.is_some_and(|newest| *time > newest));
-    }
-    removals.retain(|_, removal| !removal.ended.is_empty());
-    Fate { removals, ..Fate::default() }
-}
-
-fn shown_generations(kept: &[Kept]) -> impl Iterator<Item = (Generation, WriterId)> {
-    kept.iter().map(|it| (it.contribution.generation, it.author)).filter(|(generation, _)| *generation != FATE)
-}
-
-/// Returns the fate with which the kept contributions count. `None` if the members may have dropped or erased some that they build on.
-fn fate_of_return(
-    draft: &CopyDraft<'_>,
-    stored: &Contributions,
-    kept: &[Kept],
-    shown: Generation,
-    now: HybridTime,
-) -> Option<Fate> {
-    let is_erased = |(generation, author): (Generation, WriterId)| {
-        stored.erased().contains_key(&(generation.time, author)) || stored.is_erased(generation, shown)
-    };
-    if shown_generations(kept).any(is_erased) {
-        return None;
-    }
-
-    let verdict = stored.fate().verdict();
-    let mut fate = Fate::default();
-    for (generation, author) in shown_generations(kept).filter(|(it, author)| !verdict.counts(shown, *it, *author)) {
-        let ended_at = verdict.ended_at(generation, author).unwrap_or(shown.max(generation).time);
-        let is_replaced = stored.generation_of(author).is_some_and(|other| other > generation);
-        if !is_recent(draft, ended_at) || is_replaced {
-            return None;
-        }
-
-        fate.opened.extend([shown.time, generation.time]);
-        for (time, removal) in stored.fate().standing_removals() {
-            if removal.ended.contains(&(generation.time, author)) && !fate.removals.contains_key(&time) {
-                fate.join(&stored.undo(time, removal, now));
-            }
-        }
-    }
-    Some(fate)
 }
 
 #[cfg(test)]

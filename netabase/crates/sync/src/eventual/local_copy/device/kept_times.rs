@@ -13,7 +13,7 @@ use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::merged::known_times;
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{current_write, damaged, stored_times, stored_value};
-use crate::eventual::row::Generation;
+use crate::eventual::row::{CurrentWrite, Generation};
 use crate::eventual::scopes::Refused;
 use crate::schema::{RecordId, RecordVtable, codec};
 use crate::storage::Rows;
@@ -36,7 +36,7 @@ impl KeptTimes {
 
         let times = match known_times(draft, record, &write)? {
             Some(times) => times,
-            None if write.generation.is_some() => FieldTimes::all(stored.map_or(write.timestamp.time, |it| it.last())),
+            None if write.generation.is_some() => FieldTimes::all(write.times(stored).rest()),
             None => return Ok(()),
         };
         let row = codec::encode(&KeptTimes { generation: write.generation, times }).map_err(|_| damaged())?;
@@ -58,16 +58,22 @@ impl KeptTimes {
         Ok(KeptTimes::read(rows, id)?.and_then(|kept| kept.generation))
     }
 
+    /// Returns whether the key of a refused write to a record without merged fields has got a new record since.
+    pub(super) fn is_replaced(rows: &dyn Rows, id: u64, current: &CurrentWrite) -> Result<bool> {
+        let Some(kept) = KeptTimes::read(rows, id)? else { return Ok(false) };
+        Ok(current.times(stored_times(rows, current.position())?).has_replaced(&kept.times))
+    }
+
     fn read(rows: &dyn Rows, id: u64) -> Result<Option<Self>> {
         rows.get(&layout::kept_times_key(id))?.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
     }
 
-    /// Gives these times to the retry that was just stored, unless it has begun another record.
+    /// Gives these times to the retry that was just stored, unless it has begun another record. That makes it a restore.
     pub(in crate::eventual::local_copy) fn apply(self, parts: &mut Parts<'_>, retry: &Write) -> Result<()> {
         let Some(key) = parts.draft.program().key_of(retry) else { return Ok(()) };
         let Some(write) = parts.draft.current(retry.record(), &key)? else { return Ok(()) };
         if write.generation == self.generation && self.times.last() <= write.timestamp.time {
-            parts.own.set_last_times(&mut parts.draft, parts.writes, |_| self.times);
+            parts.own.set_last_times(&mut parts.draft, parts.writes, |time| self.times.with_return(Some(time)));
         }
         Ok(())
     }
@@ -83,12 +89,12 @@ pub(super) fn with_unedited_fields(
 ) -> Result<Option<Bytes>> {
     let kept = KeptTimes::read(rows, refused.id)?;
     let Some((kept, write)) = kept.zip(current_write(rows, refused.record, &refused.key)?) else { return Ok(None) };
-    let current = stored_times(rows, write.position())?.unwrap_or(FieldTimes::all(write.timestamp.time));
-    if write.generation != kept.generation {
+    let current = write.times(stored_times(rows, write.position())?);
+    if write.generation.map(|it| it.time) != kept.generation.map(|it| it.time) {
         return Ok(None);
     }
     let Some(fields) = vtable.separate else {
-        return Ok((kept.times.last() <= current.last()).then(|| vtable.with_plain(shown, vtable.plain(stored))));
+        return Ok((kept.times.rest() <= current.rest()).then(|| vtable.with_plain(shown, vtable.plain(stored))));
     };
     // The write has created its record, and the key has an earlier one.
     if kept.times.rest() > current.rest() {

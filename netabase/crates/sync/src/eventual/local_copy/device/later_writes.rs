@@ -70,6 +70,14 @@ impl LaterWrite {
         row.map(|row| codec::decode(&row).map_err(|_| damaged())).transpose()
     }
 
+    pub(in crate::eventual::local_copy) fn forget(
+        draft: &mut CopyDraft<'_>,
+        record: RecordId,
+        key: &[u8],
+    ) -> Result<()> {
+        if LaterWrite::load(draft.rows(), record, key)?.is_some() { store(draft, record, key, None) } else { Ok(()) }
+    }
+
     pub(in crate::eventual::local_copy) fn has_whole_form(&self) -> bool {
         matches!(self.form, Form::Whole(_))
     }

@@ -1,6 +1,5 @@
-//! The refused writes of a device, which it keeps until the app dismisses them.
+//! The refused writes of a copy, which it keeps until the app dismisses them.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -9,20 +8,17 @@ use super::edited::keep_edits;
 use super::kept::{has_other_record, keep, with_later_changes};
 use super::kept_times::{KeptTimes, with_unedited_fields};
 use super::later_writes::hides_record;
-use super::subscriber::Subscriber;
 use super::subscription::Subscription;
 use super::unsent::unsent_rows;
 use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::{
-    Aftermath, ArrivingRemoval, Contributions, Fate, Removal, Verdict, erases_shown_part, is_fate, store_fate,
-};
+use crate::eventual::local_copy::merged::{Contributions, Life, Verdict, erases_shown_part, is_fate};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::stored::{contribution_rows, damaged, stored_value};
-use crate::eventual::row::{Content, Generation, Row};
-use crate::eventual::scopes::{EarlierForms, Refused, ScopeId, ScopePage};
+use crate::eventual::row::{Generation, Row};
+use crate::eventual::scopes::{EarlierForms, Refused, ScopePage};
 use crate::schema::evolution::{self, Incomplete, Writer};
 use crate::schema::{Catalog, RecordId, RecordVtable, ValueVersion, codec};
 use crate::storage::Rows;
@@ -75,7 +71,12 @@ fn with_current_fields(vtable: &RecordVtable, written: &Bytes, stored: &[u8]) ->
 }
 
 /// Keeps a record as it is now for the app, before its unsent writes are undone. Returns the size of its value.
-pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, reason: WriteRefusal) -> Result<usize> {
+pub(in crate::eventual::local_copy) fn hand_over(
+    parts: &mut Parts<'_>,
+    record: RecordId,
+    key: &Bytes,
+    reason: WriteRefusal,
+) -> Result<usize> {
     let Parts { draft, writes, merges, .. } = parts;
     merges.join_changed(draft, writes)?;
 
@@ -87,7 +88,7 @@ pub(super) fn hand_over(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, re
     Ok(bytes + keep(parts, id, record, key)?)
 }
 
-/// Does the same for a value without merged fields, or for a removal.
+/// Does the same for a value without merged fields.
 pub(super) fn hand_over_value(
     draft: &mut CopyDraft<'_>,
     record: RecordId,
@@ -96,6 +97,18 @@ pub(super) fn hand_over_value(
     reason: WriteRefusal,
 ) -> Result<usize> {
     store(draft, &Refused { id: next_id(draft)?, record, key: key.clone(), value, reason })
+}
+
+/// Does the same for a removal. The kept times tell its record from a later one under that key.
+pub(super) fn hand_over_removal(
+    draft: &mut CopyDraft<'_>,
+    record: RecordId,
+    key: &Bytes,
+    reason: WriteRefusal,
+) -> Result<()> {
+    let id = next_id(draft)?;
+    store(draft, &Refused { id, record, key: key.clone(), value: None, reason })?;
+    KeptTimes::keep(draft, id, record, key)
 }
 
 fn store(draft: &mut CopyDraft<'_>, refused: &Refused) -> Result<usize> {
@@ -115,33 +128,6 @@ fn next_id(draft: &CopyDraft<'_>) -> Result<u64> {
     Ok(last_id.map_or(first_id, |last_id| last_id + 1))
 }
 
-/// A removal cannot name the unsent contributions of this device. If the key has a new record, they would appear in it without the
-/// text around them. So this adds them to the removal, and hands the record to the app.
-pub(super) fn hand_over_if_replaced(
-    parts: &mut Parts<'_>,
-    subscriber: &mut Subscriber,
-    scope: ScopeId,
-    removal: ArrivingRemoval,
-) -> Result<()> {
-    let ArrivingRemoval { record, ref key, time, .. } = removal;
-    let Some(mut subscription) = Subscription::load(parts.draft.rows(), scope)? else { return Ok(()) };
-    let unsent = unsent_rows(parts.draft.rows(), record, key, &subscription.writers_of(&subscription.secrets))?;
-
-    let sources = unsent.iter().filter_map(|row| Some((row.content.contribution()?.generation.time, row.author().0)));
-    let ended: BTreeSet<_> = sources.filter(|it| removal.shown.contains(it) && !removal.ended.contains(it)).collect();
-    if removal.aftermath != Aftermath::NewRecord || ended.is_empty() {
-        return Ok(());
-    }
-
-    if unsent.iter().any(|row| !is_fate(row) && !subscription.handed_over.contains(&row.position())) {
-        subscription.handed_over.extend(unsent.iter().map(Row::position));
-        subscriber.store(parts, subscription)?;
-        hand_over(parts, record, key, WriteRefusal::Removed)?;
-    }
-    let removals = [(time, Removal { ended, ..Removal::default() })].into();
-    store_fate(parts, record, key, Fate { removals, ..Fate::default() })
-}
-
 /// Hands the unsent contributions to a record to the app if this row, which is stored next, ends them or cannot be read.
 /// Afterwards they could not be shown. They stay unsent: the answer of a member restores the contributions that they have replaced.
 pub(super) fn hand_over_if_hidden(
@@ -152,7 +138,8 @@ pub(super) fn hand_over_if_hidden(
     forms: &EarlierForms,
 ) -> Result<()> {
     let Row { record, ref key, .. } = *row;
-    let Some(shown) = parts.draft.current(record, key)?.and_then(|write| write.generation) else { return Ok(()) };
+    let current = stored_value(parts.draft.rows(), record, key)?.and(parts.draft.current(record, key)?);
+    let Some(shown) = current.and_then(|write| write.generation) else { return Ok(()) };
     let next = match row.content.contribution() {
         Some(_) if erases_shown_part(&parts.draft, row)? => None,
         Some(_) => Some(shown),
@@ -177,15 +164,15 @@ pub(super) fn hand_over_if_hidden(
         return Ok(());
     }
 
-    // The same page may undo the removal.
     let fates: Vec<Row> = page
         .iter()
         .flat_map(|page| &page.rows)
         .filter(|it| is_fate(it) && (it.record, &it.key) == (record, key))
         .cloned()
         .collect();
-    let before = Contributions::load(rows, record, key)?.fate().verdict();
-    let after = Contributions::load_with(rows, record, key, &fates)?.fate().verdict();
+    let before = Contributions::load(rows, record, key)?.verdict();
+    let after = Contributions::load_with(rows, record, key, &fates)?.verdict();
+    let next = next.filter(|next| next.time > shown.time || after.life != Life::Replaced);
     let counts = |verdict: &Verdict, shown: Option<Generation>, row: &Row| {
         let (author, sequence) = row.author();
         let is_open = shown
@@ -194,15 +181,16 @@ pub(super) fn hand_over_if_hidden(
         is_open && sequence >= verdict.stand_in(author)
     };
     let plain = unsent.iter().find(|row| row.content.value().is_some()).map(Row::position);
+    let undone_removals = Vec::from_iter(unsent.iter().filter(|row| is_fate(row)).map(Row::position));
     unsent.retain(|row| counts(&before, Some(shown), row) && (is_unreadable || !counts(&after, next, row)));
 
     // The remover has not seen these plain fields.
-    let ended_plain = plain.filter(|_| row.content == Content::Removal);
+    let ended_plain = plain.filter(|_| next.is_none_or(|next| next.time > shown.time));
 
     let reason =
         if is_unreadable { WriteRefusal::Invalid { reason: UNREADABLE.to_owned() } } else { WriteRefusal::Removed };
     if unsent.iter().map(Row::position).chain(ended_plain).any(|lost| !subscription.handed_over.contains(&lost)) {
-        subscription.handed_over.extend(unsent.iter().map(Row::position).chain(plain));
+        subscription.handed_over.extend(unsent.iter().map(Row::position).chain(plain).chain(undone_removals));
         hand_over(parts, row.record, &row.key, reason)?;
     }
     Ok(())

@@ -194,6 +194,7 @@ pub(super) fn erase_write(
     key: &Bytes,
 ) -> Result<usize> {
     if let Some(write) = draft.current(record, key)?.filter(|write| write.position() == position) {
+        merges.forget(record, key);
         return erase_record(draft, record, key, &write);
     }
 

@@ -1,12 +1,13 @@
 //! Chooses the author of a contribution of this copy.
 //!
-//! An author has one contribution to a record. A removal ends it, and an undo can bring it back. So a copy that changes the record
-//! while that removal stands must keep that contribution, and becomes another author. Its fate has an author of its own, too.
+//! An author has one contribution to a record. Other copies may still show the one to a removed record, and hand that to their app. So a
+//! copy that changes a new record under the same key becomes another author. Its fate has an author of its own, too.
 
 use bytes::Bytes;
 
-use super::fate::{FATE, Verdict};
+use super::fate::FATE;
 use super::own_fates::FATE_BYTES_MAX;
+use super::verdict::Verdict;
 use crate::error::Result;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::parts::Parts;
@@ -39,7 +40,12 @@ pub(crate) fn next_author(
             _ if !is_usable => {}
             None => break,
             Some(stored) if stored.generation == generation && !is_full(&stored) => return Ok((author, sequence)),
-            Some(stored) => removed.extend(verdict.ended_at(stored.generation, author).map(|time| (time, author))),
+            Some(stored) if generation != FATE && stored.generation.time < generation.time => {
+                if !verdict.counts(generation, stored.generation, author) {
+                    removed.push((stored.generation.time, author));
+                }
+            }
+            Some(_) => {}
         }
 
         // A member takes only the writers of a device as its authors. They are in no vector, so a new one costs nothing.

@@ -39,14 +39,6 @@ impl Blank {
     }
 }
 
-impl Reason {
-    pub(crate) fn time(self) -> HybridTime {
-        match self {
-            Reason::Ended(time) | Reason::Hidden(time) => time,
-        }
-    }
-}
-
 /// Returns the sequence that the author has given to a contribution, also for a stand-in that outranks a blank.
 pub(crate) fn written_sequence(sequence: u64) -> u64 {
     sequence & !BLANK_SEQUENCE

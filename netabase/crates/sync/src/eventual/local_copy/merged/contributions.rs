@@ -1,12 +1,14 @@
-//! All contributions to one record, and the fates that a removal or an undo must write for them.
+//! All contributions to one record, and what its fates say about them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::blank::{Blank, Reason};
+use super::blank::{Blank, Reason, written_sequence};
 use super::fate::{FATE, Fate, Removal, Source};
+use super::plain_write::PlainWrite;
+use super::verdict::{Life, Verdict};
 use crate::error::Result;
 use crate::eventual::local_copy::stored::contributions_to;
-use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
+use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, WriterId};
 use crate::schema::RecordId;
 use crate::storage::Rows;
 
@@ -17,6 +19,8 @@ pub(crate) struct Contributions {
     fate: Fate,
     /// What the stored blanks have replaced.
     erased: BTreeMap<Source, Reason>,
+    /// Only a removal needs them.
+    plain: Option<PlainWrite>,
 }
 
 impl Contributions {
@@ -24,14 +28,14 @@ impl Contributions {
         Contributions::load_with(rows, record, key, &[])
     }
 
-    /// Returns the contributions as they are after these rows were stored.
+    /// Returns the contributions as they are after those in `added` were stored. It may also have the rows of other records.
     pub(crate) fn load_with(rows: &dyn Rows, record: RecordId, key: &[u8], added: &[Row]) -> Result<Self> {
         let mut all = Contributions::default();
         for (author, sequence, contribution) in contributions_to(rows, record, key)? {
             all.add(author, sequence, &contribution);
             all.erased.extend(Blank::of(&contribution).unwrap_or_default().erased);
         }
-        for row in added {
+        for row in added.iter().filter(|row| row.record == record && row.key == key) {
             let (author, sequence) = row.author();
             if let Content::Contribution(contribution) = &row.content {
                 all.add(author, sequence, contribution);
@@ -40,8 +44,17 @@ impl Contributions {
 
         let mut fate = Fate::default();
         all.by_author.values().filter_map(|(_, it)| Fate::of(it)).for_each(|own| fate.join(&own));
-        all.add_fate(&fate);
-        Ok(all)
+        for (author, (sequence, contribution)) in &fate.stand_ins {
+            all.add(*author, *sequence, contribution);
+        }
+
+        let plain = if fate.removals.is_empty() { None } else { PlainWrite::load(rows, record, key)? };
+        Ok(Contributions { fate, plain, ..all })
+    }
+
+    /// Returns them as they would be next to other plain fields than the stored ones.
+    pub(crate) fn with_plain(self, plain: Option<PlainWrite>) -> Self {
+        Contributions { plain, ..self }
     }
 
     /// Does nothing if the author has this contribution or a later one.
@@ -51,34 +64,16 @@ impl Contributions {
         }
     }
 
-    pub(crate) fn add_fate(&mut self, fate: &Fate) {
-        self.fate.join(fate);
-        for (author, (sequence, contribution)) in &fate.stand_ins {
-            self.add(*author, *sequence, contribution);
-        }
-    }
-
     pub(crate) fn fate(&self) -> &Fate {
         &self.fate
     }
 
-    pub(crate) fn erased(&self) -> &BTreeMap<Source, Reason> {
-        &self.erased
-    }
-
-    /// Returns whether an earlier generation was erased after the removal with which the current one has begun.
-    pub(crate) fn is_erased(&self, generation: Generation, current: Generation) -> bool {
-        // Under a read rule, 0.1.x has begun a generation one tick after its removal.
-        let mut erased = self.erased.iter().filter(|(_, reason)| reason.time().next(0) >= current.time);
-        generation.time < current.time && erased.any(|((time, _), _)| *time == generation.time)
+    pub(crate) fn is_erased(&self, generation: Generation, author: WriterId) -> bool {
+        self.erased.contains_key(&(generation.time, author))
     }
 
     pub(crate) fn sequence_of(&self, author: WriterId) -> Option<u64> {
         self.by_author.get(&author).map(|(sequence, _)| *sequence)
-    }
-
-    pub(crate) fn generation_of(&self, author: WriterId) -> Option<Generation> {
-        self.by_author.get(&author).map(|(_, contribution)| contribution.generation)
     }
 
     /// Returns all but the fates, each with its author and its sequence.
@@ -89,47 +84,87 @@ impl Contributions {
 
     /// Returns those that count while the plain fields have this generation.
     pub(crate) fn counting(&self, shown: Generation) -> impl Iterator<Item = (WriterId, u64, &Contribution)> {
-        let verdict = self.fate.verdict();
+        let verdict = self.verdict();
         self.iter().filter(move |(author, _, it)| verdict.counts(shown, it.generation, *author))
     }
 
-    /// Returns the fate for the removal of a record with the generation `shown`.
-    pub(crate) fn removal(&self, shown: Generation, tombstone: HybridTime) -> Fate {
-        let verdict = self.fate.verdict();
-        let time = self.fate.next_time(tombstone);
-        let mut fate = Fate { opened: [shown.time, tombstone].into(), ..Fate::default() };
-        fate.removals.insert(time, Removal::default());
-
-        for (author, _, &Contribution { generation, .. }) in self.iter() {
-            let ended_at = match verdict.counts(shown, generation, author) {
-                true => time,
-                // A removal without a fate has hidden it. Opening `shown` must not bring it back.
-                false if generation < shown && verdict.ended_at(generation, author).is_none() => shown.time,
-                false => continue,
-            };
-            fate.removals.entry(ended_at).or_default().ended.insert((generation.time, author));
+    pub(crate) fn verdict(&self) -> Verdict {
+        let shown = self.plain.as_ref().map(|plain| plain.generation);
+        let mut standing = self.standing_removals();
+        let verdict = Verdict::of(&self.fate, &standing, shown);
+        let Some(shown) = shown.filter(|_| matches!(verdict.life, Life::Removed { .. })) else { return verdict };
+        if !self.iter().any(|(author, _, it)| verdict.counts(shown, it.generation, author)) {
+            return verdict;
         }
-        fate
+
+        // The record has merged with a creation that the removal has not seen. That has no plain fields of its own any more.
+        standing.retain(|removal| !removal.generations.contains(&shown));
+        Verdict::of(&self.fate, &standing, Some(shown))
     }
 
-    /// Returns what the removal with this tombstone has left out: changes that had not reached its writer, or everything if that
-    /// has written no fate. A new record must start without them.
-    pub(crate) fn rest_of_removal(&self, tombstone: HybridTime) -> Fate {
-        let verdict = self.fate.verdict();
-        let mut fate = Fate::default();
-        fate.opened.extend(Some(tombstone).filter(|time| !self.fate.opened.contains(time)));
+    /// Returns whether the record of these plain fields is over, whatever the other creations under its key have.
+    pub(crate) fn has_ended(&self, plain: &PlainWrite) -> bool {
+        let has_ended = |removal: &Removal| removal.has_seen(plain) && self.has_seen_contributions(removal);
+        Some(plain.generation.time) < self.fate.last_removed_epoch() || self.fate.removals.iter().any(has_ended)
+    }
 
-        for (author, _, &Contribution { generation, .. }) in self.iter() {
-            if generation.time < tombstone && verdict.ended_at(generation, author).is_none() {
-                fate.removals.entry(tombstone).or_default().ended.insert((generation.time, author));
+    /// Returns the removals that have missed no change, oldest first.
+    fn standing_removals(&self) -> Vec<&Removal> {
+        self.fate.removals.iter().filter(|removal| self.stands(removal)).collect()
+    }
+
+    fn stands(&self, removal: &Removal) -> bool {
+        let plain = self.plain.as_ref().filter(|plain| removal.generations.contains(&plain.generation));
+        plain.is_none_or(|plain| removal.has_seen(plain)) && self.has_seen_contributions(removal)
+    }
+
+    fn has_seen_contributions(&self, removal: &Removal) -> bool {
+        let mut of_record = self.iter().filter(|(_, _, it)| removal.generations.contains(&it.generation));
+        of_record.all(|(author, sequence, it)| removal.has_seen_contribution(author, sequence, it.generation))
+    }
+
+    /// Returns the removal of the record with these plain fields.
+    pub(crate) fn removal(&self, plain: &PlainWrite, now: HybridTime, is_move: bool) -> Removal {
+        let counting = self.counting(plain.generation).map(|(_, _, it)| it.generation);
+        let generations = BTreeSet::from_iter(counting.chain([plain.generation]));
+        let of_record = self.iter().filter(|(_, _, it)| generations.contains(&it.generation));
+        let sequences = of_record.map(|(author, sequence, _)| (author, written_sequence(sequence))).collect();
+        Removal {
+            time: self.fate.next_time(now),
+            epoch: plain.generation.time,
+            generations,
+            sequences,
+            field_times: plain.times(),
+            written_at: plain.time.next(0),
+            is_move,
+        }
+    }
+
+    /// Returns a fate that repeats the last removal. A write that builds on a removal must not arrive anywhere before it.
+    pub(crate) fn last_removal_again(&self) -> Fate {
+        let last = self.standing_removals().into_iter().max_by_key(|removal| (removal.epoch, removal.time));
+        Fate::of_removals(last.cloned())
+    }
+
+    /// Returns the least epoch that can still be shown, if this is the current write to the key.
+    pub(crate) fn first_open_epoch(&self, write: &CurrentWrite) -> HybridTime {
+        match (write.generation, self.fate.last_removed_epoch()) {
+            (Some(generation), _) => generation.time,
+            (None, Some(removed)) => removed.next(0),
+            (None, None) => write.timestamp.time,
+        }
+    }
+
+    /// Returns the epoch of a new record, if this is the current write to the key.
+    pub(crate) fn next_epoch(&self, write: Option<&CurrentWrite>) -> HybridTime {
+        let removed = self.fate.removals.iter().flat_map(|removal| &removal.generations).map(|it| it.time);
+        let of_write = match write {
+            Some(write) if write.generation.is_some() || self.fate.removals.is_empty() => {
+                Some(self.first_open_epoch(write))
             }
-        }
-        fate
-    }
-
-    /// Returns the fate that cancels a removal.
-    pub(crate) fn undo(&self, removed_at: HybridTime, removal: &Removal, now: HybridTime) -> Fate {
-        let undone = Removal { undone_at: self.fate.next_time(now), ..removal.clone() };
-        Fate { removals: [(removed_at, undone)].into(), ..Fate::default() }
+            _ => None,
+        };
+        let opened = self.fate.opened.last().copied().filter(|_| write.is_some());
+        removed.chain(of_write).chain(opened).max().map_or(HybridTime::default(), |last| last.next(0))
     }
 }

@@ -29,7 +29,7 @@ pub(in crate::eventual) fn record_version(
     key: &[u8],
 ) -> Result<Option<RecordVersion>> {
     let stored = stored_value(rows, record, key)?.zip(current_write(rows, record, key)?);
-    Ok(stored.map(|(value, write)| version_of(&value, write.next_generation())))
+    Ok(stored.map(|(value, write)| version_of(&value, write.generation.unwrap_or_default())))
 }
 
 /// A new record under the key may have the same value.

@@ -2,10 +2,9 @@
 //!
 //! ```text
 //! Ada removes "Agenda.", and her node erases it
-//! Bob is offline, and saves "Agenda. Minutes."    which undoes the removal
-//! the blank reaches his copy                      which keeps "Agenda." as a stand-in
-//! his copy is a node, or has all records          the record returns whole, as a plain one would after a later put
-//! his copy is a device                            the member refuses that, and his app gets the record back
+//! Bob is offline, and saves "Agenda. Minutes."    which the removal has missed
+//! his copy is a node, or has all records          it keeps "Agenda." as a stand-in, and the record returns whole
+//! his copy is a device                            the member refuses his change, and his app gets the record back
 //! ```
 //! Invariants:
 //! - Only a contribution that does not count is erased.
@@ -16,14 +15,15 @@ use bytes::Bytes;
 
 use super::blank::{BLANK, BLANK_SEQUENCE, Blank, Reason};
 use super::contributions::Contributions;
-use super::fate::{Fate, Source, Verdict};
-use super::late_saves::LastWrites;
+use super::fate::Fate;
 use super::own_fates::{fits_into_fate, store_fate_apart_from};
-use super::own_removals::{forget_own_removal, forget_own_removals};
+use super::trash::purge;
+use super::verdict::{Life, Verdict};
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::scopes::CopyRole;
 use crate::eventual::local_copy::stored::{contributions_to, current_write, damaged, next_rows, stored_contribution};
 use crate::eventual::row::{Content, Contribution, CurrentWrite, Generation, HybridTime, Row, Timestamp, WriterId};
 use crate::schema::{RecordId, codec};
@@ -34,39 +34,31 @@ const LOG_TARGET: &str = "netabase::eventual::local_copy::erasure";
 /// Erases the removed contributions to the next records. Returns the row after which the next call must start, or `None` if there
 /// are no more.
 pub(crate) fn erase_next(parts: &mut Parts<'_>, after: Option<&Bytes>) -> Result<Option<Bytes>> {
-    if after.is_none() {
-        forget_own_removals(&mut parts.draft)?;
-    }
-
-    let (blanks, next) = next_blanks(parts.draft.rows(), after)?;
-    for row in blanks {
-        prepare_blank(parts, &row)?;
-        parts.own.relay(&mut parts.draft, parts.writes, row)?;
-    }
-    Ok(next)
-}
-
-fn next_blanks(rows: &dyn Rows, after: Option<&Bytes>) -> Result<(Vec<Row>, Option<Bytes>)> {
-    let (contributions, next) = next_rows(rows, &layout::contributions_prefix(), after)?;
+    let (contributions, next) = next_rows(parts.draft.rows(), &layout::contributions_prefix(), after)?;
     let keys = contributions.iter().map(|(row_key, _)| layout::split_contribution_key(row_key).ok_or_else(damaged));
     let mut keys = keys.collect::<Result<Vec<_>>>()?;
     keys.dedup();
 
-    let mut blanks = Vec::new();
     for (record, key) in keys {
-        blanks.extend(blanks_of_record(rows, record, &key)?);
+        purge(parts, record, &key)?;
+        for row in blanks_of_record(parts.draft.rows(), record, &key)? {
+            prepare_blank(parts, &row)?;
+            parts.own.relay(&mut parts.draft, parts.writes, row)?;
+        }
     }
-    Ok((blanks, next))
+    Ok(next)
 }
 
 fn blanks_of_record(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Vec<Row>> {
     // A contribution may arrive before its record.
     let Some(write) = current_write(rows, record, key)? else { return Ok(Vec::new()) };
-    let verdict = Contributions::load(rows, record, key)?.fate().verdict();
+    let all = Contributions::load(rows, record, key)?;
+    let verdict = all.verdict();
+    let open_epoch = all.first_open_epoch(&write);
 
     let mut blanks = Vec::new();
     for (author, sequence, contribution) in contributions_to(rows, record, key)? {
-        let blank = blank_for(&write, &verdict, author, &contribution);
+        let blank = blank_for(&write, open_epoch, &verdict, (author, &contribution));
         // Members of 0.1.4 may have stored such a sequence from a faulty device. Other nodes would ignore the blank.
         if blank.erased.is_empty() || sequence >= BLANK_SEQUENCE {
             continue;
@@ -80,7 +72,12 @@ fn blanks_of_record(rows: &dyn Rows, record: RecordId, key: &Bytes) -> Result<Ve
     Ok(blanks)
 }
 
-fn blank_for(write: &CurrentWrite, verdict: &Verdict, author: WriterId, contribution: &Contribution) -> Blank {
+fn blank_for(
+    write: &CurrentWrite,
+    open_epoch: HybridTime,
+    verdict: &Verdict,
+    (author, contribution): (WriterId, &Contribution),
+) -> Blank {
     let values = match Fate::of(contribution) {
         Some(fate) => fate.stand_ins.iter().map(|(author, (_, stand_in))| (stand_in.generation, *author)).collect(),
         None => vec![(contribution.generation, author)],
@@ -91,7 +88,7 @@ fn blank_for(write: &CurrentWrite, verdict: &Verdict, author: WriterId, contribu
         let source = (generation.time, author);
         let counts = write.generation.is_some_and(|shown| verdict.counts(shown, generation, author));
         // A later generation is that of a new record, whose plain fields have not arrived yet.
-        let is_earlier = generation.time < write.next_generation().time;
+        let is_earlier = generation.time < open_epoch;
         if let Some(time) = verdict.ended_at(generation, author) {
             blank.erased.insert(source, Reason::Ended(time));
         } else if is_earlier && !counts {
@@ -109,7 +106,9 @@ pub(crate) fn prepare_blank(parts: &mut Parts<'_>, row: &Row) -> Result<()> {
     parts.merges.join_later(record, key);
     // Also without a key for folds: a restored copy has none.
     parts.draft.set_row(layout::fold_key(record, key), None);
-    forget_own_removal(&mut parts.draft, record, key)?;
+    if parts.writes.scopes().role() == CopyRole::Device {
+        return Ok(());
+    }
 
     let kept = kept_parts(&parts.draft, row, &blank)?;
     if kept == Fate::default() {
@@ -159,92 +158,50 @@ fn kept_parts(draft: &CopyDraft<'_>, row: &Row, blank: &Blank) -> Result<Fate> {
     Ok(kept)
 }
 
-/// Returns whether a row is a blank that takes a part from a shown record. It has then overtaken the removal.
+/// Returns whether a row is a blank that takes a part from a shown record.
 pub(crate) fn erases_shown_part(draft: &CopyDraft<'_>, row: &Row) -> Result<bool> {
     let Some(blank) = row.content.contribution().and_then(Blank::of) else { return Ok(false) };
     let Some(live) = LiveRecord::load(draft, row)? else { return Ok(false) };
 
     let mut shown = live.contributions.counting(live.generation);
-    Ok(shown.any(|(author, _, contribution)| !live.keeps(&blank, contribution.generation, author)))
+    Ok(shown.any(|(author, sequence, it)| {
+        sequence < BLANK_SEQUENCE && blank.erased.contains_key(&(it.generation.time, author))
+    }))
 }
 
-/// A record that exists on this copy.
+/// A record that this copy shows.
 struct LiveRecord {
     generation: Generation,
-    written_at: HybridTime,
-    saved_at: HybridTime,
     contributions: Contributions,
     verdict: Verdict,
 }
 
 impl LiveRecord {
     fn load(draft: &CopyDraft<'_>, row: &Row) -> Result<Option<Self>> {
-        let Some(write) = draft.current(row.record, &row.key)? else { return Ok(None) };
-        let Some(generation) = write.generation else { return Ok(None) };
+        let write = draft.current(row.record, &row.key)?;
+        let Some(generation) = write.and_then(|write| write.generation) else { return Ok(None) };
 
         let contributions = Contributions::load(draft.rows(), row.record, &row.key)?;
-        Ok(Some(LiveRecord {
-            generation,
-            written_at: write.timestamp.time,
-            saved_at: LastWrites::load(draft, row.record, &row.key)?.written_at,
-            verdict: contributions.fate().verdict(),
-            contributions,
-        }))
+        let verdict = contributions.verdict();
+        Ok((verdict.life == Life::Live).then_some(LiveRecord { generation, contributions, verdict }))
     }
 
     /// Returns whether a contribution still counts once the writes that have led to the blank have arrived.
     fn keeps(&self, blank: &Blank, generation: Generation, author: WriterId) -> bool {
-        let source = (generation.time, author);
-        let counts = self.verdict.counts(self.generation, generation, author);
-        match blank.erased.get(&source).copied() {
-            None => counts,
-            Some(Reason::Hidden(time)) => counts && self.written_at >= time,
-            Some(Reason::Ended(time)) => {
-                let mut fate = self.contributions.fate().clone();
-                fate.removals.entry(time).or_default().ended.insert(source);
-                let is_undone = fate.verdict().ended_at(generation, author).is_none();
-                // A later save undoes the removal when that arrives (`late_saves.rs`).
-                is_undone || (counts && self.saved_at > time)
-            }
-        }
+        // A removal that has arrived, and has left this record live, has missed a change.
+        let is_spared = || self.contributions.fate().knows(generation);
+        let is_erased = blank.erased.contains_key(&(generation.time, author));
+        self.verdict.counts(self.generation, generation, author) && (!is_erased || is_spared())
     }
 }
 
-/// Returns whether the uploaded rows of a record continue an erased contribution, or would bring an erased record back.
-pub(crate) fn builds_on_erased(draft: &CopyDraft<'_>, rows: &[Row], stored: Option<&CurrentWrite>) -> Result<bool> {
-    let Some(Row { record, key, .. }) = rows.first() else { return Ok(false) };
-    let is_removal = rows.iter().any(|row| row.content == Content::Removal);
-    let mut sent_fate = Fate::default();
-    for row in rows {
-        let Some(contribution) = row.content.contribution() else { continue };
-        let replaced = stored_contribution(draft.rows(), *record, key, row.timestamp.writer)?;
-        if !is_removal && replaced.is_some_and(|(_, replaced)| replaced.generation == BLANK) {
+/// Returns whether the uploaded rows of a record continue an erased contribution.
+pub(crate) fn continues_erased(draft: &CopyDraft<'_>, rows: &[Row]) -> Result<bool> {
+    for row in rows.iter().filter(|row| row.content.contribution().is_some()) {
+        let replaced = stored_contribution(draft.rows(), row.record, &row.key, row.timestamp.writer)?;
+        if replaced.is_some_and(|(_, replaced)| replaced.generation == BLANK) {
             return Ok(true);
         }
-        sent_fate.join(&Fate::of(contribution).unwrap_or_default());
     }
-
-    // A keystroke must not read all contributions.
-    let current = stored.map(CurrentWrite::next_generation).unwrap_or_default();
-    let sent_generation = rows.iter().find_map(|row| row.content.generation()).unwrap_or(current);
-    if sent_generation >= current && sent_fate == Fate::default() {
-        return Ok(false);
-    }
-
-    let contributions = Contributions::load(draft.rows(), *record, key)?;
-    Ok(contributions.is_erased(sent_generation, current) || undoes_erasure(&contributions, sent_fate))
-}
-
-fn undoes_erasure(stored: &Contributions, mut sent: Fate) -> bool {
-    let stand_ins = std::mem::take(&mut sent.stand_ins);
-    sent.join(stored.fate());
-    let before = stored.fate().verdict();
-    let after = sent.verdict();
-
-    let is_returned = |&(time, author): &Source| {
-        let generation = Generation { time, ..Generation::default() };
-        let is_undone = after.ended_at(generation, author).is_none();
-        before.ended_at(generation, author).is_some() && (is_undone || stand_ins.contains_key(&author))
-    };
-    stored.erased().keys().any(is_returned)
+    Ok(false)
 }

@@ -1,68 +1,116 @@
-//! Decides which contributions to a record count, after removals, undos and restores.
+//! A *fate* has the removals that a writer has made of one record. `verdict.rs` decides what follows from them.
 //!
-//! A writer states its decisions in a *fate*. That travels as a contribution to the generation [`FATE`], so all releases store it, pass
-//! it on and audit it. A record that was never removed or retried has none.
+//! It travels as a contribution to the generation [`FATE`]. A record that was never removed or retried has none.
 //!
-//! ```text
-//! Ada types "a", Bob types "b"                    "ab"
-//! Ada removes the record    ends Ada and Bob      no record
-//! Eve creates it with "e"                         "e"
-//! Ada undoes her removal    cancels it            "abe"
-//! ```
-//! Invariants:
-//! - The fates of all writers join in any order, and no write to the plain fields changes them.
-//! - Without a fate, exactly the generation of the plain fields counts, as in the releases up to 0.1.3.
+//! Invariant: the fates of all writers join in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::blank::BLANK;
+use super::blank::written_sequence;
+use super::plain_write::PlainWrite;
+use crate::error::Result;
+use crate::eventual::field_times::FieldTimes;
+use crate::eventual::local_copy::stored::damaged;
 use crate::eventual::row::{Content, Contribution, Generation, HybridTime, Row, WriterId};
 use crate::schema::codec;
 
-/// No record has this generation, and no release drops contributions to it. Its writer is the version of the format.
+/// No record has this generation, and no release drops contributions to it.
 pub(crate) const FATE: Generation = Generation { time: HybridTime::MAX, writer: WriterId(1) };
 
-/// The time of a generation, and an author in it. A member gives an uploaded tombstone another writer, so only its time names a
-/// generation on all copies.
+/// An epoch, and an author in it.
 pub(crate) type Source = (HybridTime, WriterId);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fate {
-    /// The generations that count next to that of the plain fields.
+    /// The epochs that count next to that of the plain fields. In 0.1.x, concurrent creations could differ in theirs.
     pub(crate) opened: BTreeSet<HybridTime>,
-    pub(crate) removals: BTreeMap<HybridTime, Removal>,
+    pub(crate) earlier_removals: BTreeMap<HybridTime, EarlierRemoval>,
     /// Contributions of others that the members have lost, with their sequences. Each one counts until its author stores it again.
     pub(crate) stand_ins: BTreeMap<WriterId, (u64, Contribution)>,
+    /// They follow the encoding of the other fields, if there are any.
+    #[serde(skip)]
+    pub(crate) removals: BTreeSet<Removal>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What a copy had of a record when it removed it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Removal {
-    pub(crate) ended: BTreeSet<Source>,
+    pub(crate) time: HybridTime,
+    /// That of the plain fields.
+    pub(crate) epoch: HybridTime,
+    /// Concurrent creations merge, so a record can have several.
+    pub(crate) generations: BTreeSet<Generation>,
+    /// Those of all contributions to these generations.
+    pub(crate) sequences: BTreeMap<WriterId, u64>,
+    pub(crate) field_times: FieldTimes,
+    /// The time of the write that the plain fields get with this removal.
+    pub(crate) written_at: HybridTime,
+    pub(crate) is_move: bool,
+}
+
+/// A removal of 0.1.x, which has ended authors instead of a record, next to a tombstone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EarlierRemoval {
+    ended: BTreeSet<Source>,
     /// Zero unless it was undone.
-    pub(crate) undone_at: HybridTime,
-    /// 0.1.x has stored a hash of the plain fields here. Nothing reads it.
-    pub(crate) plain: Option<[u8; 32]>,
+    undone_at: HybridTime,
+    /// Nothing reads it.
+    plain_hash: Option<[u8; 32]>,
 }
 
 pub(crate) fn is_fate(row: &Row) -> bool {
     matches!(&row.content, Content::Contribution(contribution) if contribution.generation == FATE)
 }
 
+impl Removal {
+    /// Returns whether this removal has ended a record with these plain fields, and has seen all their changes.
+    pub(crate) fn has_seen(&self, plain: &PlainWrite) -> bool {
+        let is_same_write = plain.carried_times.is_none() && plain.time == self.written_at;
+        self.generations.contains(&plain.generation) && (is_same_write || self.field_times.covers(&plain.times()))
+    }
+
+    pub(crate) fn has_seen_contribution(&self, author: WriterId, sequence: u64, generation: Generation) -> bool {
+        self.generations.contains(&generation) && self.sequences.get(&author) >= Some(&written_sequence(sequence))
+    }
+}
+
 impl Fate {
     /// Returns `None` for any other contribution, and for an invalid fate.
     pub(crate) fn of(contribution: &Contribution) -> Option<Fate> {
-        (contribution.generation == FATE).then(|| codec::decode(&contribution.changes).ok())?
+        let mut rest = (contribution.generation == FATE).then_some(&contribution.changes[..])?;
+        let mut fate: Fate = codec::decode_from(&mut rest).ok()?;
+        if !rest.is_empty() {
+            fate.removals = codec::decode(rest).ok()?;
+        }
+        Some(fate)
+    }
+
+    pub(crate) fn of_row(row: &Row) -> Option<Fate> {
+        row.content.contribution().and_then(Fate::of)
+    }
+
+    pub(crate) fn of_removals(removals: impl IntoIterator<Item = Removal>) -> Fate {
+        Fate { removals: removals.into_iter().collect(), ..Fate::default() }
+    }
+
+    pub(crate) fn encode(&self) -> Result<Bytes> {
+        let mut encoded = codec::encode(self).map_err(|_| damaged())?;
+        if !self.removals.is_empty() {
+            codec::encode_into(&self.removals, &mut encoded).map_err(|_| damaged())?;
+        }
+        Ok(encoded.into())
     }
 
     pub(crate) fn join(&mut self, other: &Fate) {
+        self.removals.extend(other.removals.iter().cloned());
         self.opened.extend(&other.opened);
-        for (time, theirs) in &other.removals {
-            let ours = self.removals.entry(*time).or_default();
+        for (time, theirs) in &other.earlier_removals {
+            let ours = self.earlier_removals.entry(*time).or_default();
             ours.ended.extend(&theirs.ended);
             ours.undone_at = ours.undone_at.max(theirs.undone_at);
-            ours.plain = ours.plain.max(theirs.plain);
         }
 
         let rank = |(sequence, it): &(u64, Contribution)| (*sequence, it.generation, it.changes.clone());
@@ -73,95 +121,50 @@ impl Fate {
         }
     }
 
-    /// Returns the removals that no undo has cancelled, oldest first.
+    /// Returns the greatest epoch of a removed record. All earlier ones are over.
+    pub(crate) fn last_removed_epoch(&self) -> Option<HybridTime> {
+        self.removals.iter().map(|removal| removal.epoch).max()
+    }
+
+    /// Returns whether some removal has seen this generation.
+    pub(crate) fn knows(&self, generation: Generation) -> bool {
+        self.removals.iter().any(|removal| removal.generations.contains(&generation))
+    }
+
+    /// Returns whether some removal has seen both generations as one record.
+    pub(crate) fn has_merged(&self, one: Generation, other: Generation) -> bool {
+        self.removals.iter().any(|removal| removal.generations.contains(&one) && removal.generations.contains(&other))
+    }
+
+    /// Returns whether the writer of this fate has removed the record, and has done nothing else to it.
+    pub(crate) fn is_only_removal(&self) -> bool {
+        self.stand_ins.is_empty() && (!self.removals.is_empty() || !self.ended_by_earlier_removals().is_empty())
+    }
+
+    /// Returns the sources that the removals of 0.1.x have ended, each with the time of the last one.
     ///
-    /// If Ada and Bob both remove a record, Ada's later undo must bring it back. So an undo also cancels each earlier removal that
-    /// has ended one of the same authors.
-    pub(crate) fn standing_removals(&self) -> impl DoubleEndedIterator<Item = (HybridTime, &Removal)> {
+    /// An undo has also cancelled each earlier removal of one of the same authors.
+    pub(crate) fn ended_by_earlier_removals(&self) -> BTreeMap<Source, HybridTime> {
         let mut returned_at = BTreeMap::<Source, HybridTime>::new();
-        for removal in self.removals.values() {
+        for removal in self.earlier_removals.values() {
             for source in &removal.ended {
                 let last = returned_at.entry(*source).or_default();
                 *last = removal.undone_at.max(*last);
             }
         }
 
-        let removals = self.removals.iter().map(|(time, removal)| (*time, removal));
-        removals.filter(move |(time, removal)| {
-            removal.undone_at <= *time && removal.ended.iter().all(|source| returned_at[source] <= *time)
-        })
-    }
-
-    pub(crate) fn ends_with_removal(&self) -> bool {
-        let last = self.standing_removals().next_back().filter(|_| self.stand_ins.is_empty());
-        last.is_some_and(|(time, _)| self.removals.values().all(|removal| removal.undone_at < time))
-    }
-
-    /// Drops each undo that the last one repeats. Otherwise a record would get slower with each removal that is undone.
-    pub(crate) fn drop_repeated_undos(&mut self) {
-        let Some(last) = self.removals.values().max_by_key(|removal| removal.undone_at).cloned() else { return };
-        self.removals.retain(|time, removal| {
-            let is_earlier_undo = *time < removal.undone_at && removal.undone_at < last.undone_at;
-            !is_earlier_undo || !removal.ended.is_subset(&last.ended)
-        });
-    }
-
-    /// Returns a time for the next removal or undo: `now`, but later than all others, whatever the clocks say.
-    pub(crate) fn next_time(&self, now: HybridTime) -> HybridTime {
-        let last = self.removals.iter().map(|(time, removal)| removal.undone_at.max(*time)).max();
-        now.max(last.unwrap_or_default().next(0))
-    }
-
-    pub(crate) fn verdict(&self) -> Verdict {
-        let ended = self
-            .standing_removals()
-            .flat_map(|(time, removal)| removal.ended.iter().map(move |source| (*source, time)));
-        Verdict {
-            opened: self.opened.clone(),
-            ended: ended.collect(),
-            stand_ins: self.stand_ins.iter().map(|(author, (sequence, _))| (*author, *sequence)).collect(),
+        let mut ended = BTreeMap::new();
+        for (time, removal) in &self.earlier_removals {
+            if removal.ended.iter().all(|source| returned_at[source] <= *time) {
+                ended.extend(removal.ended.iter().map(|source| (*source, *time)));
+            }
         }
-    }
-}
-
-/// What follows from the fates of a record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Verdict {
-    opened: BTreeSet<HybridTime>,
-    /// Each with the time of its last removal.
-    ended: BTreeMap<Source, HybridTime>,
-    stand_ins: BTreeMap<WriterId, u64>,
-}
-
-impl Verdict {
-    /// Returns a verdict under which this author can write nothing more.
-    pub(crate) fn without(author: WriterId) -> Verdict {
-        Verdict { stand_ins: [(author, u64::MAX)].into(), ..Verdict::default() }
+        ended
     }
 
-    /// Returns whether a contribution to `generation` counts while the plain fields have the generation `shown`.
-    pub(crate) fn counts(&self, shown: Generation, generation: Generation, author: WriterId) -> bool {
-        // Up to 0.1.3, nodes wrote no fate. A record that they have created again ends all earlier generations.
-        let is_replaced = generation < shown && !self.opened.contains(&shown.time);
-        let is_open = generation == shown || (self.opened.contains(&generation.time) && !is_replaced);
-        is_open && generation != FATE && generation != BLANK && self.ended_at(generation, author).is_none()
-    }
-
-    pub(crate) fn ended_at(&self, generation: Generation, author: WriterId) -> Option<HybridTime> {
-        self.ended.get(&(generation.time, author)).copied()
-    }
-
-    pub(crate) fn ended_sources(&self) -> impl Iterator<Item = Source> {
-        self.ended.keys().copied()
-    }
-
-    pub(crate) fn ended_authors(&self) -> impl Iterator<Item = WriterId> {
-        self.ended.keys().map(|(_, author)| *author)
-    }
-
-    /// Returns the sequence of the stand-in for an author, or 0.
-    pub(crate) fn stand_in(&self, author: WriterId) -> u64 {
-        self.stand_ins.get(&author).copied().unwrap_or(0)
+    /// Returns a time for the next removal: `now`, but later than all others, whatever the clocks say.
+    pub(crate) fn next_time(&self, now: HybridTime) -> HybridTime {
+        now.max(self.removals.last().map(|last| last.time).unwrap_or_default().next(0))
     }
 }
 
@@ -169,18 +172,35 @@ impl Verdict {
 mod tests {
     use super::*;
 
-    /// The fixture of this format.
+    /// The fixtures of both versions of this format.
     #[test]
     fn stored_fates_stay_valid() {
-        let changes = [&[1, 9][..], &[1, 9, 1, 0, 7, 10, 0], &[1, 8, 3, 0, 0, 1, 42]].concat().into();
-        let removal = Removal { ended: [(HybridTime(0), WriterId(7))].into(), undone_at: HybridTime(10), plain: None };
-        let lost = Contribution { generation: Generation::default(), changes: vec![42].into() };
-        let expected = Fate {
-            opened: [HybridTime(9)].into(),
-            removals: [(HybridTime(9), removal)].into(),
-            stand_ins: [(WriterId(8), (3, lost))].into(),
-        };
         let generation = Generation { time: HybridTime(u64::MAX), writer: WriterId(1) };
-        assert_eq!(Fate::of(&Contribution { generation, changes }), Some(expected));
+        let fate_of = |changes: Vec<u8>| Fate::of(&Contribution { generation, changes: changes.into() });
+
+        let first = [&[1, 9][..], &[1, 9, 1, 0, 7, 10, 0], &[1, 8, 3, 0, 0, 1, 42]].concat();
+        let ended = [(HybridTime(0), WriterId(7))].into();
+        let lost = Contribution { generation: Generation::default(), changes: vec![42].into() };
+        let mut expected = Fate {
+            opened: [HybridTime(9)].into(),
+            earlier_removals: [(HybridTime(9), EarlierRemoval { ended, undone_at: HybridTime(10), plain_hash: None })]
+                .into(),
+            stand_ins: [(WriterId(8), (3, lost))].into(),
+            removals: BTreeSet::new(),
+        };
+        assert_eq!(fate_of(first.clone()).as_ref(), Some(&expected));
+
+        let second = [&first[..], &[1, 20, 1, 1, 1, 6, 1, 7, 4, 11, 0, 12, 0]].concat();
+        expected.removals.insert(Removal {
+            time: HybridTime(20),
+            epoch: HybridTime(1),
+            generations: [Generation { time: HybridTime(1), writer: WriterId(6) }].into(),
+            sequences: [(WriterId(7), 4)].into(),
+            field_times: FieldTimes::all(HybridTime(11)),
+            written_at: HybridTime(12),
+            is_move: false,
+        });
+        assert_eq!(expected.encode().expect("plain data always encodes"), second);
+        assert_eq!(fate_of(second), Some(expected));
     }
 }

@@ -5,10 +5,11 @@
 //!
 //! Invariants:
 //! - A combination has the later time of each field, so the nodes that receive it make no other one for the same writes.
-//! - It is only just later than the later write, so it does not beat a removal by a node that had read that write.
+//! - It is only just later than the later write, so each edit that builds on one of both is later.
+//! - Of two concurrent creations, it has the generation of the later one.
 //! - A program that cannot read the later write repeats the earlier one instead, and a newer program combines them.
 //! - A write without field times has set all fields, as a put does.
-//! - With `merge_fields = false`, all plain fields share one time. It is earlier than the write only in an undo (`returns.rs`).
+//! - With `merge_fields = false`, all plain fields share one time.
 
 use bytes::Bytes;
 
@@ -65,8 +66,7 @@ pub(crate) fn times_of(draft: &CopyDraft<'_>, record: RecordId, write: &CurrentW
         return Ok(None);
     }
 
-    let stored = stored_times(draft.rows(), write.position())?;
-    Ok(Some(stored.unwrap_or(FieldTimes::all(write.timestamp.time))))
+    Ok(Some(write.times(stored_times(draft.rows(), write.position())?)))
 }
 
 /// Like `times_of`, for a value that an old app makes from the earlier form of a write. That value lacks the new fields, so it must not
@@ -95,7 +95,8 @@ pub(crate) fn combination(
 ) -> Result<Option<Row>> {
     let program = draft.program();
     let record = row.record;
-    let is_comparable = row.content.value().is_some() && row.content.generation() == stored.generation;
+    let is_comparable =
+        row.content.value().is_some() && row.content.generation().is_some() == stored.generation.is_some();
     if !is_comparable || (program.separate_fields(record).is_none() && program.merged_fields(record).is_none()) {
         return Ok(None);
     }
@@ -107,12 +108,11 @@ pub(crate) fn combination(
     {
         return combination_with(draft, dropped, row, &CurrentWrite { original: form, ..stored.clone() }, times);
     }
-    let times = stored_times(draft.rows(), stored.position())?.unwrap_or(FieldTimes::all(stored.timestamp.time));
+    let times = stored.times(stored_times(draft.rows(), stored.position())?);
     combination_with(draft, dropped, row, stored, times)
 }
 
-/// Does the same for a write to the same generation whose field times are known.
-pub(crate) fn combination_with(
+fn combination_with(
     draft: &CopyDraft<'_>,
     dropped: &DroppedTombstones,
     row: &Row,
@@ -123,6 +123,7 @@ pub(crate) fn combination_with(
     let record = row.record;
     let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
     let times = valid_times(row).cloned().unwrap_or(FieldTimes::all(row.timestamp.time));
+    let generation = (times.rest(), row.content.generation()).max((stored_times.rest(), stored.generation)).1;
     let (later_times, earlier_times) = if is_later { (times, stored_times) } else { (stored_times, times) };
 
     // Say the later write has set `title` at 9 and `done` at 2. If the earlier one has set `done` at 5, the joined times
@@ -137,12 +138,14 @@ pub(crate) fn combination_with(
     let Some((stored, received)) = stored.value().zip(row.content.value()) else { return Ok(None) };
     let (later, earlier) = if is_later { (received, stored) } else { (stored, received) };
 
+    let returned_at = joined_times.returned_at();
+    let only_return = (returned_at > later_times.returned_at()).then(|| (later.clone(), later_times.clone()));
     let is_readable = |value: &Bytes| !program.needs_other_program(record, Some(value));
     let written = match (is_readable(later), is_readable(earlier)) {
         (_, true) if program.separate_fields(record).is_none() => {
             let value =
                 completed_value(program, record, earlier, &earlier_times, later).unwrap_or_else(|| earlier.clone());
-            (earlier_times.last() > later_times.last()).then_some((value, earlier_times))
+            (earlier_times.rest() > later_times.rest()).then_some((value, earlier_times))
         }
         (true, true) => {
             // Either write may be the edit of an old copy. If this program is old, too, a newer one completes the combination.
@@ -161,15 +164,26 @@ pub(crate) fn combination_with(
         (false, true) if program.has_later_version(record, later) => Some((earlier.clone(), earlier_times)),
         _ => None,
     };
-    let Some((value, times)) = written else { return Ok(None) };
+    let Some((value, times)) = written.or(only_return) else { return Ok(None) };
+    let times = times.with_return(returned_at);
 
-    let content = match row.content.generation() {
+    let content = match generation {
         Some(generation) => Content::PlainFields { generation, value },
         None => Content::Record(value),
     };
-    // Nodes that still have a dropped tombstone would ignore an earlier write.
-    let time = if row.content.generation().is_some() { last } else { last.max(dropped.until) }.next(0);
+    let time = time_after_both(program, dropped, row, last);
     Ok(Some(Row { timestamp: Timestamp { time, ..row.timestamp }, content, field_times: Some(times), ..row.clone() }))
+}
+
+/// Returns the time of a write that replaces a received one and the stored one, of which the later one has the time `last`.
+pub(crate) fn time_after_both(
+    program: &Program,
+    dropped: &DroppedTombstones,
+    row: &Row,
+    last: HybridTime,
+) -> HybridTime {
+    // Nodes that still have a dropped tombstone would ignore an earlier write.
+    if program.merged_fields(row.record).is_some() { last } else { last.max(dropped.until) }.next(0)
 }
 
 /// Returns the first value with some fields of the second one. `None` if there are no such fields.

@@ -1,17 +1,17 @@
-//! Drops the contributions to records that were removed long ago, and gets them back if such a record returns.
+//! Drops the contributions to purged and replaced records, and gets them back if a purged record returns.
 //!
-//! The old generation returns with an undo, however late it arrives. The node that made the
-//! write still has its contributions. No fetch sends them, since the vectors cover them, so audits of that record do
-//! (`audit/returns.rs`).
+//! It returns with a change that its removal has missed, however late that arrives. The copy that has made the change still has the
+//! contributions. No fetch sends them, since the vectors cover them, so audits of that record do (`audit/returns.rs`).
 //!
 //! Invariants:
 //! - The tombstone stays. So does the fate, which keeps a late copy of a dropped contribution from counting.
-//! - If a node has dropped contributions, `dropped.until` has reached the removal, there and on each node that fetched from it.
+//! - If a node has dropped contributions, `dropped.until` has reached their epoch, there and on each node that fetched from it.
 
 use bytes::Bytes;
 
 use super::contributions::Contributions;
 use super::merges::Merges;
+use super::plain_write::PlainWrite;
 use crate::error::Result;
 use crate::eventual::layout;
 use crate::eventual::local_copy::draft::CopyDraft;
@@ -39,7 +39,7 @@ pub(in crate::eventual) fn returned_records(rows: &dyn Rows) -> Result<(Vec<KeyR
     Ok((ranges, last))
 }
 
-/// Drops the contributions to the generations before that of the current write to a record, if they have ended before this time.
+/// Drops the contributions to the epochs that the current write to a record has ended, unless a removal since this time names them.
 pub(crate) fn drop_contributions(
     draft: &mut CopyDraft<'_>,
     writes: &mut Writes,
@@ -49,15 +49,16 @@ pub(crate) fn drop_contributions(
     write: &CurrentWrite,
     before: HybridTime,
 ) -> Result<()> {
-    let verdict = Contributions::load(draft.rows(), record, key)?.fate().verdict();
-    let generation = write.next_generation();
+    let all = Contributions::load(draft.rows(), record, key)?;
+    let verdict = all.verdict();
+    let open_epoch = all.first_open_epoch(write);
     let mut has_dropped = false;
     for row in contribution_rows(draft.rows(), record, key)? {
         let Content::Contribution(stored) = &row.content else { continue };
         let (author, _) = row.author();
-        let has_ended = !verdict.counts(generation, stored.generation, author)
-            && verdict.ended_at(stored.generation, author) < Some(before);
-        let is_old = stored.generation < generation && has_ended;
+        let counts = write.generation.is_some_and(|shown| verdict.counts(shown, stored.generation, author));
+        let has_ended = !counts && verdict.ended_at(stored.generation, author) < Some(before);
+        let is_old = stored.generation.time < open_epoch && has_ended;
         // The next fetch would bring back a contribution that the vector does not cover.
         if is_old && writes.covers(&row) {
             merges.remove_contribution(draft, &row);
@@ -66,11 +67,7 @@ pub(crate) fn drop_contributions(
     }
 
     if has_dropped {
-        writes.raise_dropped_until(draft, generation.time);
-        if write.generation.is_some() {
-            // A dropped contribution may have replaced one to this generation, which a peer still has.
-            ask_for_audits(draft, writes.scopes().role(), record, key);
-        }
+        writes.raise_dropped_until(draft, open_epoch);
     }
     Ok(())
 }
@@ -79,29 +76,35 @@ pub(crate) fn drop_contributions(
 /// replaces no earlier one of its writer here.
 pub(crate) fn is_dropped_contribution(draft: &CopyDraft<'_>, dropped: &DroppedTombstones, row: &Row) -> Result<bool> {
     let Content::Contribution(contribution) = &row.content else { return Ok(false) };
-    let current = draft.current(row.record, &row.key)?.map(|write| write.next_generation());
-    let Some(current) = current.filter(|it| may_be_dropped(dropped, contribution.generation, *it)) else {
+    let Some(write) = draft.current(row.record, &row.key)? else { return Ok(false) };
+    if write.generation == Some(contribution.generation) || !may_be_dropped(dropped, contribution.generation) {
         return Ok(false);
-    };
+    }
 
     let (author, _) = row.author();
     let stored = Contributions::load(draft.rows(), row.record, &row.key)?;
-    Ok(stored.sequence_of(author).is_none()
-        && !stored.fate().verdict().counts(current, contribution.generation, author))
+    let counts = write.generation.is_some_and(|shown| stored.verdict().counts(shown, contribution.generation, author));
+    let is_over = contribution.generation.time < stored.first_open_epoch(&write);
+    Ok(stored.sequence_of(author).is_none() && is_over && !counts)
 }
 
-/// Asks for audits if the later one of a received write and the stored one lets a generation return.
-pub(crate) fn note_return(draft: &mut CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) {
-    let is_later = (row.timestamp, row.sequence) > (stored.timestamp, stored.sequence);
-    let (returned, replaced) = match &row.content {
-        Content::Contribution(_) => return,
-        content if is_later => (content.generation(), stored.next_generation()),
-        content => (stored.generation, content.generation().unwrap_or(row.timestamp)),
+/// Asks for audits if one of a received write and the stored one is a tombstone, and the other one brings the purged record back.
+pub(crate) fn note_return(draft: &mut CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) -> Result<()> {
+    let rows = draft.rows();
+    let plain = match (&row.content, stored.generation) {
+        (Content::PlainFields { .. }, None) => PlainWrite::of_row(row),
+        (Content::Removal, Some(_)) => PlainWrite::of_stored(rows, stored),
+        _ => None,
     };
+    let Some(plain) = plain.filter(|plain| may_be_dropped(writes.dropped(), plain.generation)) else { return Ok(()) };
 
-    if returned.is_some_and(|returned| may_be_dropped(writes.dropped(), returned, replaced)) {
+    // The change that the removal has missed may arrive later.
+    let contributions = Contributions::load(rows, row.record, &row.key)?;
+    let is_received = stored.generation.is_none();
+    if contributions.fate().knows(plain.generation) && (is_received || !contributions.has_ended(&plain)) {
         ask_for_audits(draft, writes.scopes().role(), row.record, &row.key);
     }
+    Ok(())
 }
 
 /// Returns whether a row that an audit has restored is a contribution to a returned record. The peers that were audited before
@@ -135,8 +138,6 @@ pub(crate) fn drop_returns(draft: &mut CopyDraft<'_>, before_ms: u64) -> Result<
     Ok(())
 }
 
-/// Returns whether a node whose record has the generation `other` may have dropped contributions to `generation`. The removal
-/// after which it has dropped them may have been replaced since.
-fn may_be_dropped(dropped: &DroppedTombstones, generation: Generation, other: Generation) -> bool {
-    generation != other && dropped.until > HybridTime::default() && generation.time <= dropped.until
+fn may_be_dropped(dropped: &DroppedTombstones, generation: Generation) -> bool {
+    generation.time < dropped.until
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::contributions::Contributions;
-use super::fate::Verdict;
+use super::verdict::Verdict;
 use crate::error::Result;
 use crate::eventual::local_copy::stored::contributions_to;
 use crate::eventual::row::{Contribution, Generation, WriterId};
@@ -142,7 +142,7 @@ impl Join {
     }
 
     pub(crate) fn of(contributions: &Contributions, fields: NewMergedFields, generation: Generation) -> Join {
-        let mut join = Join { verdict: contributions.fate().verdict(), ..Join::new(fields, generation) };
+        let mut join = Join { verdict: contributions.verdict(), ..Join::new(fields, generation) };
         // The text next to their characters must not wait for them, whether or not this copy has dropped their contributions.
         join.verdict.ended_authors().for_each(|author| join.fields.exclude(author.0, u64::MAX));
         for (author, sequence, contribution) in contributions.iter() {

@@ -4,26 +4,24 @@
 //! Invariants:
 //! - An update replaces the plain fields only if it changes them. So an update of a merged field does not undo a
 //!   concurrent change to a plain one.
-//! - `fate.rs` decides whether a contribution counts. It may arrive before the record, and stays for 30 days after a removal,
-//!   because an undo can bring it back (`generations.rs`).
+//! - `verdict.rs` decides whether the record is shown, and whether a contribution counts. That may arrive before the record.
 //! - Each record is stored once per batch, however many contributions to it arrive. Until then, its timestamp row has the plain
 //!   fields as they were written.
 //! - An invalid contribution does not count, but is stored and passed on.
 //! - Every valid contribution counts, however large all of them are. Only the writes of this node have a limit for the record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::fate::{FATE, is_fate};
 use super::folds::Folds;
 use super::join::Join;
-use super::late_saves::Postponed;
 use super::recent_joins::RecentJoins;
+use super::verdict::Life;
 use crate::command::Write;
 use crate::error::Result;
 use crate::eventual::layout;
-use crate::eventual::local_copy::device::later_writes::value_to_read;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::replication::read_content;
@@ -51,9 +49,6 @@ pub(crate) struct Merges {
     recent_joins: RecentJoins,
     /// The records that other nodes have changed since they were last joined. Empty between two batches.
     unjoined: BTreeSet<(RecordId, Bytes)>,
-    /// The removed records that have got a change in this batch, each with the last plain fields among those changes.
-    pub(crate) late_changes: BTreeMap<(RecordId, Bytes), Option<Row>>,
-    pub(crate) postponed: Postponed,
 }
 
 impl Merges {
@@ -84,7 +79,10 @@ impl Merges {
 
     /// Keeps a join for the next change. It must have exactly the stored contributions.
     pub(crate) fn put_join(&mut self, record: RecordId, key: &[u8], join: Join) {
-        self.recent_joins.put(record, key, join);
+        // Each change can end a removal, and the verdict of a join is fixed.
+        if join.verdict.life == Life::Live {
+            self.recent_joins.put(record, key, join);
+        }
     }
 
     /// Discards the join of a record. A change to its fates needs a new one.
@@ -111,12 +109,14 @@ impl Merges {
             draft.current(record, key)?.and_then(|write| write.generation).filter(|_| !changes_fates(draft, row))
         else {
             self.forget(record, key);
-            self.late_changes.entry((record, key.clone())).or_default();
             return Ok(());
         };
 
         let (writer, sequence) = row.author();
         let mut join = self.take_join(draft, folds, fields, record, key, generation)?;
+        if join.verdict.removed_at(contribution.generation).is_some() {
+            return Ok(());
+        }
         join.change(draft.rows(), record, key, writer, |join| join.receive(writer, sequence, contribution))?;
         self.put_join(record, key, join);
         Ok(())
@@ -175,23 +175,20 @@ impl Merges {
         // A contribution may arrive before its record.
         let Some(write) = draft.current(record, &key)? else { return Ok(()) };
         let content = read_content(draft.rows(), record, &key, &write)?;
-        let Some(plain) = content.value() else { return Ok(()) };
+        if content.value().is_none() {
+            return Ok(());
+        }
 
-        let join = match draft.program().merged_fields(record).zip(write.generation) {
+        let mut effect = match draft.program().merged_fields(record).zip(write.generation) {
             Some((fields, generation)) if self.recent_joins.contains(record, &key) => {
-                Some(self.take_join(draft, writes.folds(), fields, record, &key, generation)?)
-            }
-            _ => None,
-        };
-        let mut effect = match join {
-            Some(mut join) => {
-                let value = join.fields.value(&value_to_read(draft, record, &key, plain)?).ok();
-                if value.is_some() {
+                let mut join = self.take_join(draft, writes.folds(), fields, record, &key, generation)?;
+                let effect = Effect::of_join(draft, draft.rows(), record, &key, &content, &mut join)?;
+                if effect.shows_record() {
                     self.put_join(record, &key, join);
                 }
-                Effect::of_value(draft, draft.rows(), record, &key, &content, value)?
+                effect
             }
-            None => Effect::of_content(draft, record, &key, &content)?,
+            _ => Effect::of_content(draft, record, &key, &content)?,
         };
         if write.generation.is_some() {
             effect.skip_if_shown_alike();

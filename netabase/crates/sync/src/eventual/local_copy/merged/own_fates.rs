@@ -3,18 +3,20 @@
 use bytes::Bytes;
 
 use super::authors::{next_author, store_contribution};
-use super::blank::BLANK;
-use super::fate::{FATE, Fate, Verdict};
+use super::fate::{FATE, Fate, Removal};
 use super::merges::CONTRIBUTION_BYTES_MAX;
+use super::verdict::Verdict;
 use crate::error::Result;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::stored::{damaged, stored_contribution};
+use crate::eventual::local_copy::stored::stored_contribution;
 use crate::eventual::row::{Contribution, WriterId};
-use crate::schema::{RecordId, codec};
+use crate::schema::RecordId;
 
 /// A larger fate is left as it is, and the next decision begins another one. So a removal never rewrites much.
 pub(crate) const FATE_BYTES_MAX: usize = 4 << 10;
+/// Without a limit, the fate of a key that is created again every second would grow forever.
+const REMOVALS_MAX: usize = 16;
 
 /// Adds decisions to the fate that this start has written for a record. The caller must update the stored record.
 pub(crate) fn store_fate(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, fate: Fate) -> Result<()> {
@@ -34,7 +36,7 @@ pub(crate) fn store_fate_apart_from(
 
 /// Returns whether other nodes take these decisions together with the earlier ones in the same row.
 pub(crate) fn fits_into_fate(fate: &Fate) -> bool {
-    codec::encode(fate).is_ok_and(|encoded| encoded.len() + FATE_BYTES_MAX <= CONTRIBUTION_BYTES_MAX)
+    fate.encode().is_ok_and(|encoded| encoded.len() + FATE_BYTES_MAX <= CONTRIBUTION_BYTES_MAX)
 }
 
 fn store(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, mut fate: Fate, verdict: &Verdict) -> Result<()> {
@@ -45,23 +47,16 @@ fn store(parts: &mut Parts<'_>, record: RecordId, key: &Bytes, mut fate: Fate, v
     let author = next_author(parts, record, key, FATE, verdict)?;
     let rows = parts.draft.rows();
     if let Some(mut earlier) = stored_contribution(rows, record, key, author.0)?.and_then(|(_, it)| Fate::of(&it)) {
-        // A contribution that its author has replaced needs no end. Otherwise a key that is created again every second would grow forever.
-        let is_replaced = |&(time, author): &_| match stored_contribution(rows, record, key, author) {
-            Ok(Some((_, stored))) => stored.generation.time > time && stored.generation != BLANK,
-            _ => false,
-        };
-        for (time, removal) in std::mem::take(&mut earlier.removals) {
-            if removal.ended.is_empty() || !removal.ended.iter().all(is_replaced) {
-                earlier.removals.insert(time, removal);
-            } else {
-                earlier.opened.retain(|opened| removal.ended.iter().all(|(time, _)| time != opened));
-            }
+        // A later removal of the same record has seen at least as much.
+        let is_repeated = |old: &Removal| fate.removals.iter().any(|new| old.generations.is_subset(&new.generations));
+        earlier.removals.retain(|old| !is_repeated(old));
+        while earlier.removals.len() >= REMOVALS_MAX {
+            earlier.removals.pop_first();
         }
         fate.join(&earlier);
-        fate.drop_repeated_undos();
     }
 
-    let changes = codec::encode(&fate).map_err(|_| damaged())?.into();
+    let changes = fate.encode()?;
     parts.merges.forget(record, key);
     store_contribution(parts, record, key, author, Contribution { generation: FATE, changes }, Effect::default())
 }

@@ -3,14 +3,13 @@
 use bytes::Bytes;
 
 use super::authors::{next_author, store_contribution};
-use super::beginning::{Beginning, Creation};
+use super::beginning::Creation;
 use super::fields::times_after;
 use super::join::Join;
-use super::late_saves::LastWrites;
 use super::merges::{check_growth, check_size};
+use super::trash::Trashed;
 use crate::command::{Applied, LossOfChanges, Outcome, Refusal, Write};
 use crate::error::Result;
-use crate::eventual::Basis;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::own_writers::next_time;
@@ -18,9 +17,10 @@ use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::rights::User;
 use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::local_copy::versions::{count_unread, name_program, refuse_unread, stuck_mark};
-use crate::eventual::row::{Content, Contribution, CurrentWrite, Row};
-use crate::schema::ValueVersion;
+use crate::eventual::row::{Content, Contribution, Row};
+use crate::eventual::{Basis, layout};
 use crate::schema::merge::{self, NewMergedFields, OwnWrite};
+use crate::schema::{RecordId, ValueVersion};
 
 /// Applies a write of this node that stores a record with merged fields. An update does not write plain fields that
 /// it has not changed.
@@ -58,21 +58,16 @@ pub(crate) fn write_merged(
     if let Some(stored) = before.as_ref().filter(|_| !is_update) {
         return put_again(draft, user, fields, write, stored);
     }
+    if let Some(trashed) = to_restore(draft, record, &key, basis)? {
+        return trashed.restore(parts, user, record, &key);
+    }
 
     // Other nodes get the plain fields in the version in which they were written.
     let plain = merge::plain(write.payload()).ok_or_else(damaged)?;
     let time = next_time(draft, parts.writes, record, replaced.as_ref());
 
-    let beginning = if is_update {
-        None
-    } else {
-        let creation =
-            Creation { fields, record, key: &key, replaced: replaced.as_ref(), time, written: write.payload() };
-        match creation.begin(parts, basis)? {
-            Ok(beginning) => Some(beginning),
-            Err(refusal) => return Ok(Err(refusal)),
-        }
-    };
+    let creation = Creation { fields, key: &key, replaced: replaced.as_ref(), write, basis };
+    let beginning = if is_update { None } else { Some(creation.begin(parts)?) };
 
     // Each refusal below drops the join, since it then has a contribution that is not stored.
     let mut join = match &beginning {
@@ -81,7 +76,7 @@ pub(crate) fn write_merged(
             beginning.join(fields)
         }
         None => {
-            let generation = replaced.as_ref().map(CurrentWrite::next_generation).unwrap_or_default();
+            let generation = replaced.as_ref().and_then(|write| write.generation).unwrap_or_default();
             parts.merges.take_join(draft, parts.writes.folds(), fields, record, &key, generation)?
         }
     };
@@ -127,7 +122,6 @@ pub(crate) fn write_merged(
             .and_then(|written| vtable.plain_in(written, ValueVersion::of(&plain).number()?))
             .is_some_and(|read| read != plain)
     });
-    let continues_record = is_update || matches!(basis, Basis::Restore(_));
     // If the disk has damaged the record, it is written again.
     let keeps_plain = is_update
         && replaced.is_some()
@@ -135,10 +129,8 @@ pub(crate) fn write_merged(
         && before.and_then(|value| merge::plain(&value)) == merge::plain(after);
     let field_times = times_after(draft, replaced.as_ref(), changes.change.as_ref().filter(|_| !keeps_plain), time)?;
     let mut effect = Effect::of_plain(changes, &plain);
-
-    let has_base = beginning.as_ref().is_some_and(Beginning::has_base);
-    if has_base || (continues_record && !keeps_plain) {
-        LastWrites::note(&mut parts.draft, record, &key, time, has_base || contribution.is_some())?;
+    if !is_update && replaced.is_some() {
+        effect.changes.remove(layout::trash_key(record, &key));
     }
 
     // First the contribution: other nodes then show a new record with its merged fields.
@@ -161,6 +153,16 @@ pub(crate) fn write_merged(
         own.store(draft, writes, row, effect)?;
     }
     Ok(outcome)
+}
+
+/// Returns the record in the trash that a write brings back instead of its own value.
+fn to_restore(draft: &CopyDraft<'_>, record: RecordId, key: &[u8], basis: &Basis) -> Result<Option<Trashed>> {
+    Ok(match basis {
+        Basis::Import => Trashed::load(draft, record, key)?,
+        Basis::Restore(identity) => Trashed::load(draft, record, key)?
+            .filter(|trashed| identity.generation.is_some_and(|generation| trashed.is_of(generation))),
+        Basis::Nothing | Basis::Stored(_) | Basis::Move { .. } | Basis::Copy => None,
+    })
 }
 
 /// A put cannot tell which changes of others it would end. So it succeeds only if the stored record equals its own.

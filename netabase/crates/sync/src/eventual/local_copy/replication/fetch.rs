@@ -9,15 +9,14 @@
 //! - This node drops no tombstones during a session: an earlier write to the same key might follow.
 
 use super::finish::Finish;
-use super::received::{RefusedRow, RowOutcome, adopt, lacks, merge_row};
+use super::received::{RefusedRow, RowOutcome, adopt, in_order_of_storing, lacks, merge_row};
 use super::spans::{Span, find_unnamed};
 use crate::error::Result;
-use crate::eventual::local_copy::draft::CopyDraft;
-use crate::eventual::local_copy::merged::{Contributions, undo_arriving_removals};
+use crate::eventual::local_copy::merged::{hand_over_overruled, overruled_records};
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::message::{Page, SessionStart, Then, WriteRange};
-use crate::eventual::row::{Content, Row, Vector, WritePosition};
+use crate::eventual::row::{Row, Vector, WritePosition};
 use crate::storage::Rows;
 
 /// The result of storing a page.
@@ -33,8 +32,8 @@ pub(in crate::eventual) struct Received {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::eventual) enum PushOutcome {
     Stored,
-    /// The sender must be asked for a page: writes are missing before a row, its record may have been removed or would return
-    /// incomplete, or the last session is not finished.
+    /// The sender must be asked for a page: writes are missing before a row, its record may have been removed or replaced,
+    /// or the last session is not finished.
     NeedsFetch,
     Refused(RefusedRow),
 }
@@ -125,8 +124,8 @@ impl Fetching {
             return Ok(false);
         }
 
-        undo_arriving_removals(parts, rows)?;
-        for row in rows {
+        hand_over_overruled(parts, rows)?;
+        for row in in_order_of_storing(rows) {
             if let RowOutcome::Refused(_) = merge_row(parts, row)? {
                 return Ok(false);
             }
@@ -137,7 +136,11 @@ impl Fetching {
 
     /// Stores new writes of another node.
     pub(crate) fn push(&mut self, parts: &mut Parts<'_>, rows: &[Row]) -> Result<PushOutcome> {
-        undo_arriving_removals(parts, rows)?;
+        // A push has only the writes of its sender, so it can overtake the removal by a third node. A fetch brings both.
+        if !overruled_records(parts, rows)?.is_empty() {
+            return Ok(PushOutcome::NeedsFetch);
+        }
+
         for row in rows {
             if parts.writes.covers(row) {
                 continue;
@@ -146,9 +149,6 @@ impl Fetching {
             let writer = row.timestamp.writer;
             let is_next = row.sequence == parts.writes.vector().get(writer) + 1;
             if !is_next || self.is_finishing() || parts.writes.may_be_removed(&parts.draft, row)? {
-                return Ok(PushOutcome::NeedsFetch);
-            }
-            if returns_incomplete(&parts.draft, row)? {
                 return Ok(PushOutcome::NeedsFetch);
             }
 
@@ -161,20 +161,6 @@ impl Fetching {
         }
         Ok(PushOutcome::Stored)
     }
-}
-
-/// Returns whether a row would bring a removed record back without its merged fields. A push has only the writes of its sender, so it
-/// can overtake the undo of a third node. A fetch brings both.
-fn returns_incomplete(draft: &CopyDraft<'_>, row: &Row) -> Result<bool> {
-    let Content::PlainFields { generation, .. } = row.content else { return Ok(false) };
-    let current = draft.current(row.record, &row.key)?;
-    if !current.is_some_and(|write| write.generation.is_none() && write.timestamp < row.timestamp) {
-        return Ok(false);
-    }
-
-    let stored = Contributions::load(draft.rows(), row.record, &row.key)?;
-    let is_empty = stored.counting(generation).next().is_none();
-    Ok(stored.fate().verdict().ended_sources().any(|(time, _)| is_empty || time == generation.time))
 }
 
 /// A session whose pages are arriving.
@@ -196,9 +182,9 @@ impl Fetch {
             self.start = start.clone();
         }
 
-        undo_arriving_removals(parts, &page.rows)?;
+        hand_over_overruled(parts, &page.rows)?;
         let mut received = Received::default();
-        for row in &page.rows {
+        for row in in_order_of_storing(&page.rows) {
             let outcome =
                 if self.start.is_sender_behind { merge_doubtful(parts, row)? } else { merge_row(parts, row)? };
             match outcome {

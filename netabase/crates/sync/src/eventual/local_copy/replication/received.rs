@@ -7,14 +7,16 @@ use crate::eventual::local_copy::device::subscription::is_unsent;
 use crate::eventual::local_copy::device::uploaded::is_marked;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
-use crate::eventual::local_copy::merged::{Merges, check_size, combination, note_return, prepare_blank, with_remains};
+use crate::eventual::local_copy::merged::{Merges, check_size, is_fate, note_return, prepare_blank, repeat_removal};
 use crate::eventual::local_copy::own_writers::OwnWriters;
 use crate::eventual::local_copy::parts::Parts;
+use crate::eventual::local_copy::precedence::Precedence;
 use crate::eventual::local_copy::program::Program;
 use crate::eventual::local_copy::scopes::CopyRole;
-use crate::eventual::local_copy::versions::{completion, count_unread};
+use crate::eventual::local_copy::versions::{completion, completion_of_removed, count_unread};
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, Row, Vector};
+use crate::schema::RecordId;
 
 /// Why a row of another node was refused. Nothing of it was stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +37,14 @@ pub(in crate::eventual) enum RowOutcome {
     Refused(RefusedRow),
 }
 
+/// Returns the rows of a page in the order in which a copy must store them. A declaration puts the rows of its writer into a scope. A removal
+/// decides about a blank, and it decides between plain fields together with the contributions.
+pub(crate) fn in_order_of_storing(rows: &[Row]) -> Vec<&Row> {
+    let mut ordered = Vec::from_iter(rows);
+    ordered.sort_by_key(|row| (row.record != RecordId::SCOPES, !is_fate(row), row.content.contribution().is_none()));
+    ordered
+}
+
 /// Stores a row of another node, unless this node has a later one in its place.
 pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> {
     if parts.writes.covers(row) {
@@ -49,24 +59,30 @@ pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
 
     let replaced = writes.replaced_by(draft, row)?;
     if let Some(stored) = &replaced {
-        note_return(draft, writes, row, stored);
-        if let Some(combination) = combination(draft, writes.scopes().role(), writes.dropped(), row, stored)?
-            && may_combine(draft, writes, row, stored)?
+        note_return(draft, writes, row, stored)?;
+        let precedence = Precedence::of(draft, writes, row, stored, &[])?;
+        let joint = precedence.joint_write(draft, writes, row, stored)?;
+        if precedence == Precedence::Received
+            && let Some(completion) = completion_of_removed(draft, writes, joint.as_ref().unwrap_or(row))?
         {
-            return store_as_own(parts, combination, Some(stored));
-        }
-        if let Some(continued) = with_remains(draft, writes, row, stored)? {
-            return store_as_own(parts, continued, Some(stored));
-        }
-        if let Some(completion) = completion(draft, writes, row, stored)? {
             return store_as_own(parts, completion, Some(stored));
         }
-    }
-    if let Some(stored) = replaced.as_ref().filter(|write| write.rank() >= row.rank()) {
-        if stored.generation.is_none() && row.content.generation().is_some() {
-            merges.late_changes.insert((row.record, row.key.clone()), Some(row.clone()));
+        if let Some(joint) = joint
+            && may_combine(draft, writes, row, stored)?
+        {
+            if joint.content == Content::Removal && draft.program().merged_fields(row.record).is_some() {
+                repeat_removal(parts, row.record, &row.key)?;
+            }
+            return store_as_own(parts, joint, Some(stored));
         }
-        return Ok(RowOutcome::Skipped);
+        if precedence == Precedence::ByField
+            && let Some(completion) = completion(draft, writes, row, stored)?
+        {
+            return store_as_own(parts, completion, Some(stored));
+        }
+        if stored.rank() >= row.rank() {
+            return Ok(RowOutcome::Skipped);
+        }
     }
 
     // The write rows lead to one key each, so the other record would not be sent to other nodes any more.
@@ -85,7 +101,7 @@ pub(crate) fn merge_row(parts: &mut Parts<'_>, row: &Row) -> Result<RowOutcome> 
 
 /// A device combines only its own writes, and leaves the others to the members. If those have lost an uploaded one, the
 /// combination is the only row that keeps its changes.
-fn may_combine(draft: &CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) -> Result<bool> {
+pub(crate) fn may_combine(draft: &CopyDraft<'_>, writes: &Writes, row: &Row, stored: &CurrentWrite) -> Result<bool> {
     Ok(writes.scopes().role() != CopyRole::Device
         || is_marked(draft.rows(), stored.position())?
         || is_unsent(draft, row.record, &row.key, stored)?)

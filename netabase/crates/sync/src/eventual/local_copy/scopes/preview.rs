@@ -8,14 +8,14 @@ use crate::command::truncate_reason;
 use crate::error::{Error, Result};
 use crate::eventual::WriteRefusal;
 use crate::eventual::local_copy::merged::{
-    Contributions, FATE, Fate, Join, Verdict, changes_fates, check_growth, check_size,
+    Contributions, Join, Life, PlainWrite, Verdict, changes_fates, check_growth, check_size,
 };
 use crate::eventual::local_copy::parts::Parts;
 use crate::eventual::local_copy::replication::read_content;
 use crate::eventual::local_copy::rights::User;
 use crate::eventual::local_copy::stored::{contributions_to, stored_contribution};
 use crate::eventual::row::{Content, CurrentWrite, Generation, Row, WriterId};
-use crate::schema::{RecordId, merge};
+use crate::schema::RecordId;
 use crate::storage::Rows;
 
 /// The rows that would change a record.
@@ -23,7 +23,7 @@ pub(crate) struct Accepted {
     /// Replaces the current write.
     pub(crate) write: Option<Row>,
     pub(crate) contributions: Vec<Row>,
-    /// The fates, and the contributions that those end.
+    /// The fates, and the contributions to the records that those remove.
     pub(crate) hidden: Vec<Row>,
 }
 
@@ -33,95 +33,42 @@ impl Accepted {
     }
 
     /// Returns the generation that the record would have. `None` if there would be none.
-    fn generation(&self, stored: &Stored<'_>) -> Option<Generation> {
+    pub(super) fn generation(&self, stored: &Stored<'_>) -> Option<Generation> {
         self.write.as_ref().map_or(stored.write.and_then(|write| write.generation), |row| row.content.generation())
     }
 
-    /// Leaves only the contributions that would count. Fails if someone else has removed the record of one.
-    pub(crate) fn sort_out_hidden(
-        &mut self,
-        parts: &mut Parts<'_>,
-        user: &User,
-        sent: &[Row],
-        stored: &Stored<'_>,
-    ) -> Result<(), NotStored> {
-        let mut own_fate = Fate::default();
-        for row in self.contributions.extract_if(.., |row| changes_fates(&parts.draft, row)) {
-            let fate = row.content.contribution().and_then(Fate::of);
-            own_fate.join(&fate.ok_or_else(|| invalid("its removal of the merged fields cannot be read"))?);
-            self.hidden.push(row);
-        }
-
-        let shown = self.generation(stored);
-        let verdict = self.verdict(parts, stored)?;
-        let own_verdict = own_fate.verdict();
-        let sent_write = sent.iter().find(|row| row.content.contribution().is_none());
-        let may_remove =
-            |parts: &Parts<'_>| user.may_change(&parts.draft, (stored.record, stored.key), stored.value, None);
-        // A removal whose tombstone has lost against a later write still ends the merged fields. It must not pass as an edit.
-        let is_only_removal = sent_write.is_none_or(|write| write.content == Content::Removal)
-            && own_verdict.ended_authors().next().is_some();
-        if is_only_removal && shown.is_some() && self.ends_more(parts, stored, &verdict)? && !may_remove(parts) {
-            return Err(WriteRefusal::NotAllowed.into());
-        }
-
-        let mut ended = Vec::new();
-        for row in std::mem::take(&mut self.contributions) {
-            let generation = row.content.contribution().map_or(FATE, |contribution| contribution.generation);
-            let (author, sequence) = row.position();
-            if shown.is_some_and(|shown| verdict.counts(shown, generation, author))
-                && sequence >= verdict.stand_in(author)
-            {
-                if sent_write.is_none() && self.hidden.is_empty() && stored.has_replaced(parts, &verdict, generation)? {
-                    return Err(WriteRefusal::Removed.into());
-                }
-                self.contributions.push(row);
-            } else if own_verdict.ended_at(generation, author).is_some() {
-                ended.push(row);
-            } else if sent_write.is_none_or(|write| write.content.generation() == Some(generation)) {
-                // Otherwise the device has handed this change to its app, or has removed the record without a fate.
-                return Err(WriteRefusal::Removed.into());
-            }
-        }
-
-        // The undo of a trusted writer asks no rule, so these must pass it now.
-        if !ended.is_empty() && (user.is_trusted() || may_remove(parts) && stored.allows_edit(parts, user, &ended)?) {
-            self.hidden.append(&mut ended);
-        }
-        Ok(())
+    /// Returns whether the rows only edit a shown record. They cannot change the verdict about it.
+    fn keeps_verdict(&self, stored: &Stored<'_>) -> bool {
+        let generation = stored.write.and_then(|write| write.generation);
+        self.hidden.is_empty() && stored.value.is_some() && self.generation(stored) == generation
     }
 
-    /// Returns whether this verdict ends a contribution that counts now.
-    fn ends_more(&self, parts: &Parts<'_>, stored: &Stored<'_>, verdict: &Verdict) -> Result<bool> {
-        let contributions = Contributions::load(parts.draft.rows(), stored.record, stored.key)?;
-        let mut counting = contributions.counting(self.generation(stored).unwrap_or_default());
-        Ok(counting.any(|(author, _, it)| verdict.ended_at(it.generation, author).is_some()))
-    }
-
-    fn verdict(&self, parts: &mut Parts<'_>, stored: &Stored<'_>) -> Result<Verdict> {
+    pub(super) fn verdict(&self, parts: &mut Parts<'_>, stored: &Stored<'_>) -> Result<Verdict> {
         let Some(join) = self.take_join(parts, stored)? else { return Ok(Verdict::default()) };
         let verdict = join.verdict.clone();
-        if self.hidden.is_empty() {
+        if self.keeps_verdict(stored) {
             parts.merges.put_join(stored.record, stored.key, join);
         }
         Ok(verdict)
     }
 
-    /// Returns the join of the stored and the hidden rows. `None` if there would be no record with merged fields.
+    /// Returns the join of the stored and the hidden rows. `None` if the key would have no plain fields.
     fn take_join(&self, parts: &mut Parts<'_>, stored: &Stored<'_>) -> Result<Option<Join>> {
         let Stored { record, key, .. } = *stored;
         let Parts { draft, writes, merges, .. } = parts;
-        if !self.hidden.is_empty() {
-            merges.forget(record, key);
-        }
-
         let Some((fields, generation)) = draft.program().merged_fields(record).zip(self.generation(stored)) else {
             return Ok(None);
         };
-        Ok(Some(match self.hidden.is_empty() {
-            true => merges.take_join(draft, writes.folds(), fields, record, key, generation)?,
-            false => Join::of(&Contributions::load_with(draft.rows(), record, key, &self.hidden)?, fields, generation),
-        }))
+        if self.keeps_verdict(stored) {
+            return merges.take_join(draft, writes.folds(), fields, record, key, generation).map(Some);
+        }
+
+        merges.forget(record, key);
+        let mut contributions = Contributions::load_with(draft.rows(), record, key, &self.hidden)?;
+        if let Some(row) = &self.write {
+            contributions = contributions.with_plain(PlainWrite::of_row(row));
+        }
+        Ok(Some(Join::of(&contributions, fields, generation)))
     }
 }
 
@@ -161,37 +108,6 @@ pub(crate) struct Stored<'s> {
     pub(crate) value: Option<&'s Bytes>,
     /// Whether this member lacks writes that the device has.
     pub(crate) is_behind: bool,
-}
-
-impl Stored<'_> {
-    /// Returns whether all of this generation was removed, and the key has a new record. An edit by an author whom the remover had not
-    /// seen would appear in that record without the text around it.
-    fn has_replaced(&self, parts: &Parts<'_>, verdict: &Verdict, generation: Generation) -> Result<bool> {
-        let Some(shown) = self.write.and_then(|write| write.generation) else { return Ok(false) };
-        if shown.time <= generation.time || verdict.ended_sources().all(|(time, _)| time != generation.time) {
-            return Ok(false);
-        }
-
-        let contributions = Contributions::load(parts.draft.rows(), self.record, self.key)?;
-        Ok(contributions.counting(shown).all(|(_, _, it)| it.generation.time != generation.time))
-    }
-
-    /// Returns whether the record exists, and the user may add these contributions to it.
-    fn allows_edit(&self, parts: &Parts<'_>, user: &User, rows: &[Row]) -> Result<bool> {
-        let fields = parts.draft.program().merged_fields(self.record);
-        let shown = self.write.and_then(|write| write.generation);
-        let (Some(fields), Some(shown), Some(before)) = (fields, shown, self.value) else { return Ok(false) };
-
-        let contributions = Contributions::load_with(parts.draft.rows(), self.record, self.key, rows)?;
-        let counting: BTreeSet<_> =
-            contributions.counting(shown).map(|(author, sequence, _)| (author, sequence)).collect();
-        let after =
-            merge::plain(before).and_then(|plain| Join::of(&contributions, fields, shown).fields.value(&plain).ok());
-        Ok(rows.iter().all(|row| counting.contains(&row.position()))
-            && after.is_some_and(|after| {
-                user.may_change(&parts.draft, (self.record, self.key), Some(before), Some(&after))
-            }))
-    }
 }
 
 /// Returns the record with the accepted rows. If those build on waiting contributions, adds these to them, and also returns
@@ -247,11 +163,12 @@ fn preview(parts: &mut Parts<'_>, accepted: &Accepted, stored: &Stored<'_>) -> R
         (None, Some(stored)) => read_content(draft.rows(), record, key, stored)?,
         (None, None) => Content::Removal,
     };
-    let (Content::PlainFields { value, .. }, Some(mut join)) = (&content, join) else {
+    let is_hidden = join.as_ref().is_some_and(|join| join.verdict.life != Life::Live);
+    let (Content::PlainFields { value, .. }, Some(mut join), false) = (&content, join, is_hidden) else {
         if !accepted.contributions.is_empty() {
             return Err(WriteRefusal::Removed.into());
         }
-        return Ok(Preview { value: content.value().cloned(), join: None });
+        return Ok(Preview { value: content.value().cloned().filter(|_| !is_hidden), join: None });
     };
 
     for row in &accepted.contributions {

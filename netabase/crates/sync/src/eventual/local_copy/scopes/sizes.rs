@@ -3,7 +3,7 @@
 //! A scope is counted at its first upload after a start. Each stored row then changes an estimate, which errs on the high side. A
 //! scope whose estimate exceeds the limit is counted again, but only after many writes or a while: the count reads all its rows.
 //!
-//! Tombstones and the contributions to removed records stay for 30 days. They have a limit of their own, so that a removal
+//! Tombstones and the records in the trash stay for 30 days. They have a limit of their own, so that a removal
 //! makes room at once.
 
 use std::collections::BTreeMap;
@@ -18,6 +18,7 @@ use crate::eventual::local_copy::stored::{damaged, stored_value};
 use crate::eventual::message::KeyRange;
 use crate::eventual::row::{Content, Row};
 use crate::eventual::scopes::ScopeId;
+use crate::storage::Change;
 
 /// A scope is counted again after the rows since the last count have reached this part of the limit, or after this time.
 const COUNT_SHARE: u64 = 64;
@@ -47,17 +48,30 @@ struct Size {
 }
 
 impl ScopeSizes {
-    /// Records a stored row, and the size of the value that it has replaced.
-    pub(crate) fn note_stored(&mut self, scope: ScopeId, row: &Row, replaced_bytes: usize) {
+    /// Records a stored row, and the change to its record.
+    pub(crate) fn note_stored(&mut self, scope: ScopeId, row: &Row, change: Option<&Change>) {
         let Some(size) = self.0.get_mut(&scope) else { return };
-        let (row_bytes, replaced_bytes) = (row.bytes() as u64, replaced_bytes as u64);
-        size.changed_bytes += row_bytes + if row.content == Content::Removal { replaced_bytes } else { 0 };
+        let row_bytes = row.bytes() as u64;
+        let before = change.and_then(|change| change.before.as_ref());
+        let replaced_bytes = before.map_or(0, |(_, value)| value.len() as u64);
+        let is_removal = change.is_some_and(|change| change.after.is_none());
+        size.changed_bytes += row_bytes + if is_removal { replaced_bytes } else { 0 };
 
         // A record with merged fields also stores the changes in its joined value, which replaces the earlier one.
         size.estimated_bytes = match row.content {
             Content::Record(_) | Content::Removal => (size.estimated_bytes + row_bytes).saturating_sub(replaced_bytes),
             Content::PlainFields { .. } | Content::Contribution(_) => size.estimated_bytes + 2 * row_bytes,
         };
+    }
+
+    /// Records the size of a record that has left the trash.
+    pub(crate) fn note_restored(&mut self, scope: &[u8], bytes: u64) {
+        if bytes > 0
+            && let Some(size) = self.0.get_mut(&ScopeId::of(scope))
+        {
+            size.estimated_bytes += bytes;
+            size.changed_bytes += bytes;
+        }
     }
 
     /// Returns whether a scope stays within its limit with this many more bytes.
@@ -112,17 +126,21 @@ impl Size {
     }
 }
 
-/// Returns whether a row is a tombstone, or a contribution that does not count.
+/// Returns whether a row is a tombstone, or belongs to a removed record.
 fn is_removed(draft: &CopyDraft<'_>, row_key: &Bytes, row: &Bytes) -> Result<bool> {
+    let is_in_trash = |record, key: &[u8]| draft.rows().get(&layout::trash_key(record, key)).map(|row| row.is_some());
     if let Some((record, key)) = layout::split_contribution_key(row_key) {
         let (_, _, contribution) = layout::split_contribution_row(row_key, row).ok_or_else(damaged)?;
-        return Ok(draft.current(record, &key)?.and_then(|write| write.generation) != Some(contribution.generation));
+        let epoch = draft.current(record, &key)?.and_then(|write| write.generation).map(|generation| generation.time);
+        return Ok(epoch != Some(contribution.generation.time) || is_in_trash(record, &key)?);
     }
     if !row_key.starts_with(&layout::timestamp_prefix()) {
         return Ok(false);
     }
 
     let (record, key) = layout::split_timestamp_key(row_key).ok_or_else(damaged)?;
-    let is_unread = layout::split_timestamp_value(row).ok_or_else(damaged)?.original.is_some();
-    Ok(!is_unread && stored_value(draft.rows(), record, &key)?.is_none())
+    match layout::split_timestamp_value(row).ok_or_else(damaged)?.original {
+        Some(_) => is_in_trash(record, &key),
+        None => Ok(stored_value(draft.rows(), record, &key)?.is_none()),
+    }
 }

@@ -7,7 +7,7 @@
 //! - The rows of a record are accepted or refused together, and a refusal changes nothing.
 //! - The rule sees every change that is shown. So nothing is stored for later: no contribution that would not count now or that
 //!   refers to future changes, and no removal under a key that has no write. Changes that arrive together with a removal are kept
-//!   for its undo, if the rule allows both.
+//!   for its restore, if the rule allows both (`removals.rs`).
 //! - No number that a device has chosen enters a vector. So it cannot make the members differ, whatever it sends to each.
 //! - Accepting the same rows again changes no record, also at another member. The exception is a row without a time.
 
@@ -18,23 +18,23 @@ use bytes::Bytes;
 
 use super::pages::scope_vector;
 use super::preview::{Accepted, NotStored, Stored, invalid, preview_with_waiting};
+use super::removals::{RemovalEffect, judge_removals, with_member_times};
 use super::sizes::{REMOVED_FACTOR, Room};
-use crate::command::LossOfChanges;
 use crate::error::Result;
 use crate::eventual::WriteRefusal;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::effect::Effect;
 use crate::eventual::local_copy::merged::{
-    BLANK, BLANK_SEQUENCE, LastWrites, Remains, builds_on_erased, check_size, combination, continued_remains,
-    has_later_values, is_fate, undo_earlier_removals, with_remains,
+    BLANK, BLANK_SEQUENCE, Fate, Join, PlainWrite, Trashed, check_size, continues_erased, follow_removal, is_fate,
 };
 use crate::eventual::local_copy::own_writers::next_time;
 use crate::eventual::local_copy::parts::Parts;
-use crate::eventual::local_copy::replication::{RowOutcome, read_content, store_as_own, written_row};
+use crate::eventual::local_copy::precedence::Precedence;
+use crate::eventual::local_copy::replication::{check_row_size, read_content, store_as_own, written_row};
 use crate::eventual::local_copy::rights::User;
-use crate::eventual::local_copy::stored::{contribution_by, stored_contribution, stored_value};
-use crate::eventual::local_copy::versions::{complete, is_invisible, refuse_unread};
+use crate::eventual::local_copy::stored::{contribution_by, stored_contribution, stored_times, stored_value};
+use crate::eventual::local_copy::versions::{complete, is_invisible, refuse_unread, removed_value};
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row, WriterId};
 use crate::eventual::scopes::{AHEAD_MS_MAX, Decided, Decision, ScopeId, Slot, Upload};
@@ -84,7 +84,8 @@ fn decide_upload(
         }
         if let Err(refusal) = check_place(parts.draft.program().catalog(), rows, &upload.scope, &writers) {
             // The stored rows may be those of another scope.
-            decisions.push(Some(Decision { refusal: Some(refusal), slots: vec![Slot::Empty; rows.len()] }));
+            let slots = vec![Slot::Empty; rows.len()];
+            decisions.push(Some(Decision { refusal: Some(refusal), slots, is_removal_void: false }));
             continue;
         }
         // Another member may have stored the record in a version that this one gets only with its upgrade.
@@ -103,16 +104,14 @@ fn decide_upload(
             decisions.push(None);
             continue;
         }
-        if parts.merges.postponed.add_if_needed(&parts.draft, rows, &upload.above, &writers)? {
-            decisions.push(None);
-            continue;
-        }
 
         let before = stored_value(parts.draft.rows(), record, key)?;
         *work_bytes += before.as_ref().map_or(0, Bytes::len);
-        let removes_nothing = before.is_none() && rows.iter().any(|row| row.content == Content::Removal);
-        let refusal = match accept(parts, user, rows, before, &upload.scope, rules, is_behind) {
-            Ok(()) => None,
+        let removes_nothing = before.is_none() && rows.iter().all(is_only_removal);
+        let accepted = accept(parts, user, rows, before, &upload.scope, rules, is_behind);
+        let is_removal_void = matches!(accepted, Ok(RemovalEffect::Void));
+        let refusal = match accepted {
+            Ok(_) => None,
             Err(NotStored::Refused(refusal)) => Some(refusal),
             Err(NotStored::Ahead(_)) => {
                 Some(invalid("it builds on changes to the merged fields that the member lacks"))
@@ -132,7 +131,7 @@ fn decide_upload(
 
         let slots = rows.iter().map(|row| slot(parts.draft.rows(), row)).collect::<Result<Vec<_>>>()?;
         *work_bytes += slots.iter().map(Slot::bytes).sum::<usize>();
-        decisions.push(Some(Decision { refusal, slots }));
+        decisions.push(Some(Decision { refusal, slots, is_removal_void }));
     }
     Ok(Decided { decisions, vector: scope_vector(parts.draft.rows(), scope)?, now_ms })
 }
@@ -172,7 +171,7 @@ fn accept(
     scope: &[u8],
     rules: &UploadRules,
     is_behind: bool,
-) -> Result<(), NotStored> {
+) -> Result<RemovalEffect, NotStored> {
     let Row { record, ref key, .. } = rows[0];
     let program = parts.draft.program();
     for row in rows {
@@ -182,26 +181,39 @@ fn accept(
     if let Some(refusal) = refuse_unread(&parts.draft, parts.writes.scopes().role(), record, key, stored.as_ref())? {
         return Err(invalid(refusal.into_error(program.catalog())).into());
     }
-    if builds_on_erased(&parts.draft, rows, stored.as_ref())? {
+    let is_merged = program.merged_fields(record).is_some();
+    if is_merged && rows.iter().any(|row| row.content == Content::Removal) {
+        // It is a removal of 0.1.x, which does not state what it has seen.
+        return if before.is_some() { Err(WriteRefusal::Changed.into()) } else { Ok(RemovalEffect::AsSent) };
+    }
+    if continues_erased(&parts.draft, rows)? {
         return Err(WriteRefusal::Removed.into());
     }
 
     let older_version = writer_version(rows, rules.older_versions.get(&record).copied(), stored.as_ref());
-    let mut accepted = changing_rows(&parts.draft, parts.writes, rows, stored.as_ref(), older_version)?;
+    let sent = sent_write(&parts.draft, parts.writes, rows, stored.as_ref())?;
+    let sent_plain = sent.as_ref().and_then(PlainWrite::of_row);
+    let rows = &with_member_times(rows, sent.as_ref(), parts.draft.now_ms())?;
+    let write = match (sent, &stored) {
+        (Some(sent), Some(stored)) => winning_write(&parts.draft, parts.writes, sent, rows, stored, older_version)?,
+        (sent, _) => sent,
+    };
+    let mut accepted = Accepted { write, contributions: new_contributions(&parts.draft, rows)?, hidden: Vec::new() };
+
     let current = Stored { record, key, write: stored.as_ref(), value: before.as_ref(), is_behind };
-    accepted.sort_out_hidden(parts, user, rows, &current)?;
+    let mut effect = RemovalEffect::AsSent;
+    if is_merged {
+        effect = judge_removals(parts, user, &mut accepted, sent_plain.as_ref(), &current)?;
+    }
     if accepted.rows().next().is_none() {
-        return Ok(());
+        return Ok(effect);
     }
     if rules.is_read_only {
         return Err(WriteRefusal::ReadOnly.into());
     }
 
     if let Some((row, version)) = accepted.write.as_mut().zip(older_version) {
-        // Such a record has one row, and only the sent one names its program.
-        let edit = if program.is_written_whole(record) { &rows[0] } else { &*row };
-        let remains = continued_remains(&parts.draft, parts.writes, edit)?;
-        keep_unseen_fields(&parts.draft, remains, row, version)?;
+        keep_unseen_fields(&parts.draft, row, rows, version)?;
     }
 
     let (after, others) = preview_with_waiting(parts, &mut accepted, &current)?;
@@ -211,9 +223,10 @@ fn accept(
     };
     let is_allowed = || allows(user) && others.iter().all(allows);
     if before.is_none() && after.value.is_none() {
-        // A later removal replaces a tombstone, so that it also wins against the writes between both.
-        if stored.is_none() || !is_allowed() {
-            return Ok(());
+        // A further removal may have seen more than the stored one. The rule has already seen a record for the trash.
+        let is_for_trash = is_merged && accepted.write.is_some();
+        if !is_for_trash && (stored.is_none() || !is_allowed()) {
+            return Ok(effect);
         }
     } else if !is_allowed() {
         return Err(WriteRefusal::NotAllowed.into());
@@ -225,20 +238,19 @@ fn accept(
         vtable.check_value(value).map_err(invalid)?;
     }
 
-    let tombstone = accepted.write.as_ref().filter(|row| row.content == Content::Removal);
-    if tombstone.and_then(|row| row.field_times.as_ref()).is_some_and(FieldTimes::is_earlier_move)
-        && let Some(version) = rules.older_versions.get(&record)
-        && has_later_values(&parts.draft, record, key, Some(*version))?
-    {
-        return Err(invalid(LossOfChanges::IncompleteMove).into());
-    }
-
+    let is_restore =
+        is_merged && before.is_none() && sent_plain.is_some_and(|sent| sent.times().returned_at().is_some());
+    // The contributions and their join.
+    let restored_bytes = after.value.as_ref().filter(|_| is_restore).map_or(0, |value| 2 * value.len() as u64);
     if let Some(bytes_max) = rules.scope_bytes_max.filter(|_| after.value.is_some() || !accepted.hidden.is_empty()) {
-        let added_bytes: u64 = accepted.rows().map(|row| row.bytes() as u64).sum();
+        let added_bytes = restored_bytes + accepted.rows().map(|row| row.bytes() as u64).sum::<u64>();
         match parts.writes.scopes_mut().sizes_mut().room(&parts.draft, scope, added_bytes, bytes_max)? {
             Room::Enough => {}
-            // A full scope takes removals, but keeps nothing more for their undo.
-            _ if after.value.is_none() => accepted.hidden.clear(),
+            // A full scope takes removals, but keeps nothing more for their restore.
+            _ if after.value.is_none() => {
+                accepted.write = None;
+                accepted.hidden.retain(|row| before.is_some() && is_fate(row));
+            }
             Room::Full => return Err(WriteRefusal::ScopeFull { bytes_max }.into()),
             Room::FullOfRemoved => {
                 let reason = format!(
@@ -250,33 +262,43 @@ fn accept(
         }
     }
 
-    if !accepted.hidden.is_empty() {
-        undo_earlier_removals(parts, &Vec::from_iter(accepted.rows().cloned()))?;
-        parts.merges.join_later(record, key);
+    let is_moved_to_trash = is_merged && before.is_some() && after.value.is_none();
+    store(parts, accepted, after.join, &current)?;
+    parts.writes.scopes_mut().sizes_mut().note_restored(scope, restored_bytes);
+    if is_moved_to_trash {
+        follow_removal(parts, record, key)?;
+    }
+    Ok(effect)
+}
+
+/// `join` has the accepted contributions.
+fn store(parts: &mut Parts<'_>, accepted: Accepted, join: Option<Join>, stored: &Stored<'_>) -> Result<(), NotStored> {
+    let Stored { record, key, .. } = *stored;
+    let Accepted { write, contributions, hidden } = accepted;
+    if let Some(row) = &write {
+        check_row_size(parts.draft.program(), row).map_err(invalid)?;
     }
 
-    let written_at =
-        accepted.write.as_ref().filter(|row| row.content.generation().is_some()).map(|row| row.timestamp.time);
-    if let Some(row) = accepted.write
-        && let RowOutcome::Refused(refused) = store_as_own(parts, row, stored.as_ref())?
-    {
-        return Err(invalid(refused).into());
+    // The plain fields come last, like those of this member itself.
+    if parts.draft.program().merged_fields(record).is_some() {
+        parts.merges.forget(record, key);
+        parts.merges.join_later(record, key);
     }
-    let join = after.join.filter(|_| accepted.hidden.is_empty());
-    // The device may be offline when an earlier removal arrives.
-    if let Some(time) = written_at
-        && before.is_some()
-    {
-        LastWrites::note(&mut parts.draft, record, key, time, false)?;
-    }
-    for row in accepted.contributions.into_iter().chain(accepted.hidden) {
+    for row in hidden.into_iter().chain(contributions) {
         parts.own.relay(&mut parts.draft, parts.writes, row)?;
+    }
+    if let Some(row) = write {
+        store_as_own(parts, row, stored.write)?;
     }
     if let Some(join) = join {
         parts.merges.put_join(record, key, join);
-        parts.merges.join_later(record, key);
     }
     Ok(())
+}
+
+/// Returns whether a row is a tombstone, or a fate with nothing but removals.
+pub(crate) fn is_only_removal(row: &Row) -> bool {
+    row.content == Content::Removal || Fate::of_row(row).is_some_and(|fate| fate.is_only_removal())
 }
 
 /// Returns the version of the program that has made the write in these rows, if it lacks fields. `app_version` is that of the app now.
@@ -295,13 +317,22 @@ fn writer_version(rows: &[Row], app_version: Option<u8>, stored: Option<&Current
     }
 }
 
-/// Adds the fields of the stored or removed record that the app on the device lacks.
-fn keep_unseen_fields(
-    draft: &CopyDraft<'_>,
-    remains: Option<Remains>,
-    row: &mut Row,
-    version: u8,
-) -> Result<(), NotStored> {
+/// Adds the fields of the stored or restored record that the app on the device lacks.
+fn keep_unseen_fields(draft: &CopyDraft<'_>, row: &mut Row, uploaded: &[Row], version: u8) -> Result<(), NotStored> {
+    let generation = row.content.generation();
+    let stored = draft.current(row.record, &row.key)?.and_then(|write| write.generation);
+    if generation.map(|it| it.time) != stored.map(|it| it.time) {
+        return Ok(());
+    }
+
+    let trashed = Trashed::load(draft, row.record, &row.key)?;
+    let trashed = trashed.filter(|trashed| generation.is_some_and(|generation| trashed.is_of(generation)));
+    let removed = match (trashed, uploaded) {
+        (Some(trashed), _) => Some(trashed.value),
+        (None, [sent]) => removed_value(draft, sent)?,
+        (None, _) => None,
+    };
+
     let (Content::Record(plain) | Content::PlainFields { value: plain, .. }) = &mut row.content else { return Ok(()) };
     let program = draft.program();
     let Some((vtable, value)) = program.catalog().record(row.record).zip(program.with_merged_fields(row.record, plain))
@@ -310,9 +341,10 @@ fn keep_unseen_fields(
     };
 
     let writer = Writer::OlderCopy(version);
-    let completed = match remains.and_then(|remains| program.with_merged_fields(row.record, &remains.written)) {
-        // The app could not resolve a conflict with a removed record.
-        Some(last) => evolution::complete(vtable, &value, &last, writer, program.record_bytes_max()).unwrap_or(value),
+    let completed = match removed {
+        Some(last) => {
+            evolution::complete(vtable, &value, &last, writer, program.record_bytes_max()).map_err(invalid)?
+        }
         None => complete(draft, writer, row.record, &row.key, &value)?.map_err(invalid)?,
     };
     *plain = completed.slice_ref(vtable.plain(&completed));
@@ -352,24 +384,8 @@ fn check_content(draft: &CopyDraft<'_>, row: &Row, bytes_max: usize) -> Result<(
     }
 }
 
-/// Returns the rows that win against the stored ones.
-fn changing_rows(
-    draft: &CopyDraft<'_>,
-    writes: &Writes,
-    rows: &[Row],
-    stored: Option<&CurrentWrite>,
-    older_version: Option<u8>,
-) -> Result<Accepted, NotStored> {
-    let sent = rows.iter().find(|row| !matches!(row.content, Content::Contribution(_)));
-    let write = sent.map(|row| winning_write(draft, writes, row, stored, older_version)).transpose()?.flatten();
-
-    let generation = write.as_ref().map_or(stored.and_then(|stored| stored.generation), |row| row.content.generation());
-    let replaced = stored.map(CurrentWrite::next_generation).unwrap_or_default();
-    // The members have dropped the contributions to that generation.
-    if generation.is_some_and(|generation| generation < replaced && replaced.time <= writes.dropped().until) {
-        return Err(WriteRefusal::Removed.into());
-    }
-
+/// Returns the contributions that this member lacks.
+fn new_contributions(draft: &CopyDraft<'_>, rows: &[Row]) -> Result<Vec<Row>> {
     let mut contributions = Vec::new();
     for row in rows.iter().filter(|row| matches!(row.content, Content::Contribution(_))) {
         let known = stored_contribution(draft.rows(), row.record, &row.key, row.timestamp.writer)?;
@@ -377,22 +393,22 @@ fn changing_rows(
             contributions.push(row.clone());
         }
     }
-    Ok(Accepted { write, contributions, hidden: Vec::new() })
+    Ok(contributions)
 }
 
-/// Returns the write that replaces the stored one: this row at its time, or their combination. `None` if that one stays.
-fn winning_write(
+/// Returns the row that is no contribution, with the times that this member gives it. `None` if the member has it already.
+fn sent_write(
     draft: &CopyDraft<'_>,
     writes: &Writes,
-    row: &Row,
+    rows: &[Row],
     stored: Option<&CurrentWrite>,
-    older_version: Option<u8>,
-) -> Result<Option<Row>, NotStored> {
-    let mut row = row.clone();
+) -> Result<Option<Row>> {
+    let Some(mut row) = rows.iter().find(|row| row.content.contribution().is_none()).cloned() else { return Ok(None) };
     if row.timestamp.time == HybridTime::default() || writes.may_be_removed(draft, &row)? {
         let content = stored.map(|stored| read_content(draft.rows(), row.record, &row.key, stored)).transpose()?;
+        let is_restore = row.field_times.as_ref().is_some_and(|times| times.returned_at() == Some(times.last()));
         // The answer to an earlier upload may have been lost.
-        if content.as_ref() == Some(&row.content) {
+        if content.as_ref() == Some(&row.content) && !is_restore {
             return Ok(None);
         }
         row.timestamp.time = next_time(draft, writes, row.record, stored);
@@ -400,34 +416,73 @@ fn winning_write(
 
     // At the same time, the stored write wins.
     row.timestamp.writer = WriterId(0);
-    let fields = draft.program().separate_fields(row.record).filter(|_| row.content != Content::Removal);
     row.field_times = accepted_times(draft, &row);
+    Ok(Some(row))
+}
 
-    let Some(stored) = stored else { return Ok(Some(row)) };
+/// Returns the write that replaces the stored one: this row at its time, or their combination. `None` if that one stays.
+fn winning_write(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    mut row: Row,
+    uploaded: &[Row],
+    stored: &CurrentWrite,
+    older_version: Option<u8>,
+) -> Result<Option<Row>, NotStored> {
+    let program = draft.program();
+    let precedence = Precedence::of(draft, writes, &row, stored, uploaded)?;
+    if program.merged_fields(row.record).is_none() {
+        check_against_removals(draft, &row, stored, &precedence)?;
+    }
+    if precedence == Precedence::Stored {
+        return Ok(None);
+    }
+
     // The combination may get a variant that the app lacks, and can then no longer be completed.
     if let Some(version) = older_version
-        && fields.is_some()
+        && program.separate_fields(row.record).is_some()
         && is_invisible(draft, row.record, &row.key, version)?
     {
-        keep_unseen_fields(draft, None, &mut row, version)?;
-    }
-
-    if let Some(continued) = with_remains(draft, writes, &row, stored)? {
-        return Ok(Some(continued));
+        keep_unseen_fields(draft, &mut row, uploaded, version)?;
     }
     let is_later = row.timestamp.time > stored.timestamp.time;
-    Ok(combination(draft, writes.scopes().role(), writes.dropped(), &row, stored)?.or(is_later.then_some(row)))
+    Ok(precedence.joint_write(draft, writes, &row, stored)?.or(is_later.then_some(row)))
+}
+
+/// Fails if a write to a record without merged fields changes one that this member has removed, or is a removal that has missed a change.
+fn check_against_removals(
+    draft: &CopyDraft<'_>,
+    row: &Row,
+    stored: &CurrentWrite,
+    precedence: &Precedence,
+) -> Result<(), NotStored> {
+    if !matches!(precedence, Precedence::Stored | Precedence::Received) {
+        return Ok(());
+    }
+    if row.content == Content::Removal {
+        return if *precedence == Precedence::Stored { Err(WriteRefusal::Changed.into()) } else { Ok(()) };
+    }
+
+    let times = row.field_times.clone().unwrap_or(FieldTimes::all(row.timestamp.time));
+    let stored_times = stored.times(stored_times(draft.rows(), stored.position())?);
+    let is_removed = if stored_times.is_of_removal() && !stored_times.has_replaced(&times) {
+        let seen = stored_times.seen_by_removal(&[]);
+        *precedence == Precedence::Received && times.rest() <= seen.rest() && times.returned_at() <= seen.returned_at()
+    } else {
+        *precedence == Precedence::Stored
+    };
+    if is_removed { Err(WriteRefusal::Removed.into()) } else { Ok(()) }
 }
 
 /// Returns the field times of an uploaded write, without the entries that its record type has no use for.
 fn accepted_times(draft: &CopyDraft<'_>, row: &Row) -> Option<FieldTimes> {
     let times = row.field_times.as_ref()?;
-    let vtable = draft.program().catalog().record(row.record)?;
-    match (&row.content, vtable.separate) {
-        (Content::Removal, fields) => vtable.merged.and(times.of_removal_within(fields.map_or(&[], |it| it.names))),
-        (_, Some(fields)) => Some(times.within(fields.names, row.timestamp.time)),
-        (_, None) => vtable.merged.map(|_| FieldTimes::all(times.last().min(row.timestamp.time))),
+    let names = draft.program().separate_fields(row.record).map_or(&[][..], |fields| fields.names);
+    if row.content == Content::Removal {
+        let seen = times.seen_by_removal(names).within(names, row.timestamp.time);
+        return times.is_of_removal().then(|| FieldTimes::of_removal(&seen));
     }
+    (!draft.program().is_written_whole(row.record)).then(|| times.within(names, row.timestamp.time))
 }
 
 /// Returns what this member has in the place of an uploaded row.

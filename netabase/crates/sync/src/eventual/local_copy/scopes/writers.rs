@@ -93,8 +93,7 @@ impl Scopes {
         }
 
         if let Some(scope) = self.of_writer(row.timestamp.writer) {
-            let before = change.and_then(|change| change.before.as_ref());
-            self.sizes.note_stored(scope, row, before.map_or(0, |(_, value)| value.len()));
+            self.sizes.note_stored(scope, row, change);
         }
     }
 

@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 
-use crate::command::Write;
+use super::removed_value;
 use crate::error::Result;
 use crate::eventual::field_times::FieldTimes;
 use crate::eventual::local_copy::device::later_writes::LaterWrite;
@@ -20,7 +20,7 @@ use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::program::Program;
 use crate::eventual::local_copy::replication::read_content;
 use crate::eventual::local_copy::scopes::CopyRole;
-use crate::eventual::local_copy::stored::{stored_times, stored_value};
+use crate::eventual::local_copy::stored::stored_times;
 use crate::eventual::local_copy::writes::Writes;
 use crate::eventual::row::{Content, CurrentWrite, HybridTime, Row};
 use crate::schema::evolution::{self, Writer};
@@ -66,17 +66,17 @@ pub(crate) fn name_program(
     Ok(row)
 }
 
-/// Returns the version to name in a save or an undo under a key without a record. Nothing else tells it from a creation if its
-/// type is written whole.
-pub(crate) fn version_of_return(draft: &CopyDraft<'_>, role: CopyRole, write: &Write) -> Result<Option<u8>> {
-    let program = draft.program();
-    let record = write.record();
-    if role == CopyRole::Member || write.value().is_none() || !program.is_written_whole(record) {
-        return Ok(None);
-    }
-
-    let Some((vtable, key)) = program.catalog().record(record).zip(program.key_of(write)) else { return Ok(None) };
-    Ok(stored_value(draft.rows(), record, &key)?.is_none().then_some(vtable.version))
+/// Names this program in the restore of a record that has no field times. Nothing else would tell that from a new record.
+pub(crate) fn times_of_whole_restore(
+    draft: &CopyDraft<'_>,
+    writes: &Writes,
+    record: RecordId,
+    time: HybridTime,
+) -> Option<FieldTimes> {
+    let vtable = draft.program().catalog().record(record).filter(|_| writes.scopes().role() != CopyRole::Member)?;
+    let mut times = FieldTimes::all(time);
+    times.set_program(vtable.version);
+    Some(times)
 }
 
 /// Returns the write that replaces both a received edit and the stored write. This node must give it a number of its own.
@@ -86,13 +86,20 @@ pub(crate) fn completion(
     edit: &Row,
     stored: &CurrentWrite,
 ) -> Result<Option<Row>> {
-    let replaces_stored = edit.rank() > stored.rank() && edit.content.generation() == stored.generation;
+    let epochs = [edit.content.generation(), stored.generation].map(|generation| generation.map(|it| it.time));
+    let replaces_stored = edit.rank() > stored.rank() && epochs[0] == epochs[1];
     if program_of(edit).is_none() || !replaces_stored || writes.scopes().role() == CopyRole::Device {
         return Ok(None);
     }
 
     let stored = read_content(draft.rows(), edit.record, &edit.key, stored)?;
     Ok(stored.value().and_then(|stored| completed_row(draft.program(), writes, edit.clone(), stored)))
+}
+
+/// Does the same for an edit that wins against a tombstone.
+pub(crate) fn completion_of_removed(draft: &CopyDraft<'_>, writes: &Writes, edit: &Row) -> Result<Option<Row>> {
+    let removed = if program_of(edit).is_some() { removed_value(draft, edit)? } else { None };
+    Ok(removed.and_then(|removed| completed_row(draft.program(), writes, edit.clone(), &removed)))
 }
 
 /// Does the same for an edit of the previous app. Otherwise the updated app would read defaults, and store them.
@@ -113,7 +120,7 @@ pub(crate) fn completion_at_start(
     Ok(None)
 }
 
-pub(crate) fn program_of(row: &Row) -> Option<u8> {
+fn program_of(row: &Row) -> Option<u8> {
     row.field_times.as_ref()?.program()
 }
 

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 
+use super::removed_values::restored_value;
 use crate::command::{Refusal, Write};
 use crate::error::Result;
+use crate::eventual::Basis;
 use crate::eventual::local_copy::draft::CopyDraft;
 use crate::eventual::local_copy::stored::stored_value;
 use crate::schema::evolution::{self, Incomplete, Writer};
@@ -22,12 +24,25 @@ pub(crate) fn complete(
     Ok(evolution::complete(vtable, value, &stored, writer, draft.program().record_bytes_max()))
 }
 
-/// Does the same for a put, and refuses the removal of a record that the author cannot see.
-pub(crate) fn complete_write(draft: &CopyDraft<'_>, writer: Writer, write: &Write) -> Result<Result<Write, Refusal>> {
+/// Does the same for a put and a restore, and refuses the removal of a record that the author cannot see.
+pub(crate) fn complete_write(
+    draft: &CopyDraft<'_>,
+    writer: Writer,
+    basis: &Basis,
+    write: &Write,
+) -> Result<Result<Write, Refusal>> {
     let record = write.record();
     let completed = match (write, draft.program().key_of(write), writer) {
         (Write::Put { value, .. }, Some(key), _) => {
             complete(draft, writer, record, &key, value)?.map(|value| Write::Put { record, value })
+        }
+        (Write::Insert { value, .. }, Some(key), Writer::OlderProgram(_)) => {
+            let program = draft.program();
+            match program.catalog().record(record).zip(restored_value(draft, basis, record, &key)?) {
+                Some((vtable, last)) => evolution::complete(vtable, value, &last, writer, program.record_bytes_max())
+                    .map(|value| Write::Insert { record, value }),
+                None => Ok(write.clone()),
+            }
         }
         (Write::Remove { .. }, Some(key), Writer::OlderProgram(version))
             if is_invisible(draft, record, &key, version)? =>
