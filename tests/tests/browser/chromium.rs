@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 
 /// Chromium reads commands from descriptor 3 and writes answers to descriptor 4. Here these are the pipes of the test.
 const START: &str = r#"exec chromium "$@" 3<&0 4>&1 </dev/null >/dev/null"#;
+/// Chromium would start processes that draw its own toolbar, and one that waits for the next tab.
+const UNUSED_PROCESSES: &str = "--disable-features=InitialWebUI,PreloadTopChromeWebUI,SpareRendererForSitePerProcess,\
+    WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,WebUIOmniboxPopup,WebUIReloadButton";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of messages that wait for the test. Then Chromium waits, too.
 const MESSAGES_MAX: usize = 1024;
@@ -92,8 +95,14 @@ impl Chromium {
             "--disable-background-networking",
             "--disable-component-update",
             "--disable-sync",
+            "--no-startup-window",
+            UNUSED_PROCESSES,
             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost",
         ]);
+        // The module of a debug build is so large that optimising each function that gets warm costs more time than it saves.
+        if cfg!(debug_assertions) {
+            command.arg("--js-flags=--wasm-tiering-budget=200000000");
+        }
         if mode == Mode::WithoutFiles {
             command
                 .arg("--disable-blink-features=FileSystemAccess,FileSystemAccessLocal,FileSystemAccessOriginPrivate");
