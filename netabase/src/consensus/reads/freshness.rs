@@ -28,6 +28,8 @@ pub(crate) struct Freshness {
     began: Instant,
     /// Counts from `began`. An atomic, since each read loads it.
     until_ms: AtomicU64,
+    /// The last `time::tick` that has ended, or will end, before `until_ms`. Its reads skip the exact clock, which is slow.
+    fresh_tick: AtomicU64,
     outages: watch::Sender<bool>,
 }
 
@@ -36,16 +38,31 @@ impl Freshness {
         Freshness {
             began: time::now_counting_suspends(),
             until_ms: AtomicU64::new(0),
+            fresh_tick: AtomicU64::new(0),
             outages: watch::Sender::new(false),
         }
     }
 
     /// Returns whether a plain read may use the records of this node now.
     pub(crate) fn is_fresh(&self) -> bool {
-        match self.until_ms.load(Ordering::Acquire) {
-            ALONE => true,
-            until_ms => time::now_counting_suspends() < self.began + Duration::from_millis(until_ms),
+        let until_ms = self.until_ms.load(Ordering::Acquire);
+        if until_ms == ALONE {
+            return true;
         }
+
+        let tick = time::tick();
+        if tick == Some(self.fresh_tick.load(Ordering::Acquire)) {
+            return true;
+        }
+
+        let until = self.began + Duration::from_millis(until_ms);
+        let left = until.saturating_duration_since(time::now_counting_suspends());
+        if let Some(tick) = tick
+            && left > time::TICK_MAX
+        {
+            self.fresh_tick.store(tick, Ordering::Release);
+        }
+        !left.is_zero()
     }
 
     /// Returns whether no other node exists. Then each view has all acknowledged writes.
@@ -76,5 +93,26 @@ impl Freshness {
     /// `false` withdraws the last report from the watches that have not read it.
     pub(in crate::consensus) fn set_outage(&self, is_out: bool) {
         self.outages.send_replace(is_out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steady_reads_stop_at_the_bound() {
+        let freshness = Freshness::new();
+        let as_of = time::now_counting_suspends() + 4 * time::TICK_MAX - AGE_BOUND_MIN;
+        freshness.renew(as_of, Duration::ZERO);
+
+        loop {
+            let asked_at = time::now_counting_suspends();
+            if !freshness.is_fresh() {
+                break;
+            }
+            assert!(asked_at < as_of + AGE_BOUND_MIN, "a read was allowed after the bound");
+        }
+        assert!(time::now_counting_suspends() + Duration::from_millis(1) >= as_of + AGE_BOUND_MIN);
     }
 }

@@ -38,6 +38,21 @@ fn since_boot() -> Duration {
     Duration::try_from(clock_gettime(CLOCK)).unwrap_or_default()
 }
 
+/// The longest time for which [`tick`] keeps its value. A kernel has at least 100 ticks per second.
+pub const TICK_MAX: Duration = Duration::from_millis(50);
+
+/// Returns a number that changes within [`TICK_MAX`], and during a suspend. It takes a fraction of the time of [`now`].
+///
+/// Compare it only for equality, since it follows the wall clock. `None` if the system has no such clock, or in a simulation.
+pub fn tick() -> Option<u64> {
+    #[cfg(all(feature = "native", any(target_os = "linux", target_os = "android")))]
+    if !is_time_simulated() {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::RealtimeCoarse);
+        return Some((time.tv_sec as u64) << 30 | time.tv_nsec as u64);
+    }
+    None
+}
+
 pub fn sleep(duration: Duration) -> Sleep {
     let _runtime = enter_if_needed();
     tokio::time::sleep(duration)
@@ -74,5 +89,12 @@ mod tests {
         let before = now_counting_suspends();
         sleep(PAUSE).await;
         assert!(now_counting_suspends() >= before + PAUSE);
+    }
+
+    #[tokio::test]
+    async fn a_tick_ends_in_time() {
+        let before = tick();
+        sleep(TICK_MAX).await;
+        assert!(before.is_none() || tick() != before);
     }
 }
